@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -66,6 +67,7 @@ func NewServer(h http.Handler, limits Limits, logger *slog.Logger) *http.Server 
 		IdleTimeout:       limits.IdleTimeout,
 		MaxHeaderBytes:    limits.MaxHeaderBytes,
 		Protocols:         protocols,
+		ConnState:         trackIdle,
 		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	}
 }
@@ -76,15 +78,18 @@ const (
 )
 
 // Listener is a TCP listener that enforces the connection limits. A connection over the limits gets
-// a 503 problem document with the code "busy" and is closed.
+// a 503 problem document with the code "busy" and is closed, unless a connection that has been idle
+// for a minute can be closed instead.
 type Listener struct {
-	tcp    *net.TCPListener
-	limits Limits
-	wg     sync.WaitGroup // goroutines that reject connections
+	tcp        *net.TCPListener
+	evictAfter time.Duration
+	limits     Limits
+	wg         sync.WaitGroup // goroutines that reject connections
 
 	mu        sync.Mutex
 	peers     map[netip.Addr]int
 	open      int
+	idle      list.List // of *countedConn, the longest idle first
 	rejecting int
 	refused   uint64
 	closed    bool // no more goroutines are added to wg
@@ -103,9 +108,10 @@ func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) 
 		return nil, fmt.Errorf("listen on %s: not TCP but %T", addr, ln)
 	}
 	return &Listener{
-		tcp:    tcp,
-		limits: limits.withDefaults(),
-		peers:  map[netip.Addr]int{},
+		tcp:        tcp,
+		evictAfter: evictAfter,
+		limits:     limits.withDefaults(),
+		peers:      map[netip.Addr]int{},
 	}, nil
 }
 
@@ -117,9 +123,10 @@ func (l *Listener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		peer := conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
+		l.evictFor(peer)
 		reason := l.admit(peer)
 		if reason == "" {
-			return &countedConn{ServerConn: dial.Accepted(conn), release: sync.OnceFunc(func() { l.release(peer) })}, nil
+			return &countedConn{ServerConn: dial.Accepted(conn), listener: l, peer: peer}, nil
 		}
 		l.reject(conn, reason)
 	}
@@ -164,12 +171,18 @@ func (l *Listener) admit(peer netip.Addr) (reason string) {
 	return reason
 }
 
-func (l *Listener) release(peer netip.Addr) {
+// release stops counting a connection. It is idempotent.
+func (l *Listener) release(c *countedConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if c.released {
+		return
+	}
+	c.released = true
+	l.unlistLocked(c)
 	l.open--
-	if l.peers[peer]--; l.peers[peer] == 0 {
-		delete(l.peers, peer)
+	if l.peers[c.peer]--; l.peers[c.peer] == 0 {
+		delete(l.peers, c.peer)
 	}
 }
 
@@ -219,13 +232,19 @@ func busyResponse(reason string) []byte {
 // countedConn releases its slot in the connection limits when it is closed.
 type countedConn struct {
 	*dial.ServerConn
-	release func()
+	listener *Listener
+	peer     netip.Addr
+
+	// The listener's mutex guards the fields below.
+	released  bool
+	idle      *list.Element // its entry in the listener's idle list; nil unless it is idle
+	idleSince time.Time
 }
 
 // NetConn returns the wrapped connection.
 func (c *countedConn) NetConn() net.Conn { return c.ServerConn }
 
 func (c *countedConn) Close() error {
-	defer c.release()
+	defer c.listener.release(c)
 	return c.ServerConn.Close()
 }

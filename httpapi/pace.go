@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -23,6 +24,10 @@ type PacedBody struct {
 	left  time.Duration // time remaining in this window
 	got   int64         // bytes in this window
 	ended bool          // nothing is left to read
+
+	mu           sync.Mutex // guards the fields below
+	waitingSince time.Time  // start of the read in progress; zero if there is none
+	interrupted  bool
 }
 
 // PaceBody wraps the body of r, whose response is w, and requires quota bytes in each window.
@@ -41,8 +46,11 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	start := time.Now()
-	b.deadline(start.Add(b.left))
+	if !b.setWaiting(start) {
+		return 0, ErrTooSlow
+	}
 	n, err := b.r.Read(p)
+	b.setWaiting(time.Time{})
 	b.left -= time.Since(start)
 	if b.got += int64(n); b.got >= b.quota {
 		b.got, b.left = 0, b.window
@@ -56,12 +64,40 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Interrupt makes the body fail with ErrTooSlow if a read has been waiting for at least the given
+// time. It reports whether the body has been interrupted. Any goroutine may call it.
+func (b *PacedBody) Interrupt(after time.Duration) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.waitingSince.IsZero() && time.Since(b.waitingSince) >= after {
+		b.interrupted = true
+		b.deadline(time.Unix(1, 0))
+	}
+	return b.interrupted
+}
+
 // GiveUp limits how long net/http drains the rest of the body before it responds. Without it, a
 // peer that sends nothing would block the response and hold the connection forever.
 func (b *PacedBody) GiveUp() {
-	if !b.ended {
-		b.deadline(time.Now().Add(max(b.left, 0)))
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.ended && !b.interrupted {
+		b.deadline(time.Now().Add(b.left))
 	}
+}
+
+// setWaiting records the start of a read and sets its deadline. The zero time records its end.
+// setWaiting returns false if the body has been interrupted.
+func (b *PacedBody) setWaiting(since time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.interrupted {
+		since = time.Time{}
+	}
+	if b.waitingSince = since; !since.IsZero() {
+		b.deadline(since.Add(b.left))
+	}
+	return !b.interrupted
 }
 
 func (b *PacedBody) deadline(t time.Time) {

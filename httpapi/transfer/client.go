@@ -107,7 +107,10 @@ func (c *Client) Put(ctx context.Context, to link.Endpoint, o link.Offer) (spool
 	}
 	// The Node.js collector treats a PUT at offset 0 as an ordinary PUT. A Go collector that has a
 	// partial upload responds with the offset at which to resume.
-	offset := int64(0)
+	offset, err := c.firstOffset(ctx, to, o)
+	if err != nil {
+		return spool.Receipt{}, err
+	}
 	for range maxOffsets {
 		r, err := c.put(ctx, to, o, offset, "")
 		moved, ok := errors.AsType[*spool.OffsetError](err)
@@ -143,7 +146,10 @@ const fromStart = -1
 func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset int64, target string) (spool.Receipt, error) {
 	method, via, start := http.MethodPut, c.pooled, max(0, offset)
 	if offset > 0 {
-		method, via = http.MethodPatch, c.oneShot // the collector first rereads its partial upload
+		method = http.MethodPatch
+	}
+	if offset > rereadQuickly || offset > 0 && !isDistant(to) {
+		via = c.oneShot // the collector first rereads its partial upload
 	}
 	req := c.newRequest(method, to, o.Name)
 	req.URL.Opaque = target

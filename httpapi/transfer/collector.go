@@ -79,11 +79,12 @@ type CollectorConfig struct {
 // has disconnected. A Collector is an http.Handler and is safe for concurrent use. It has no
 // background goroutines and needs no Close.
 type Collector struct {
-	cfg    CollectorConfig
-	origin *http.CrossOriginProtection
-	window time.Duration // rateWindow, except in tests
-	slots  chan struct{} // semaphore for batch parts that are staged but not yet published
-	large  chan struct{} // semaphore for bodies that use large buffers
+	cfg     CollectorConfig
+	origin  *http.CrossOriginProtection
+	window  time.Duration // rateWindow, except in tests
+	slots   chan struct{} // semaphore for batch parts that are staged but not yet published
+	large   chan struct{} // semaphore for bodies that use large buffers
+	uploads uploads
 
 	mu     sync.Mutex
 	warned map[string]time.Time // time of the last warning, by problem code; guarded by mu
@@ -104,6 +105,8 @@ func NewCollector(cfg CollectorConfig) *Collector {
 // ServeHTTP implements [http.Handler].
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body := httpapi.PaceBody(w, r, c.window, dial.MinProgress)
+	ctx, upload := c.uploads.start(r.Context(), body)
+	defer upload.end()
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	if c.cfg.Subdirectories {
@@ -112,7 +115,7 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
 	}
-	respond, err := c.dispatch(r, body)
+	respond, err := c.dispatch(r.WithContext(ctx), body)
 	// Limit the time for draining the body and for writing the response.
 	body.GiveUp()
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout)) // net/http clears it afterwards

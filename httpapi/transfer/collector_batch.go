@@ -19,6 +19,9 @@ const (
 	maxStagedParts = 2048
 )
 
+// slotWait is how long a batch waits for a slot.
+const slotWait = time.Second
+
 // batch receives many files in one request and responds with one line per file. Parts are staged as
 // they arrive and then published together, so that they share syncs and one group commit. Once the
 // first part is read, the status is 200 regardless of the results. A bad part does not affect the
@@ -38,7 +41,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r)}
+	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), upload: uploadOf(r.Context())}
 	defer b.drop()
 	b.readParts(newBatchReader(io.LimitReader(body, maxBatchBytes), boundary))
 	b.publish()
@@ -54,10 +57,12 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 // batchRun is the state of a batch that is being received. One goroutine owns it.
 type batchRun struct {
 	*Collector
-	peer    string
-	scope   string         // of the idempotency keys
-	results []spool.Result // one for each part so far
-	waiting []*delivery    // complete, but not yet published
+	upload         *upload
+	slotsExhausted bool // the batch has waited for a slot in vain
+	peer           string
+	scope          string         // of the idempotency keys
+	results        []spool.Result // one for each part so far
+	waiting        []*delivery    // complete, but not yet published
 }
 
 // readParts reads the batch to its end or to a fatal error. The part with that error gets a result,
@@ -99,15 +104,11 @@ func (b *batchRun) readParts(parts *batchReader) {
 
 // stage writes a part to the inbox and adds it to b.waiting.
 func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
-	select {
-	case b.slots <- struct{}{}:
-	default: // release this batch's slots before waiting, so that batches cannot deadlock
-		b.publish()
-		b.slots <- struct{}{}
-	}
+	b.upload.claim(part.scopedKey())
+	part.hasSlot = b.acquireSlot()
 	whole := false
 	defer func() {
-		if !whole {
+		if !whole && part.hasSlot {
 			<-b.slots
 		}
 	}()
@@ -131,6 +132,27 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	whole = true
 	b.waiting = append(b.waiting, part)
 	return nil
+}
+
+// acquireSlot reports whether it got a slot for the next part. Slow senders may hold all slots, so a
+// batch waits in vain only once. It then has one file open at a time, like a PUT.
+func (b *batchRun) acquireSlot() bool {
+	select {
+	case b.slots <- struct{}{}:
+		return true
+	default:
+	}
+	b.publish() // release this batch's slots before waiting, so that batches cannot deadlock
+	if b.slotsExhausted {
+		return false
+	}
+	select {
+	case b.slots <- struct{}{}:
+		return true
+	case <-time.After(slotWait):
+		b.slotsExhausted = true
+		return false
+	}
 }
 
 // readPart parses and checks the headers of a part.
@@ -192,7 +214,9 @@ func (b *batchRun) publish() {
 func (b *batchRun) drop() {
 	for _, part := range b.waiting {
 		_ = part.staging.Drop() // does nothing after PublishAll
-		<-b.slots
+		if part.hasSlot {
+			<-b.slots
+		}
 	}
 	b.waiting = nil
 }

@@ -24,9 +24,10 @@ type delivery struct {
 	complete bool        // the body ends the file; true by default
 	trailer  http.Header // the request's trailer; its names are known before the body is read
 
-	// For a part of a batch, which holds a slot until it is published.
+	// For a part of a batch.
 	staging spool.Staging
-	number  int // index in results
+	hasSlot bool // until it is published
+	number  int  // index in results
 }
 
 // scopedKey returns the idempotency key as the inbox knows it.
@@ -101,7 +102,11 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if !d.complete && d.Key == "" {
 		return nil, fmt.Errorf("%w: %s: ?0 needs %s", httpapi.ErrBadHeader, headerComplete, headerKey)
 	}
-	return d, c.check(o.Offer)
+	if err := c.check(o.Offer); err != nil {
+		return nil, err
+	}
+	uploadOf(r.Context()).claim(d.scopedKey())
+	return d, nil
 }
 
 // requestName returns the file name from the path. It rejects a query, because dropping it would
@@ -216,7 +221,9 @@ func (c *Collector) head(r *http.Request) (responseFunc, error) {
 	if err := c.check(m.Offer); err != nil {
 		return nil, err
 	}
-	p, err := c.cfg.Inbox().Progress(spool.ScopedKey(c.keyScope(r), m.Key))
+	key := spool.ScopedKey(c.keyScope(r), m.Key)
+	uploadOf(r.Context()).claim(key)
+	p, err := c.cfg.Inbox().Progress(key)
 	return progressResponse(p), err
 }
 

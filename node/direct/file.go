@@ -7,8 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // errChanged is the error for a file that is still being written.
@@ -19,6 +21,7 @@ var errChanged = errors.New("the file changed while it was being sent; send it a
 type file struct {
 	*os.File
 	stat   fs.FileInfo // taken before the file was opened
+	mtime  time.Time   // unlike stat.ModTime(), correct after 2038 on 32-bit systems
 	digest spool.Digest
 }
 
@@ -34,6 +37,10 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 		return nil, err
 	}
 	f, h := &file{File: open, stat: stat}, sha256.New()
+	if f.mtime, err = disk.ModTime(open); err != nil {
+		_ = f.Close() // read-only
+		return nil, err
+	}
 	body := progressReader{f, func(upTo int64) { progress.Reading(path, upTo, stat.Size()) }}
 	_, err = io.CopyBuffer(h, contextReader{ctx, io.NewSectionReader(body, 0, stat.Size())}, make([]byte, 256<<10))
 	if err = errors.Join(err, f.unchanged()); err != nil {

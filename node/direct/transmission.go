@@ -116,7 +116,7 @@ func (c *transmission) moved(upTo int64) {
 // attempt makes one attempt to send the file.
 func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: progressReader{c.file, c.read}}
-	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.stat.ModTime().UTC()
+	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.mtime
 	o.Digest, o.PossibleDuplicate = &c.file.digest, c.duplicate
 	result := c.linkTo(c.to()).Send(ctx, []link.Offer{o})[0]
 	receipt, err := result.Receipt, result.Err

@@ -16,10 +16,14 @@ import (
 // partAge is how long an interrupted upload is kept.
 const partAge = 7 * 24 * time.Hour
 
+// minKeptBytes is the smallest part that is kept when an upload is interrupted. It takes two seconds
+// at 16 kbit/s.
+const minKeptBytes = 4 << 10
+
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || s.content != nil || s.row.key.kind == keyPlain || s.n < s.in.cfg.seams.resumeFrom {
+	if s.err != nil || s.content != nil || s.row.key.kind == keyPlain || s.n < min(minKeptBytes, s.in.cfg.seams.resumeFrom) {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {

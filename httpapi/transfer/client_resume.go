@@ -1,0 +1,45 @@
+package transfer
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/link"
+)
+
+// rereadQuickly is the size in bytes of a partial upload that a collector rereads well within the
+// stall timeout. At a distant collector, such an upload is resumed on a pooled connection.
+const rereadQuickly = 8 << 20
+
+// isDistant reports whether a collector is known to be outside the LAN, so that a new connection is
+// expensive.
+func isDistant(to link.Endpoint) bool {
+	m := dial.Measured(to.Address)
+	return m.RoundTrip > 0 && !m.Near
+}
+
+// firstOffset returns the offset at which to resume an upload first. Offset 0 is always safe, because
+// the collector corrects it, but the correction closes the connection. A distant collector is
+// therefore asked with a HEAD, unless it may be bucket-relay for Node.js.
+func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer) (int64, error) {
+	mayBeLegacy := to.Collector == "" && (to.Node == "" || to.Node == link.NoNode)
+	if mayBeLegacy || !isDistant(to) || o.Size <= resumeAbove {
+		return 0, nil
+	}
+	req := c.newRequest(http.MethodHead, to, o.Name)
+	req.Header.Set(headerKey, formatKey(o.Key))
+	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
+	defer cancel()
+	resp, err := c.pooled.RoundTrip(req.WithContext(limited))
+	if err != nil {
+		return 0, unreachable(ctx, to, err)
+	}
+	_ = resp.Body.Close() // the response to a HEAD has no body
+	offset, err := parseCount(resp.Header.Get(headerOffset))
+	if err != nil || resp.StatusCode != http.StatusNoContent || offset > o.Size {
+		return 0, nil // the PUT gets the receipt or the rejection
+	}
+	return offset, nil
+}
