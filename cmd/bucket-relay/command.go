@@ -103,8 +103,8 @@ func printOr(w io.Writer, t *console.Table, empty string) {
 	t.Print(w)
 }
 
-// done reports a completed action. It prints sentence with name in place of %s or, with --json, an
-// object whose field key holds name.
+// done reports a completed action. It prints sentence with name in place of %s. With --json, it
+// prints the object {key: name} instead.
 func (c *call) done(key, name, sentence string) error {
 	if c.json {
 		return c.printJSON(map[string]string{key: name})

@@ -136,10 +136,12 @@ func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 // recordFailure records a failure. It returns how long delivery has been failing and the index of the next
 // collector to try.
 //
-// The duration is measured from the collector that started failing most recently. If all are down,
-// each file after the first therefore makes only one attempt per collector. A file in doubt stays
-// with its collector, because only that collector knows the outcome. After the cluster's
-// failover_after, the file goes to another collector, flagged as a possible duplicate.
+// The duration starts at the latest time at which a collector that this file tried began to fail.
+// The Sender keeps these times across files. If all collectors are down, the first file therefore
+// uses up the timeout, and each later file makes only one attempt per collector.
+//
+// A file in doubt stays with its collector, because only that collector knows the outcome. After
+// the cluster's failover_after, the file goes to another collector, flagged as a possible duplicate.
 func (c *transmission) recordFailure(e *link.Error) (since time.Duration, next int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -46,8 +46,8 @@ func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
 	return issue
 }
 
-// withNetworkFault adds the network's lasting fault to the issues. It replaces the issue that says
-// that the node is waiting for its network.
+// withNetworkFault adds an issue if the network has a fault that needs an operator. This issue
+// replaces any earlier issue from networkIssue.
 func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 	fault, found := r.cfg.Network.Fault()
 	if !found {

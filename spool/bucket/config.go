@@ -43,10 +43,10 @@ type Config struct {
 	// default joins the entries with newlines, adds no final newline, and does not escape newlines
 	// in entries. See also Lines.
 	Encode func(entries [][]byte) ([]byte, error)
-	// Write, if set, receives the content of each slice instead of a file in Dir. Calls are
-	// sequential, and each blocks the other slices and Close. After an error it is called again
-	// later with the same name and content. A name can also recur with different content; see
-	// Maker.
+	// Write, if set, receives the content of each time slice, and the Maker publishes no file in
+	// Dir. Calls are sequential, and each blocks the other slices and Close. After an error it is
+	// called again later with the same name and content. A name can also recur with different
+	// content; see Maker.
 	Write func(name string, content []byte) error
 	// Journal makes entries survive a SIGKILL. Put writes each entry to the kernel before it
 	// returns, and the next Open with the same Dir and Prefix recovers unwritten entries. The

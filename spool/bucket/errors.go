@@ -32,5 +32,5 @@ var (
 	ErrJournal = errors.New("journal is damaged")
 )
 
-// ErrName is returned by Parse when a name is invalid bucket file name.
+// ErrName is returned by Parse when a name is not a valid bucket file name.
 var ErrName = errors.New("invalid bucket file name")

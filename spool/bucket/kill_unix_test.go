@@ -66,8 +66,8 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		out := bufio.NewScanner(pipe) // its acknowledged entries
-		// The delay starts at an entry, because a busy machine may take arbitrarily long to start
-		// the child.
+		// The delay before the kill starts when the child has acknowledged a random number of
+		// entries, because a busy machine may take arbitrarily long to start the child.
 		last, delay := 20+rng.IntN(200), time.Duration(rng.IntN(20_000))*time.Microsecond
 		for n := 1; out.Scan(); n++ {
 			acknowledged = append(acknowledged, out.Text())

@@ -17,7 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// newPathFixture returns a world whose script gets the path of the file as $1.
+// newPathFixture returns a fixture whose script gets the path of the file as $1.
 func newPathFixture(t *testing.T, script string) *fixture {
 	t.Helper()
 	w := newFixture(t, script)

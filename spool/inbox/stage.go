@@ -401,8 +401,8 @@ func (s *staging) close() {
 }
 
 // reject keeps or drops the content of an unpublished item, depending on the error. It ignores
-// failures: content that cannot be kept is sent again, and a file that cannot be removed becomes a
-// leftover.
+// failures: content that cannot be kept is sent again, and a stage file that cannot be removed is
+// recorded in index.leftovers.
 func (s *staging) reject(err error) {
 	s.failure = err
 	switch {

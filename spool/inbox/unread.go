@@ -195,8 +195,8 @@ func (u *unread) report() Unread {
 	return out
 }
 
-// encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that a
-// reader that does not return after a restart is detected.
+// encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that,
+// after a restart, the inbox still detects that its reader has stopped taking files.
 func (u *unread) encodeTimes() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(u.last.Load())), uint64(u.keptUp.Load()))
 }
