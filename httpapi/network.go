@@ -74,7 +74,8 @@ type Member struct {
 	Leader  bool   `json:"leader"`
 	// Generation counts the starts of the node.
 	Generation uint64 `json:"generation,omitempty"`
-	// Reason explains why the node does not have its intended role yet.
+	// Reason explains why the node does not have its intended role yet, or describes a problem with
+	// its gossip.
 	Reason string `json:"reason,omitempty"`
 	// Keys are the public names of the node's network keys, the active one first. A node without a
 	// network key does not encrypt.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -36,13 +37,13 @@ func (m *member) members() httpapi.Members {
 	for _, g := range m.pool.Members() {
 		by[g.NodeID] = &httpapi.Member{
 			NodeID: g.NodeID, Name: g.Name, Address: g.Address, HTTP: g.HTTP(), Raft: g.Raft(), State: string(g.State),
-			Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Generation, Keys: keyNames(g.Keys),
+			Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Generation, Keys: keyNames(g.Keys), Reason: g.Reason,
 		}
 	}
 	m.raftRoles(by)
 	for id, reason := range m.peer.Reasons() {
 		if one := by[id]; one != nil {
-			one.Reason = reason
+			one.Reason = strings.TrimSuffix(reason+"; "+one.Reason, "; ")
 		}
 	}
 	out := httpapi.Members{Members: make([]httpapi.Member, 0, len(by))}
