@@ -111,7 +111,7 @@ type PublicKey struct {
 const credentialsLifetime = 30 * 24 * time.Hour
 
 // Issue creates credentials for the client node with the given public key and token. They expire no
-// later than the token, and are backdated by a day to tolerate slow clocks.
+// later than the token. They are valid from 1970, because a peer's clock may be weeks behind.
 //
 // The certificate lists the token's send scopes (see Granted) and collect scopes (see
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
@@ -136,7 +136,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 	}
 	c := Credentials{Certificate: r.sign(leaf{
 		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}},
-		names:   []string{clientID(public) + clientName}, from: now.Add(-24 * time.Hour), until: until,
+		names:   []string{clientID(public) + clientName}, from: validFrom, until: until,
 	}, key)}
 	for _, m := range r.keys {
 		c.Keys = append(c.Keys, PublicKey{m.id.String(), publicBytes(&m.ca.key.PublicKey), m.tokens.Public().(ed25519.PublicKey)})

@@ -57,10 +57,10 @@ func (i *Identity) config(members bool) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		s := i.state.Load()
 		if members {
-			return s.forMembers(tls.RequireAndVerifyClientCert), nil
+			return s.forMembers(tls.RequireAndVerifyClientCert, i.Now), nil
 		}
 		if hello.ServerName == memberName || s.ring == nil {
-			return s.forMembers(tls.VerifyClientCertIfGiven), nil
+			return s.forMembers(tls.VerifyClientCertIfGiven, i.Now), nil
 		}
 		cert := i.certificateFor(hello, s)
 		return &tls.Config{MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, Certificates: []tls.Certificate{*cert}}, nil
@@ -69,9 +69,9 @@ func (i *Identity) config(members bool) *tls.Config {
 
 // forMembers returns the server TLS configuration for connections from other nodes. It disables
 // session tickets, because a resumed session could outlive the network key that authenticated it.
-func (s *state) forMembers(auth tls.ClientAuthType) *tls.Config {
+func (s *state) forMembers(auth tls.ClientAuthType, now func() time.Time) *tls.Config {
 	c := &tls.Config{
-		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, ClientCAs: s.roots, ClientAuth: auth,
+		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, ClientCAs: s.roots, ClientAuth: auth, Time: now,
 	}
 	if s.own != nil {
 		c.Certificates = []tls.Certificate{*s.own}
@@ -115,7 +115,7 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 	}
 	read.left = unlimited
 	if members {
-		return &tlsConn{secured}, nil
+		return &tlsConn{Conn: secured}, nil
 	}
 	return secured, nil // not wrapped, because net/http checks for *tls.Conn
 }
@@ -182,17 +182,23 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 		return nil, err
 	}
 	s := i.state.Load()
-	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: s.roots, ServerName: name}
+	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: s.roots, ServerName: name, Time: i.Now}
 	if name == memberName {
 		config.RootCAs = s.members
 	}
 	if s.own != nil {
-		config.GetClientCertificate = s.clientCertificateFor
+		config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return s.clientCertificateFor(request, i.Now())
+		}
 	}
 	secured := tls.Client(conn, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
 		i.plain.Delete(address)
-		return &tlsConn{secured}, nil
+		dialed := &tlsConn{Conn: secured}
+		if name == memberName && s.own != nil {
+			dialed.onExpired = func() { i.ownCertificateExpired(s.own.Leaf) }
+		}
+		return dialed, nil
 	}
 	_ = conn.Close() // no data was sent on it
 	if !speaksPlain(err) {
@@ -207,8 +213,8 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 
 // clientCertificateFor returns the certificate to present when a server requests one. A client node
 // omits a certificate that would be rejected, so that it can still use its token to get a new one.
-func (s *state) clientCertificateFor(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if s.ring == nil && (time.Now().After(s.own.Leaf.NotAfter) || request.SupportsCertificate(s.own) != nil) {
+func (s *state) clientCertificateFor(request *tls.CertificateRequestInfo, now time.Time) (*tls.Certificate, error) {
+	if s.ring == nil && (now.After(s.own.Leaf.NotAfter) || request.SupportsCertificate(s.own) != nil) {
 		return new(tls.Certificate), nil
 	}
 	return s.own, nil
@@ -224,10 +230,16 @@ func speaksPlain(err error) bool {
 // tlsConn is a TLS connection whose Close does not wait the five seconds that crypto/tls allows a
 // stalled peer. Its Read translates certificate rejections, which in TLS 1.3 arrive after the
 // handshake.
-type tlsConn struct{ *tls.Conn }
+type tlsConn struct {
+	*tls.Conn
+	onExpired func() // if not nil, called when the peer rejects this node's certificate as expired
+}
 
 func (q *tlsConn) Read(p []byte) (int, error) {
 	n, err := q.Conn.Read(p)
+	if q.onExpired != nil && isExpiryAlert(err) {
+		q.onExpired()
+	}
 	return n, translateTLSError(err)
 }
 
@@ -258,6 +270,8 @@ func translateTLSError(err error) error {
 		return errOtherNode
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Errorf("%w: %w", ErrEnded, invalid) // shows only the current time and a validity date
+	case isExpiryAlert(err):
+		return fmt.Errorf("%w; the clock of this node shows %s", errOwnExpired, formatTime(time.Now()))
 	case errors.As(err, &remote) && remote.Op == "remote error":
 		return fmt.Errorf("%w, or does not trust this node's network key; all members need the same key file: %w", ErrOtherKey, err)
 	case err != nil && strings.Contains(err.Error(), "x509: "): // crypto/tls keeps only the text of a parse error

@@ -279,7 +279,7 @@ func (g *Guard) checkTrust(conn net.Conn) error {
 // removes a partial file.
 func (g *Guard) MayGoOn(conn net.Conn) bool {
 	if cert := clientCertificate(conn); cert != nil {
-		return !time.Now().After(cert.NotAfter)
+		return !g.Now().After(cert.NotAfter)
 	}
 	_, cut := conn.(*trackedConn)
 	return cut || g.Rules().Plain || g.IsPlainFrom(conn.RemoteAddr().String())

@@ -1,7 +1,6 @@
 package keyring
 
 import (
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"slices"
@@ -21,6 +20,7 @@ type Identity struct {
 	state        atomic.Pointer[state]
 	hosts        Hosts
 	operatorCert atomic.Pointer[tls.Certificate] // the operator's certificate, or nil
+	memberTime   atomic.Pointer[clockReading]    // nil on a member, and until a member has responded
 	plain        sync.Map                        // address → time of the fallback to plaintext
 }
 
@@ -62,13 +62,20 @@ func (i *Identity) Use(ring *Ring) {
 // Ring returns the network keys, or nil for a token holder.
 func (i *Identity) Ring() *Ring { return i.state.Load().ring }
 
-// CheckToken verifies a token that a client presented. It does not check for revocation. It returns
-// ErrToken, ErrTokenKey or ErrTokenExpired.
+// CheckToken verifies a token that a client presented, or the result of [ShortToken] for a token that
+// was verified before. It does not check for revocation. It returns ErrToken, ErrTokenKey,
+// ErrTokenExpired or ErrShortToken.
 func (i *Identity) CheckToken(text string, now time.Time) (Token, error) {
 	s := i.state.Load()
-	sum := sha256.Sum256([]byte(text))
+	sum, short := parseShortToken(text)
+	if !short {
+		sum = digestOf(text)
+	}
 	if t, known := s.verified.get(sum); known && now.Before(t.Expires.Add(clockLeeway)) {
 		return t, nil
+	}
+	if short {
+		return Token{}, ErrShortToken
 	}
 	t, err := s.tokens.check(text, now)
 	if err == nil {

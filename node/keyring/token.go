@@ -23,6 +23,8 @@ var (
 	ErrTokenKey = errors.New("the token belongs to another network, or the network key that signed it was removed")
 	// ErrTokenExpired is returned for an expired token.
 	ErrTokenExpired = errors.New("the token has expired")
+	// ErrShortToken is returned for the short form of a token that is not in the cache or has expired.
+	ErrShortToken = errors.New("the short form of the token is unknown; send the whole token")
 )
 
 // The scopes of a token. ScopeSend and ScopeCollect are followed by a cluster name, or by * for all

@@ -1,7 +1,6 @@
 package keyring
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"testing"
@@ -36,7 +35,7 @@ func TestThreatCachedTokenStillExpires(t *testing.T) {
 func TestTokenCacheIsBounded(t *testing.T) {
 	var c tokenCache
 	for n := range uint64(maxCachedTokens + 10) {
-		c.put(sha256.Sum256(binary.BigEndian.AppendUint64(nil, n)), Token{})
+		c.put(digestOf(string(binary.BigEndian.AppendUint64(nil, n))), Token{})
 	}
 	if len(c.by) > maxCachedTokens {
 		t.Errorf("%d tokens are cached, want at most %d", len(c.by), maxCachedTokens)
@@ -53,4 +52,28 @@ func BenchmarkCheckToken(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+func TestThreatShortTokenWorksOnlyWhileItsTokenDoes(t *testing.T) {
+	now := time.Now()
+	ring := NewRing(fixedKey(1))
+	i := NewMember(ring, Hosts{})
+	token := Token{Scopes: []string{ScopeRead}, Made: now, Expires: now.Add(time.Hour)}
+	text := ring.Sign(&token, KeyID{})
+	wantRejected := func(when, short string, at time.Time) {
+		t.Helper()
+		if _, err := i.CheckToken(short, at); !errors.Is(err, ErrShortToken) {
+			t.Errorf("%s: got %v, want ErrShortToken", when, err)
+		}
+	}
+	wantRejected("before the token was presented", ShortToken(text), now)
+	_, _ = i.CheckToken(text, now)
+	_, _ = i.CheckToken(text+"A", now)
+	if got, err := i.CheckToken(ShortToken(text), now); err != nil || got.ID != token.ID { // revocation uses the id
+		t.Errorf("got %+v, %v", got, err)
+	}
+	wantRejected("a tampered token", ShortToken(text+"A"), now)
+	wantRejected("after the expiry", ShortToken(text), now.Add(time.Hour+clockLeeway))
+	i.Use(NewRing(fixedKey(2)))
+	wantRejected("after its network key was removed", ShortToken(text), now)
 }
