@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Dial opens a TCP connection to host:port.
@@ -19,6 +20,11 @@ type Access struct {
 	Secure func(ctx context.Context, address string, dial Dial) (net.Conn, error)
 	// Token returns the token to send with each request to address, or "".
 	Token func(address string) string
+	// ShortToken returns a short form of a token, which a member accepts once it has seen the token.
+	// Nil means that the token is always sent in full.
+	ShortToken func(token string) string
+	// OnMemberTime, if not nil, is called with the time in each response from an authenticated member.
+	OnMemberTime func(time.Time)
 	// MayGoOn reports whether a connection from Secure may be reused. Nil allows all reuse.
 	MayGoOn func(net.Conn) bool
 }
@@ -32,11 +38,17 @@ func (a Access) Check(conn net.Conn) {
 }
 
 // Authorize adds the token to a request that will be encrypted.
-func (a Access) Authorize(req *http.Request) {
+func (a Access) Authorize(req *http.Request) { a.authorize(req, false) }
+
+// authorize is like Authorize. If short is set, it prefers the short form of the token.
+func (a Access) authorize(req *http.Request, short bool) {
 	if a.Token == nil || req.URL.Scheme != "https" {
 		return
 	}
 	if token := a.Token(req.URL.Host); token != "" {
+		if short && a.ShortToken != nil {
+			token = a.ShortToken(token)
+		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 }

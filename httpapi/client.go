@@ -1,24 +1,28 @@
 package httpapi
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 )
 
 const (
-	clientDialTimeout = 3 * time.Second
-	responseTimeout   = 30 * time.Second // in addition to any wait that the request specifies
+	// The limits on a LAN for the TCP handshake and for unacknowledged data. Package dial lengthens
+	// them on a slow link. A node retries and has other peers, but a command gets only one attempt.
+	peerDialTimeout, peerStall       = 3 * time.Second, 8 * time.Second
+	commandDialTimeout, commandStall = 10 * time.Second, 30 * time.Second
+	// responseTimeout is how long a node may process a request, in addition to any wait that the
+	// request specifies.
+	responseTimeout = 30 * time.Second
+	// distantWaitSlack is added to a wait if the node is distant. The response may then be retransmitted
+	// several times, or wait in the link's queue.
+	distantWaitSlack = 20 * time.Second
 	// continueTimeout is how long a snapshot upload waits for 100 Continue. The node may have to find
 	// its leader first.
 	continueTimeout = 10 * time.Second
@@ -31,7 +35,8 @@ const (
 )
 
 // Client calls the admin API of one node. Its methods are safe for concurrent use and block until
-// the response arrives or the context ends.
+// the response arrives or the context ends. A request times out only if it makes no progress, so it
+// may take any time on a slow link.
 //
 // Errors: a rejected request returns a *[Problem], which errors.Is matches with its sentinel
 // (ErrNotFound, ErrStaticNetwork, …). No response is ErrNoNode. A response that does not come from
@@ -39,9 +44,10 @@ const (
 // ErrNoQuorum or a context that ended during the call, the change may or may not have been made.
 // The request may be retried.
 type Client struct {
-	base   string // scheme and host, without a trailing slash
-	http   *http.Client
-	access Access
+	base     string // scheme and host, without a trailing slash
+	hostPort string // the address as it is dialed
+	http     *http.Client
+	access   Access
 }
 
 // DefaultPort is the default port of a node's admin API.
@@ -54,6 +60,17 @@ func NewClient(addr string) (*Client, error) { return NewClientWith(Access{}, ad
 // NewClientWith is like NewClient, for a node that may require authentication. If access.Secure is
 // set, an address without a scheme uses https.
 func NewClientWith(access Access, addr string) (*Client, error) {
+	return newClient(DialConfig{Timeout: commandDialTimeout, Stall: commandStall, Access: access}, addr)
+}
+
+// NewPeerClient is like NewClientWith, for the requests of a node. It gives up sooner on a peer that
+// is unreachable, because the node can retry or use another peer.
+func NewPeerClient(access Access, addr string) (*Client, error) {
+	return newClient(DialConfig{Timeout: peerDialTimeout, Stall: peerStall, Access: access}, addr)
+}
+
+func newClient(cfg DialConfig, addr string) (*Client, error) {
+	access := cfg.Access
 	if !strings.Contains(addr, "://") {
 		scheme := "http://"
 		if access.Secure != nil {
@@ -68,9 +85,11 @@ func NewClientWith(access Access, addr string) (*Client, error) {
 	if u.Scheme != "http" && (u.Scheme != "https" || access.Secure == nil) || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
 		return nil, fmt.Errorf("invalid node address %q: want http://host:port", addr)
 	}
-	transport := NewTransport(DialConfig{Timeout: clientDialTimeout, Stall: responseTimeout, MaxIdle: 8, Expect: continueTimeout, Access: access})
+	cfg.MaxIdle, cfg.Expect = 8, continueTimeout
+	transport := NewTransport(cfg)
 	transport.DisableCompression = false // tables compress well
-	return &Client{u.Scheme + "://" + u.Host, &http.Client{
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	return &Client{u.Scheme + "://" + u.Host, net.JoinHostPort(u.Hostname(), port), &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, access}, nil
@@ -122,12 +141,15 @@ func (c *Client) Spools(ctx context.Context) (Spools, error) {
 // Clusters returns ErrBusy if too many requests are already waiting. Ask another node or retry
 // later.
 func (c *Client) Clusters(ctx context.Context, index uint64, wait time.Duration) (Clusters, error) {
-	path := "/v1/clusters"
-	if wait > 0 {
-		path = fmt.Sprintf("%s?index=%d&wait=%s", path, index, wait)
-	}
 	var out Clusters
-	return out, c.call(ctx, http.MethodGet, path, nil, &out, wait)
+	return out, c.call(ctx, http.MethodGet, clustersPath(index, wait), nil, &out, wait+wait/16)
+}
+
+func clustersPath(index uint64, wait time.Duration) string {
+	if wait <= 0 {
+		return "/v1/clusters"
+	}
+	return fmt.Sprintf("/v1/clusters?index=%d&wait=%s", index, wait)
 }
 
 // Cluster returns the named cluster, or ErrNotFound.
@@ -152,85 +174,4 @@ func post[T any](ctx context.Context, c *Client, path string, in any) (T, error)
 // change sends a request with the optional body in, and ignores the body of a successful response.
 func (c *Client) change(ctx context.Context, method, path string, in any) error {
 	return c.call(ctx, method, path, in, nil, 0)
-}
-
-// call sends one request and decodes a 2xx response into out, unless out is nil.
-func (c *Client) call(ctx context.Context, method, path string, in, out any, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait+responseTimeout)
-	defer cancel()
-	var body io.Reader
-	if in != nil {
-		b, err := json.Marshal(in)
-		if err != nil {
-			return fmt.Errorf("encode request: %w", err)
-		}
-		body = bytes.NewReader(b)
-	}
-	resp, err := c.do(ctx, method, path, body, "application/json")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	var read bytes.Buffer
-	if err := copyBounded(&read, resp.Body, maxResponseBytes); err != nil {
-		return fmt.Errorf("%s %s at %s: read response: %w", method, path, c.base, err)
-	}
-	data := read.Bytes()
-	if resp.StatusCode == http.StatusInternalServerError && len(data) == 0 {
-		return fmt.Errorf("%s %s at %s: %w", method, path, c.base, errEmpty500)
-	}
-	if resp.StatusCode/100 != 2 {
-		return ReadProblem(resp.StatusCode, resp.Header, data)
-	}
-	if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && method != http.MethodGet {
-		TellIndex(ctx, index)
-	}
-	if out == nil {
-		return nil
-	}
-	if err := json.Unmarshal(data, out); err != nil {
-		return fmt.Errorf("%s %s at %s: %w: %w", method, path, c.base, ErrForeign, err)
-	}
-	return nil
-}
-
-// do sends one request with an optional body of type typ. The caller closes the response body.
-func (c *Client) do(ctx context.Context, method, path string, body io.Reader, typ string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case body != nil && typ == typeSnapshot:
-		req.Header.Set("Content-Type", typ)
-		req.Header.Set("Expect", "100-continue") // avoids sending the body of a rejected request
-	case body != nil:
-		req.Header.Set("Content-Type", typ)
-	}
-	markForwarded(req)
-	c.access.Authorize(req)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		// The url.Error around it would repeat the method and the address.
-		if u, ok := errors.AsType[*url.Error](err); ok {
-			err = u.Err
-		}
-		if ctx.Err() != nil {
-			return nil, &requestError{addr: c.base, cause: err}
-		}
-		return nil, &requestError{addr: c.base, cause: err, unreachable: true}
-	}
-	return resp, nil
-}
-
-// errResponseTooLarge is returned when a response exceeds its size limit.
-var errResponseTooLarge = errors.New("the response is too large")
-
-// copyBounded copies r to w. It returns errResponseTooLarge if r has more than limit bytes.
-func copyBounded(w io.Writer, r io.Reader, limit int64) error {
-	n, err := io.Copy(w, io.LimitReader(r, limit+1))
-	if err == nil && n > limit {
-		err = errResponseTooLarge
-	}
-	return err
 }

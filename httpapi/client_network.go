@@ -109,12 +109,8 @@ func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (s
 	if err != nil {
 		return "", err
 	}
-	for name, cluster := range table.Clusters {
-		for _, m := range cluster.Collectors {
-			if m.ID == id {
-				return collectorPath(name, id), nil
-			}
-		}
+	if name, _, listed := table.collector(id); listed {
+		return collectorPath(name, id), nil
 	}
 	return "", fmt.Errorf("collector %q: %w", id, ErrNotFound)
 }
@@ -128,9 +124,9 @@ func (c *Client) ClustersConsistent(ctx context.Context) (Clusters, error) {
 // ConsistentIndex returns the index of the table that has every change
 // acknowledged so far.
 func (c *Client) ConsistentIndex(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	ctx, cancel := c.withTimeout(ctx, 0)
 	defer cancel()
-	resp, err := c.do(ctx, http.MethodHead, "/v1/clusters?consistent", nil, "")
+	resp, err := c.do(ctx, clientRequest{method: http.MethodHead, path: "/v1/clusters?consistent"})
 	if err != nil {
 		return 0, err
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -52,22 +54,36 @@ func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if r.Method == http.MethodHead { // ConsistentIndex needs only the index
+		setIndex(w, table.Index)
+		return writeTable(w, r, nil)
+	}
+	encoded, err := a.encodeVisible(r, table, wait > 0)
+	if err != nil {
+		return err
+	}
+	setIndex(w, table.Index)
+	if a.cfg.Network != nil {
+		w.Header().Set(headerTag, encoded.tag())
+	}
+	encoded.write(w, r)
+	return nil
+}
+
+// encodeVisible encodes the part of the table that the caller may see. If share is set, callers that
+// may see everything get the same encoding for a short time.
+func (a *admin) encodeVisible(r *http.Request, table Clusters, share bool) (*encodedTable, error) {
 	if table.Clusters == nil {
 		table.Clusters = map[string]Cluster{}
 	}
 	table, restricted, err := a.visible(r, table)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	setIndex(w, table.Index)
-	if wait == 0 || restricted {
-		return writeTable(w, r, table)
+	if restricted || !share {
+		return encodeTable(table)
 	}
-	encoded, err := a.shared.get(table)
-	if err == nil {
-		encoded.write(w, r)
-	}
-	return err
+	return a.shared.get(table)
 }
 
 // await returns the table once its index exceeds index or wait expires. It returns ErrBusy if it
@@ -157,6 +173,7 @@ func (a *admin) cluster(w http.ResponseWriter, r *http.Request) error {
 type encodedTable struct {
 	plain   []byte
 	gzipped func() []byte // nil below minGzip
+	tag     func() string // a short digest of plain
 }
 
 func encodeTable(v any) (*encodedTable, error) {
@@ -164,7 +181,10 @@ func encodeTable(v any) (*encodedTable, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &encodedTable{plain: plain}
+	a := &encodedTable{plain: plain, tag: sync.OnceValue(func() string {
+		sum := sha256.Sum256(plain)
+		return base64.RawURLEncoding.EncodeToString(sum[:9])
+	})}
 	if len(plain) >= minGzip {
 		a.gzipped = sync.OnceValue(func() []byte { return compress(plain) })
 	}

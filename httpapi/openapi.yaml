@@ -295,8 +295,31 @@ paths:
       responses:
         '200':
           description: The table, limited to the clusters that the token may see
-          headers: { Relay-Index: { $ref: '#/components/headers/Relay-Index' } }
+          headers:
+            Relay-Index: { $ref: '#/components/headers/Relay-Index' }
+            Relay-Tag: { schema: { type: string }, description: 'A digest of the body, for `POST /v1/watch`. Older nodes and static networks omit it' }
           content: { application/json: { schema: { $ref: '#/components/schemas/Clusters' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/watch:
+    post:
+      operationId: watchClusters
+      tags: [network]
+      x-right: follow
+      summary: Send heartbeats and wait for a change of the table, in few bytes. Client nodes use this request
+      parameters:
+        - { name: index, in: query, schema: { type: integer, format: int64, minimum: 0 }, description: Index of the caller's table. A node with an older table records no heartbeats }
+        - { name: tag, in: query, schema: { type: string }, description: The `Relay-Tag` of the caller's table }
+        - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'Maximum time to wait, up to 5m' }
+        - { name: alive, in: query, schema: { type: string }, description: 'Up to 100 ids of registered collectors of the calling client node, separated by commas. Each needs the same rights as its registration' }
+        - { name: every, in: query, schema: { type: string, example: 60s }, description: The heartbeat interval of these collectors }
+      responses:
+        '200':
+          description: The table, which differs from the caller's
+          headers:
+            Relay-Index: { $ref: '#/components/headers/Relay-Index' }
+            Relay-Tag: { schema: { type: string }, description: A digest of the body }
+          content: { application/json: { schema: { $ref: '#/components/schemas/Clusters' } } }
+        '204': { description: The table has not changed }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters/{name}:
     get:
@@ -854,6 +877,7 @@ components:
         clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
         revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
+        keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
     CollectorChange:
       description: 'The body of PUT /v1/clusters/{name}/collectors/{id}. A `ClusterCollector` from the table is accepted too.'
       type: object
@@ -981,7 +1005,7 @@ components:
         role: { $ref: '#/components/schemas/Role' }
         leader: { type: boolean }
         generation: { type: integer, format: int64, description: 'Counts the starts of the node.' }
-        reason: { type: string, description: 'Explains why the node does not have its intended role yet.' }
+        reason: { type: string, description: 'Explains why the node does not have its intended role yet, or describes a problem with its gossip.' }
         keys: { type: array, items: { type: string }, description: 'The public names of the node''s network keys, the active one first. A node without a network key does not encrypt.' }
     Members:
       description: 'The response to GET /v1/members.'

@@ -68,7 +68,7 @@ func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) erro
 	if r.Method == http.MethodPost {
 		body = r.Body
 	}
-	resp, err := c.do(r.Context(), r.Method, r.URL.RequestURI(), body, "application/json")
+	resp, err := c.do(r.Context(), clientRequest{method: r.Method, path: r.URL.RequestURI(), body: body, contentType: "application/json"})
 	if err != nil {
 		return problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
 	}

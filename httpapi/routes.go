@@ -59,6 +59,7 @@ func (a *admin) routes() []route {
 		{"POST", "/v1/queues/drop?node", RightOperate, a.proxyByNode(a.dropQueue)},
 
 		{"GET", "/v1/clusters?index&wait&consistent", RightFollow, a.clusters},
+		{"POST", pathWatch + "?index&tag&wait&alive&every", RightFollow, a.withNetwork(a.watch)},
 		{"GET", "/v1/clusters/{name}", RightFollow, a.cluster},
 		{"PUT", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.putCluster)},
 		{"DELETE", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.deleteCluster)},

@@ -102,7 +102,7 @@ func (n *trackedReader) Read(p []byte) (int, error) {
 // SaveSnapshot copies the network's state to w and detects truncation. After an error, the caller
 // must discard what was written. Only ctx limits the total duration.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	resp, err := c.do(ctx, http.MethodGet, pathSnapshot, nil, typeSnapshot)
+	resp, err := c.do(ctx, clientRequest{method: http.MethodGet, path: pathSnapshot})
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (c *Client) RestoreSnapshot(ctx context.Context, r io.Reader, force bool) e
 	if force {
 		path += "?force"
 	}
-	resp, err := c.do(ctx, http.MethodPut, path, r, typeSnapshot)
+	resp, err := c.do(ctx, clientRequest{method: http.MethodPut, path: path, body: r, contentType: typeSnapshot})
 	if err != nil {
 		return err
 	}

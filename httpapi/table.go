@@ -19,6 +19,7 @@ type Clusters struct {
 	Clusters  map[string]Cluster `json:"clusters"`
 	Revoked   []string           `json:"revoked,omitempty"`    // ids of revoked tokens, sorted
 	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows a leader; omitted in a static network
+	Keys      []string           `json:"keys,omitempty"`       // public names of a member's network keys, the active one first
 	Absents   uint64             `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
 }
 

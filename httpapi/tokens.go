@@ -140,7 +140,7 @@ func (a *admin) logRejectedToken(r *http.Request, p Problem) {
 
 // CA returns, as PEM, the CA certificates of a network that has a network key.
 func (c *Client) CA(ctx context.Context) ([]byte, error) {
-	resp, err := c.do(ctx, http.MethodGet, pathCA, nil, "")
+	resp, err := c.do(ctx, clientRequest{method: http.MethodGet, path: pathCA})
 	if err != nil {
 		return nil, err
 	}

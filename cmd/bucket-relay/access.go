@@ -77,6 +77,7 @@ func onlyCollectorsOf(cluster string, a httpapi.Access) httpapi.Access {
 func tokenAccess(text string, identity *keyring.Identity, certErr error, revoked func(token string) bool) httpapi.Access {
 	guard := keyring.NewGuard(identity, keyring.Rules{}, revoked, slog.New(slog.DiscardHandler))
 	return httpapi.Access{
+		OnMemberTime: identity.SetMemberTime,
 		Token: func(address string) string {
 			if node, _ := httpapi.CutAddress(address); node != "" {
 				return ""

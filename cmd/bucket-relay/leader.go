@@ -75,9 +75,9 @@ func leaderOf(ctx context.Context, c *httpapi.Client) (httpapi.Member, error) {
 // awaitLeader polls the node until it reports a leader that satisfies wanted. The node may learn of
 // the new leader shortly after the transfer has completed.
 func awaitLeader(ctx context.Context, c *httpapi.Client, wanted func(httpapi.Member) bool) (seen httpapi.Member, err error) {
-	ctx, cancel := context.WithTimeout(ctx, transferWait)
+	limit, cancel := context.WithTimeout(ctx, transferWait) // a request on a slow link may outlast it
 	defer cancel()
-	err = pollUntil(ctx, func() (bool, error) {
+	err = pollUntil(limit, func() (bool, error) {
 		now, err := leaderOf(ctx, c)
 		if err == nil {
 			seen = now

@@ -125,11 +125,11 @@ func tokenOf(r *http.Request) string {
 func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token, err error) {
 	from := peerOf(r.Context())
 	if text != "" {
-		token, err = c.guard.CheckToken(text, time.Now())
+		token, err = c.guard.CheckToken(text, c.guard.Now())
 		from.token = token
 		return token, err
 	}
-	if token, err = keyring.Granted(r.TLS, time.Now()); err != nil {
+	if token, err = keyring.Granted(r.TLS, c.guard.Now()); err != nil {
 		from.abort() // the next connection will present a renewed certificate
 	}
 	return token, err
@@ -161,8 +161,8 @@ func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
 	if c.guard.Who(r.TLS) != (keyring.Peer{}) {
 		return false
 	}
-	_, err := c.guard.CheckToken(tokenOf(r), time.Now())
-	return errors.Is(err, keyring.ErrTokenKey) || tokenOf(r) == ""
+	_, err := c.guard.CheckToken(tokenOf(r), c.guard.Now())
+	return errors.Is(err, keyring.ErrTokenKey) || errors.Is(err, keyring.ErrShortToken) || tokenOf(r) == ""
 }
 
 // AuthorizeForward decides whether the node may forward the change that the request of ctx asks for

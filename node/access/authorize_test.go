@@ -32,6 +32,7 @@ type emptyNetwork struct{}
 func (emptyNetwork) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
 func (emptyNetwork) IsRevoked(string) bool               { return false }
 func (emptyNetwork) TokenScopes(string) []string         { return nil }
+func (emptyNetwork) Reconnect()                          {}
 func (emptyNetwork) TellKeys()                           {}
 
 // mustOpenMember returns the Control of a node with a network key.

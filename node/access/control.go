@@ -52,6 +52,8 @@ type Network interface {
 	TokenScopes(tokenID string) []string
 	// TellKeys announces the ids of the node's network keys to the other members.
 	TellKeys()
+	// Reconnect ends the backoffs of requests to the network, and repeats them with the current credentials.
+	Reconnect()
 }
 
 // Control holds a node's credentials, and authorizes and tracks its requests. Safe for concurrent use.
@@ -140,6 +142,7 @@ func (c *Control) Reload(next Settings) {
 		c.client.setToken(string(next.Security.Token))
 		c.guard.SetRules(next.rules())
 	}
+	c.network.Reconnect()
 }
 
 // TokenLoop renews the token for local commands and aborts requests that use a revoked token, until

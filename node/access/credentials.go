@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,11 +21,13 @@ import (
 
 const (
 	// renewalInterval is how often a client node renews its certificate, which is valid for a month.
-	// The node thus learns of a new network key long before the old one is removed.
-	renewalInterval = time.Hour
-	// The bounds of the backoff after a failed renewal.
+	renewalInterval = 24 * time.Hour
+	// keyCheckInterval is how often the node renews earlier unless it knows that the network keys are
+	// unchanged. It thus learns of a new network key long before the old one is removed.
+	keyCheckInterval = time.Hour
+	// The bounds of the backoff after a failed renewal. It ends early when a server is reachable again.
 	minBackoff = 100 * time.Millisecond
-	maxBackoff = 30 * time.Second
+	maxBackoff = 15 * time.Minute
 )
 
 // clientCredentials is what a client node of a closed network holds instead of the network key: a
@@ -70,7 +73,7 @@ type clientFile struct {
 func openClientCredentials(c Config) (*clientCredentials, error) {
 	cc := &clientCredentials{
 		Identity: new(keyring.Identity), file: filepath.Join(c.DataDir, datadir.ClientFile), log: c.Logger.With("component", "security"),
-		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no member has responded yet"),
+		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
 	}
 	raw, err := os.ReadFile(cc.file)
 	var saved clientFile
@@ -129,7 +132,7 @@ func (cc *clientCredentials) tokenFor(address string) string {
 
 // certificateErr returns why the node has no valid certificate, or nil if it has one.
 func (cc *clientCredentials) certificateErr() error {
-	if cc.HasCertificate(time.Now()) {
+	if cc.HasCertificate(cc.Now()) {
 		return nil
 	}
 	cc.mu.Lock()
@@ -157,10 +160,21 @@ func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) 
 	return nil
 }
 
+// hasKeys reports whether the credentials were issued with exactly these network keys.
+func (cc *clientCredentials) hasKeys(ids []string) bool {
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	return slices.EqualFunc(cc.issued.Keys, ids, func(k keyring.PublicKey, id string) bool { return k.ID == id })
+}
+
 // Servers sends requests to the servers of a client node.
 type Servers interface {
 	// AtServer calls do with a client for one of the servers.
 	AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error
+	// ServerKeys returns the ids of a server's network keys, or nil if they are unknown.
+	ServerKeys() []string
+	// Resumed returns a channel that is closed when failed requests are worth retrying at once.
+	Resumed() <-chan struct{}
 }
 
 // CertificateLoop renews the certificate of a client node until ctx ends. On other nodes it returns
@@ -169,23 +183,58 @@ func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 	if c.client == nil {
 		return
 	}
-	backoff := minBackoff
-	for {
-		wait := renewalInterval
-		if err := servers.AtServer(ctx, c.client.renew); err != nil {
-			wait, backoff = backoff, min(2*backoff, maxBackoff)
-		} else {
-			backoff = minBackoff
-			c.guard.Cut() // close connections authenticated by a removed network key
+	for ctx.Err() == nil {
+		had := c.client.certificateErr() == nil
+		if !c.client.renewWithRetries(ctx, servers) {
+			return
 		}
-		timer := time.NewTimer(wait)
+		c.guard.Cut() // close connections authenticated by a removed network key
+		if !had {
+			c.network.Reconnect() // heartbeats need a connection that presents the certificate
+		}
+		c.client.awaitRenewal(ctx, servers)
+	}
+}
+
+// renewWithRetries renews the certificate. It returns false if ctx ends first.
+func (cc *clientCredentials) renewWithRetries(ctx context.Context, servers Servers) bool {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		resumed := servers.Resumed()
+		if servers.AtServer(ctx, cc.renew) == nil {
+			return true
+		}
 		select {
 		case <-ctx.Done():
-			timer.Stop()
+			return false
+		case <-cc.tokenChanged:
+			backoff = minBackoff
+		case <-resumed:
+			backoff = minBackoff
+		case <-time.After(backoff):
+		}
+	}
+}
+
+// awaitRenewal returns when the next renewal is due, or when ctx ends.
+func (cc *clientCredentials) awaitRenewal(ctx context.Context, servers Servers) {
+	renewed := cc.Now() // not the monotonic clock, which stops while the machine is suspended
+	check := time.NewTicker(keyCheckInterval)
+	defer check.Stop()
+	for {
+		resumed := servers.Resumed()
+		if cc.Now().Sub(renewed).Abs() >= renewalInterval {
 			return
-		case <-c.client.tokenChanged:
-			timer.Stop()
-		case <-timer.C:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-cc.tokenChanged:
+			return
+		case <-resumed: // a member may have corrected the time
+		case <-check.C:
+			if !cc.hasKeys(servers.ServerKeys()) {
+				return
+			}
 		}
 	}
 }

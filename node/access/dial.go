@@ -17,7 +17,7 @@ func (c *Control) Outgoing() httpapi.Access {
 	}
 	out := httpapi.Access{Secure: c.dialNode, MayGoOn: c.guard.MayGoOn}
 	if c.client != nil {
-		out.Token = c.client.tokenFor
+		out.Token, out.ShortToken, out.OnMemberTime = c.client.tokenFor, keyring.ShortToken, c.client.SetMemberTime
 	}
 	return out
 }

@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
@@ -38,8 +37,12 @@ func peerOf(ctx context.Context) *peer {
 // abort closes the connection immediately, without the TLS shutdown.
 func (p *peer) abort() {
 	conn := p.Conn
-	if secured, ok := conn.(*tls.Conn); ok {
-		conn = secured.NetConn()
+	for {
+		wrapper, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			break
+		}
+		conn = wrapper.NetConn()
 	}
 	if conn != nil {
 		_ = conn.Close() // pending reads and writes get an error

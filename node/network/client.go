@@ -37,13 +37,25 @@ type client struct {
 
 // openClient starts to follow the table.
 func openClient(s deps) *client {
-	ctx, stop := context.WithCancel(context.Background())
+	c := newClient(s)
+	c.start()
+	return c
+}
+
+func newClient(s deps) *client {
 	s.log = s.log.With("component", "network")
-	c := &client{deps: s, stop: stop, legacy: map[string]bool{}, missing: map[fsm.CollectorID]time.Time{}}
+	c := &client{deps: s, legacy: map[string]bool{}, missing: map[fsm.CollectorID]time.Time{}}
 	c.follower = newFollower(s, c.servers, c.checkNetwork)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, c.setNative
-	c.wg.Go(func() { c.follower.follow(ctx, func() bool { return true }) })
+	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
+	c.follower.watcher = &watcher{beats: s.beats}
 	return c
+}
+
+func (c *client) start() {
+	ctx, stop := context.WithCancel(context.Background())
+	c.stop = stop
+	c.wg.Go(func() { c.follower.follow(ctx, func() bool { return true }) })
 }
 
 func (c *client) close() {
@@ -84,9 +96,7 @@ func (c *client) pollLegacy(ctx context.Context, server *httpapi.Client) error {
 		return fmt.Errorf("%s: %w; this node belongs to network %s; to switch to another network, remove %s and %s from data_dir",
 			server.Addr(), httpapi.ErrForeign, own, datadir.IdentityFile, datadir.TableFile)
 	}
-	asking, cancel := context.WithTimeout(ctx, followResponseTime)
-	defer cancel()
-	clusters, err := server.LegacyClusters(asking)
+	clusters, err := server.LegacyClusters(ctx)
 	if err != nil {
 		return err
 	}
@@ -179,7 +189,7 @@ func sameCollectors(a, b fsm.Table) bool {
 // PutCollector implements registry. It uses the first server that responds.
 func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	var out httpapi.Registered
-	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
+	err := c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
 		if legacy {
 			out, err = server.Register(ctx, httpapi.LegacyRegistration{Cluster: cluster, ID: id, Address: reg.Address, Port: reg.Port})
 			out.Index = 0 // a legacy server has no index; the next poll shows the change
@@ -235,14 +245,12 @@ func isTaken(ctx context.Context, address string) bool {
 func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
 	for _, r := range all {
-		ctx, cancel := context.WithTimeout(ctx, registerTime)
 		err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 			if legacy {
 				return server.Remove(ctx, string(r.effective.ID))
 			}
 			return server.DeleteCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID))
 		})
-		cancel()
 		if !errors.Is(err, httpapi.ErrNotFound) {
 			errs = append(errs, err)
 		}
@@ -251,15 +259,22 @@ func (c *client) unregister(ctx context.Context, all []*registrar) error {
 }
 
 // AtServer calls do with each server of a client node in turn, until a call succeeds or a server
-// rejects the request.
+// rejects the request. During a long outage it returns the cause without calling do; see Resumed.
 func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error {
 	_, c := n.parts()
 	if c == nil {
 		return errStarting
 	}
-	ctx, cancel := context.WithTimeout(ctx, registerTime)
-	defer cancel()
-	return c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
+	return c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
+}
+
+// unlessOffline is like anyServer, for a request that is retried forever. During a long outage it
+// sends nothing, because the follower's attempts are enough to notice its end.
+func (c *client) unlessOffline(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
+	if err := c.follower.outage.Load(); err != nil {
+		return *err
+	}
+	return c.anyServer(ctx, do)
 }
 
 // anyServer calls do with the server that responded last, then with the others, until a call
@@ -283,8 +298,8 @@ func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, ser
 	return shorten(errors.Join(errs...))
 }
 
-// atServer calls do with one server. It divides the time until ctx's deadline among the remaining
-// servers, so that an unresponsive server cannot use all of it.
+// atServer calls do with one server. If ctx has a deadline, atServer divides the time among the
+// remaining servers, so that an unresponsive server cannot use all of it.
 func (c *client) atServer(ctx context.Context, addr string, left int,
 	do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
 	server, err := c.clients.get(addr)
@@ -299,7 +314,7 @@ func (c *client) atServer(ctx context.Context, addr string, left int,
 	c.mu.Lock()
 	legacy := c.legacy[server.Addr()]
 	c.mu.Unlock()
-	return do(ctx, server, legacy)
+	return do(httpapi.WithResponseTime(ctx, responseTime), server, legacy)
 }
 
 // ordered returns the servers, starting with the server that responded last.

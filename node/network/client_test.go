@@ -35,7 +35,8 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 		cfg.Network.Servers = append(cfg.Network.Servers, s.url)
 	}
 	log := slog.New(slog.DiscardHandler)
-	c := openClient(deps{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{})})
+	c := openClient(deps{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{}),
+		beats: newHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
 	t.Cleanup(c.clients.close)
 	t.Cleanup(c.close)
 	return c

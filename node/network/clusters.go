@@ -16,9 +16,11 @@ import (
 // registering a collector in it, because the registration would create it in mode all.
 type clusterCreator struct {
 	registry
-	want   []fsm.Cluster
-	tables *tableStore
-	log    *slog.Logger
+	want     []fsm.Cluster
+	tables   *tableStore
+	log      *slog.Logger
+	resumed  *broadcast
+	isClient bool
 }
 
 // PutCollector implements registry.
@@ -59,8 +61,9 @@ func (m *clusterCreator) create(ctx context.Context, c fsm.Cluster) (httpapi.Clu
 // existing clusters with different settings. It returns when it is done or ctx ends.
 func (m *clusterCreator) loop(ctx context.Context) {
 	for _, c := range m.want {
-		for pause := registerPauseMin; ctx.Err() == nil; pause = min(2*pause, registerPauseMax) {
-			actual, err := m.try(ctx, c)
+		for retries := (backoff{}); ctx.Err() == nil; {
+			resumed := m.resumed.next()
+			actual, err := m.create(ctx, c)
 			if err == nil && actual != specOf(c) {
 				differences, remedy := compareCluster(c, actual)
 				m.log.Warn("cluster already exists with different settings; keeping the network's settings", "cluster", c.Name,
@@ -73,7 +76,9 @@ func (m *clusterCreator) loop(ctx context.Context) {
 				break
 			}
 			m.log.Debug("cannot create the cluster yet", "cluster", c.Name, "err", err)
-			sleep(ctx, pause)
+			if sleepUnless(ctx, retries.next(pauseLimit(m.isClient, err)), resumed) {
+				retries = backoff{}
+			}
 		}
 	}
 }
@@ -109,12 +114,6 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 	return strings.Join(found, "; "), "the configuration only creates clusters; to apply it, run `" + command + "`"
 }
 
-func (m *clusterCreator) try(ctx context.Context, c fsm.Cluster) (httpapi.ClusterSpec, error) {
-	ctx, cancel := context.WithTimeout(ctx, registerTime)
-	defer cancel()
-	return m.create(ctx, c)
-}
-
 // clusterNow implements registry.
 func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
 	if err := n.Confirm(ctx); err != nil {
@@ -133,7 +132,7 @@ func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi
 func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
 	var spec httpapi.ClusterSpec
 	known := false
-	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+	err := c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 		if known = legacy; legacy {
 			spec = httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter.String()}
 			return nil

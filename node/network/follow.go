@@ -16,40 +16,46 @@ import (
 )
 
 const (
-	// followWait is the maximum duration of one long poll.
+	// followWait is the duration of a member's long poll. A client node polls at least as long.
 	followWait = 20 * time.Second
-	// followResponseTime is the additional time allowed for the response.
-	followResponseTime = 5 * time.Second
-	// Bounds of the backoff after a failed request.
-	followPauseMin = 100 * time.Millisecond
-	followPauseMax = 5 * time.Second
+	// responseTime is how long a server may take to process a request before the next server is tried.
+	// The HTTP client adds the delay of the link.
+	responseTime = 3 * time.Second
+
+	noResponseYet = "no server has responded yet"
 )
 
-// follower keeps the node's table current by long-polling other nodes. Only status is safe for
-// concurrent use.
+// follower keeps the node's table current by long-polling other nodes. Only status, restart and the
+// atomic fields are safe for concurrent use.
 type follower struct {
 	deps
 	wait    time.Duration
 	servers func() []string // candidates, as host:port or URL; the result may change
 	// checkNetwork returns an error if a table of that network must be rejected.
 	checkNetwork func(networkID string) error
-	// onForeign, if not nil, is called for a server that does not speak this API. It must set its own
-	// timeouts.
+	// onForeign, if not nil, is called for a server that does not speak this API.
 	onForeign func(ctx context.Context, server *httpapi.Client) error
 	onNative  func(server string) // if not nil, called for a server that speaks this API
+	// watcher is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
+	watcher *watcher
 
-	order  maphash.Seed // determines the order of the servers
-	server string       // the server of the last request
-	known  string       // the server of the last accepted response
-	failed int          // consecutive failures
+	order   maphash.Seed // determines the order of the servers
+	server  string       // the server of the last request
+	known   string       // the server of the last accepted response
+	failed  int          // consecutive failures
+	backoff backoff
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
+	// outage is the last error once the servers have been unreachable, or have rejected the token, for
+	// about a minute. Other requests are not worth their bytes until it is nil again.
+	outage    atomic.Pointer[error]
+	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or pause
 }
 
 func newFollower(s deps, servers func() []string, checkNetwork func(networkID string) error) *follower {
 	f := &follower{deps: s, wait: followWait, servers: servers, checkNetwork: checkNetwork, order: maphash.MakeSeed()}
-	f.report("no server of the network has responded yet")
+	f.report(noResponseYet)
 	return f
 }
 
@@ -61,36 +67,76 @@ func (f *follower) status() string {
 
 func (f *follower) report(reason string) { f.obstacle.set(reason, nil) }
 
+// restart abandons the current poll or pause, and resets the backoff. Safe for concurrent use.
+func (f *follower) restart() {
+	if interrupt := f.interrupt.Load(); interrupt != nil {
+		(*interrupt)()
+	}
+	f.outage.Store(nil)
+}
+
 // follow polls for newer tables until ctx ends or wanted returns false. It uses the same server
 // until a request fails, and then moves to the next.
 func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
-		servers := f.servers()
-		if len(servers) == 0 {
-			f.report("no reachable member has the table")
-			f.pause(ctx)
-			continue
+		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, responseTime))
+		f.interrupt.Store(&interrupt)
+		if f.attempt(attempt); attempt.Err() != nil {
+			f.backoff = backoff{}
+			f.outage.Store(nil)
 		}
-		f.server = f.next(servers)
-		err := shorten(f.poll(ctx))
-		if ctx.Err() != nil {
-			return
-		}
-		if err == nil {
-			f.failed = 0
-			f.report("")
-			continue
-		}
-		if f.failed == 0 {
-			f.log.Debug("cannot update the table; using the last known table", "server", f.server, "err", err)
-		}
-		f.failed++
-		if f.hasLeader.Load() != nil {
-			f.hasLeader.Store(new(bool))
-		}
-		f.obstacle.set(fmt.Sprintf("cannot update the table: %v", err), err)
-		f.pause(ctx)
+		interrupt()
 	}
+}
+
+// attempt polls one server, and pauses after a failure.
+func (f *follower) attempt(ctx context.Context) {
+	servers := f.servers()
+	if len(servers) == 0 {
+		f.report("no reachable member has the table")
+		sleep(ctx, min(minPause<<min(f.failed, 10), shortPause))
+		return
+	}
+	f.server = f.next(servers)
+	err := shorten(f.poll(ctx))
+	switch {
+	case ctx.Err() != nil:
+	case err == nil:
+		f.recordSuccess()
+	default:
+		sleep(ctx, f.recordFailure(err))
+	}
+}
+
+func (f *follower) recordSuccess() {
+	f.report("")
+	f.outage.Store(nil)
+	if f.failed > 0 && f.watcher != nil {
+		f.resumed.fire()
+	}
+	f.failed, f.backoff = 0, backoff{}
+}
+
+// recordFailure reports a failed poll and returns the pause before the next one.
+func (f *follower) recordFailure(err error) time.Duration {
+	if f.failed == 0 {
+		f.log.Debug("cannot update the table; using the last known table", "server", f.server, "err", err)
+		f.backoff.failures = 1 // the first pause is twice minPause
+	}
+	f.failed++
+	if f.hasLeader.Load() != nil {
+		f.hasLeader.Store(new(bool))
+	}
+	reason := "cannot update the table"
+	if isSilence(err) && f.tables.isEmpty() {
+		reason = noResponseYet
+	}
+	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
+	pause := f.backoff.next(pauseLimit(f.watcher != nil, err))
+	if pause > shortPause && (isSilence(err) || errors.Is(err, httpapi.ErrNoNode) || errors.Is(err, httpapi.ErrNoToken)) {
+		f.outage.Store(&err)
+	}
+	return pause
 }
 
 // next returns the server to poll. It keeps the last server while that server responds and is
@@ -122,7 +168,7 @@ func (f *follower) poll(ctx context.Context) error {
 	if err != nil && first && f.onForeign != nil && isForeign(err) {
 		return f.onForeign(ctx, c)
 	}
-	if err != nil {
+	if err != nil || doc == nil {
 		return err
 	}
 	// Check the network id of every response, because another server may have taken over the
@@ -141,15 +187,21 @@ func (f *follower) poll(ctx context.Context) error {
 	if index := f.tables.index(); table.Index < index {
 		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
-	f.tables.offer(table)
+	if !f.tables.offer(table) && f.watcher != nil {
+		f.tables.refresh(table)
+	}
 	f.tables.setAbsent(doc.Absent())
 	return nil
 }
 
-func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Duration) (httpapi.Clusters, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait+wait/16+followResponseTime)
-	defer cancel()
-	return c.Clusters(ctx, f.tables.index(), wait)
+// table requests the table. It returns nil and no error if there is nothing new.
+func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Duration) (*httpapi.Clusters, error) {
+	current, _ := f.tables.get()
+	if f.watcher != nil {
+		return f.watcher.poll(ctx, c, current, wait)
+	}
+	doc, err := c.Clusters(ctx, current.Index, wait)
+	return &doc, err
 }
 
 // errBehind is returned when a server has an older table than this node.
@@ -161,11 +213,6 @@ func isForeign(err error) bool {
 	p, refused := errors.AsType[*httpapi.Problem](err)
 	return errors.Is(err, httpapi.ErrForeign) ||
 		refused && p.Unwrap() == nil && p.Code == "http" && (p.Status < 500 || p.Status == http.StatusNotImplemented)
-}
-
-// pause sleeps for a backoff that grows with the number of consecutive failures.
-func (f *follower) pause(ctx context.Context) {
-	sleep(ctx, min(followPauseMin<<min(f.failed, 10), followPauseMax))
 }
 
 // clientPool keeps the connections to the admin APIs of other nodes. Safe for
@@ -188,7 +235,7 @@ func (p *clientPool) get(addr string) (*httpapi.Client, error) {
 	if c := p.by[addr]; c != nil {
 		return c, nil
 	}
-	c, err := httpapi.NewClientWith(p.access, addr)
+	c, err := httpapi.NewPeerClient(p.access, addr)
 	if err != nil {
 		return nil, fmt.Errorf("node at %s: %w", addr, err)
 	}

@@ -112,7 +112,7 @@ func TestFollowerDoesNotSpin(t *testing.T) {
 		})
 		least := time.Duration(0)
 		for failed := 1; failed < n; failed++ {
-			least += min(followPauseMin<<min(failed, 10), followPauseMax)
+			least += min(minPause<<min(failed, 10), shortPause)
 		}
 		if took := time.Since(began); took < least {
 			t.Errorf("server %s was polled %d times in %v, but the backoff requires at least %v", what, n, took, least)

@@ -12,7 +12,7 @@ import (
 const (
 	// memberGap is how long a replaced member may take to register a collector again after an
 	// older leader has deleted it.
-	memberGap = registerPauseMax + time.Second
+	memberGap = shortPause + time.Second
 	// clientGap is the same for a client node, whose registration follows the deletion at once.
 	clientGap = time.Second
 )

@@ -15,7 +15,7 @@ import (
 const (
 	// claimLifetime is how long a rejected registration counts as waiting. A registrar that is
 	// still waiting repeats it sooner.
-	claimLifetime = 2*registerPauseMax + time.Second
+	claimLifetime = 2*shortPause + time.Second
 	// inheritedClaimLifetime replaces claimLifetime for a leader that is younger than
 	// claimLifetime, because a registrar cannot repeat its claim while there is no leader.
 	inheritedClaimLifetime = 10 * time.Minute

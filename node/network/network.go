@@ -45,6 +45,8 @@ type deps struct {
 	tables  *tableStore
 	clients *clientPool
 	guard   *keyring.Guard // nil without a network key
+	beats   *heartbeats    // nil unless the node is a client
+	resumed *broadcast     // see Network.Resumed
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -89,7 +91,12 @@ const (
 // New returns the network of a node. The initial table comes from the data directory or from the
 // static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
-	n := &Network{deps: deps{cfg, id, host, log, newTableStore(cfg.Table), newClientPool(access), guard}, gone: make(chan struct{})}
+	n := &Network{deps: deps{
+		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), clients: newClientPool(access), guard: guard, resumed: new(broadcast),
+	}, gone: make(chan struct{})}
+	if cfg.Kind() == config.KindClient {
+		n.beats = newHeartbeats(cfg.Network.Heartbeat)
+	}
 	n.lifetime, n.end = context.WithCancel(context.Background())
 	if n.isStatic() {
 		return n, nil
@@ -207,10 +214,9 @@ func (n *Network) AddCollector(ctx context.Context, c config.Collector) error {
 func (n *Network) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
 		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
-		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector,
+		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
 	}
 	if n.cfg.Kind() == config.KindClient {
-		r.heartbeat = n.cfg.Network.Heartbeat
 		r.name += "\x00" + r.address // only members have unique names
 	}
 	return r
@@ -239,9 +245,9 @@ func (n *Network) all() []*registrar {
 }
 
 func (n *Network) registry() *clusterCreator {
-	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, log: n.log.With("component", "network")}
+	m := &clusterCreator{registry: n, want: n.cfg.Clusters, tables: n.tables, resumed: n.resumed, log: n.log.With("component", "network")}
 	if n.client != nil {
-		m.registry = n.client
+		m.registry, m.isClient = n.client, true
 	}
 	return m
 }

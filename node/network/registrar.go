@@ -17,10 +17,8 @@ import (
 )
 
 const (
-	registerPauseMin = 100 * time.Millisecond
-	registerPauseMax = 5 * time.Second
-	// registerTime is the timeout of one registration attempt.
-	registerTime = 5 * time.Second
+	// reopenTime limits opening or closing the collector during a registration.
+	reopenTime = 5 * time.Second
 	// maxSkipped bounds the list of ports that the network is asked to skip. The oldest entries are
 	// dropped, because those ports may be free again.
 	maxSkipped = 200
@@ -47,7 +45,8 @@ type registrar struct {
 	address     string           // the advertised address
 	name        string           // the node's name; for a client node, also its address
 	nodeID      string
-	heartbeat   time.Duration // 0 on a member, which needs no heartbeat
+	beats       *heartbeats // nil on a member, which needs no heartbeat
+	resumed     *broadcast
 	network     registry
 	tables      *tableStore
 	assignments *assignments
@@ -133,68 +132,67 @@ func (r *registrar) close(ctx context.Context) error {
 	if r.closeCollector = nil; closeCollector == nil {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, reopenTime)
+	defer cancel()
 	return closeCollector(ctx)
 }
 
 // loop registers the collector, and registers it again whenever the table disagrees or a heartbeat
 // is due. It returns when ctx ends.
 func (r *registrar) loop(ctx context.Context) {
-	pause := registerPauseMin
+	var retries backoff
 	for ctx.Err() == nil {
+		resumed := r.resumed.next()
 		index, err := r.register(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			r.fail(err)
-			r.backOff(ctx, pause, err)
-			pause = min(2*pause, registerPauseMax)
+			if r.backOff(ctx, retries.next(pauseLimit(r.beats != nil, err)), err, resumed) {
+				retries = backoff{}
+			}
 			continue
 		}
 		r.obstacle.set("", nil)
 		began := time.Now()
 		lost := r.awaitMismatch(ctx, index)
-		if !lost || time.Since(began) >= registerPauseMax {
-			pause = registerPauseMin
+		if !lost || time.Since(began) >= shortPause {
+			retries = backoff{}
 		}
 		if lost { // back off, because the table may never match the registration
-			sleep(ctx, pause)
-			pause = min(2*pause, registerPauseMax)
+			sleep(ctx, retries.next(shortPause))
 		}
 	}
 }
 
 // backOff waits before the next attempt. After a conflict it returns as soon as the table no
-// longer has the id under another node, because files bypass the collector from then on.
-func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause error) {
-	ctx, cancel := context.WithTimeout(ctx, pause)
-	defer cancel()
+// longer has the id under another node, because files bypass the collector from then on. Otherwise
+// it returns early when resumed is closed, and reports whether that happened.
+func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause error, resumed <-chan struct{}) (woken bool) {
 	blocked := func() bool {
 		c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
 		return listed && c.Node != r.nodeID
 	}
 	if !errors.Is(cause, httpapi.ErrConflict) || !blocked() {
-		<-ctx.Done()
-		return
+		return sleepUnless(ctx, pause, resumed)
 	}
+	ctx, cancel := context.WithTimeout(ctx, pause)
+	defer cancel()
 	r.tables.await(ctx, func(fsm.Table) bool { return !blocked() })
+	return false
 }
 
 // register makes one registration attempt, and opens the collector if it is assigned a port. It
 // returns the index of the first table that contains the registration.
 func (r *registrar) register(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, registerTime)
-	defer cancel()
 	if r.closeCollector == nil && r.effective.Port != 0 { // switchID closed the collector
-		if err := r.listen(ctx); err != nil {
+		if err := r.reopen(ctx); err != nil {
 			return 0, err
 		}
 	}
 	reg := httpapi.Registration{Node: r.nodeID, Address: r.address, Port: r.effective.Port, SkipPorts: r.skip}
-	if r.heartbeat > 0 {
-		reg.External, reg.Heartbeat = true, r.heartbeat.String()
-	}
-	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID), reg)
+	got, err := r.put(ctx, reg)
 	known := r.stored()
 	switch {
 	case err == nil:
@@ -221,6 +219,26 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 	return got.Index, r.store(assignment{ID: r.effective.ID, Port: got.Port})
 }
 
+// put sends a registration. On a client node it is also a heartbeat.
+func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.Registered, error) {
+	if r.beats != nil {
+		reg.External, reg.Heartbeat = true, r.beats.announced().String()
+	}
+	began := time.Now()
+	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID), reg)
+	if err == nil && r.beats != nil {
+		r.beats.recordDelay(time.Since(began))
+	}
+	return got, err
+}
+
+// reopen is like listen, with a time limit.
+func (r *registrar) reopen(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, reopenTime)
+	defer cancel()
+	return r.listen(ctx)
+}
+
 // moveTo opens the collector on a newly assigned port. After an error the collector is closed.
 func (r *registrar) moveTo(ctx context.Context, port int) error {
 	if r.closeCollector != nil {
@@ -230,7 +248,7 @@ func (r *registrar) moveTo(ctx context.Context, port int) error {
 		}
 	}
 	r.effective.Port = port
-	if err := r.listen(ctx); err != nil {
+	if err := r.reopen(ctx); err != nil {
 		r.effective.Port = 0 // the next attempt requests a port again and opens it
 		return err
 	}
@@ -240,17 +258,29 @@ func (r *registrar) moveTo(ctx context.Context, port int) error {
 	return nil
 }
 
-// awaitMismatch waits until the table disagrees with the registration or the next heartbeat is due. It
-// reports whether the table disagrees.
+// awaitMismatch waits until the table disagrees with the registration, or until the registrar must
+// send a heartbeat. It reports whether the table disagrees.
 func (r *registrar) awaitMismatch(ctx context.Context, index uint64) (lost bool) {
-	if r.heartbeat > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, r.heartbeat)
-		defer cancel()
-	}
 	// A legacy server returns no index, so it is unknown which table should contain the
 	// registration. In that case only the heartbeat repeats the registration.
-	return r.tables.await(ctx, func(t fsm.Table) bool { return index > 0 && t.Index >= index && !r.isListedIn(t) })
+	isLost := func(t fsm.Table) bool { return index > 0 && t.Index >= index && !r.isListedIn(t) }
+	if r.beats == nil {
+		return r.tables.await(ctx, isLost)
+	}
+	ctx, rejected := context.WithCancel(ctx)
+	defer rejected()
+	r.beats.add(r.effective.ID, func(t fsm.Table) bool { return t.Index >= index && r.isListedIn(t) }, rejected)
+	defer r.beats.remove(r.effective.ID)
+	for !lost && ctx.Err() == nil {
+		left := r.beats.untilOverdue(r.effective.ID)
+		if left <= 0 {
+			break
+		}
+		bounded, cancel := context.WithTimeout(ctx, left)
+		lost = r.tables.await(bounded, isLost)
+		cancel()
+	}
+	return lost
 }
 
 // isListedIn reports whether a table lists the collector with its current node, address and port. A
@@ -258,14 +288,6 @@ func (r *registrar) awaitMismatch(ctx context.Context, index uint64) (lost bool)
 func (r *registrar) isListedIn(t fsm.Table) bool {
 	c, ok := t.Clusters[r.cfg.Cluster].Collector(r.effective.ID)
 	return ok && (c.Node == r.nodeID || c.Node == "") && c.Address == r.address && c.Port == r.effective.Port
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }
 
 func (r *registrar) fail(err error) {

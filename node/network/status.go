@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -42,7 +43,7 @@ func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration
 	out.NetworkID = n.ID()
 	if m, _ := n.parts(); m != nil {
 		current := m.leaderName() != ""
-		out.HasLeader = &current
+		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
 	}
 	return out, nil
 }
@@ -68,6 +69,9 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 	case c != nil:
 		st.Role = httpapi.RoleClient
 		reason, remedy = c.follower.obstacle.get()
+		if n.guard != nil && n.guard.ClockWarning() != "" {
+			st.Warnings = append(st.Warnings, n.guard.ClockWarning())
+		}
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
 	}
@@ -82,6 +86,19 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 		remedy = m.remedy()
 	}
 	return reason, remedy
+}
+
+// AwaitingTable returns why a client node has never received a table. It returns "" if it has one, and
+// on other kinds of nodes.
+func (n *Network) AwaitingTable() string {
+	_, c := n.parts()
+	switch {
+	case c == nil || !n.tables.isEmpty() || c.follower.status() == "":
+		return ""
+	case strings.HasPrefix(c.follower.status(), noResponseYet):
+		return noResponseYet
+	}
+	return "no server has sent the table yet"
 }
 
 // Registration is the registration status of a local collector.

@@ -99,6 +99,22 @@ func (s *tableStore) offer(t fsm.Table) bool {
 	return true
 }
 
+// refresh installs t if it has the current index but other collectors. That happens when a new token
+// lets a client node see other clusters.
+func (s *tableStore) refresh(t fsm.Table) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t.Index > 0 && t.Index == s.table.Index && !sameCollectors(t, s.table) {
+		s.setLocked(t)
+	}
+}
+
+// isEmpty reports whether the node has never received a table.
+func (s *tableStore) isEmpty() bool {
+	t, _ := s.get()
+	return t.Index == 0 && len(t.Clusters) == 0
+}
+
 // withhold records a table that uploaders must not see yet, and wakes the registrars that wait for
 // it.
 func (s *tableStore) withhold(t fsm.Table) {

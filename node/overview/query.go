@@ -29,11 +29,11 @@ type response[T any] struct {
 // queryOthers queries the other nodes concurrently. If one response is enough, it queries them in turn
 // until one responds.
 func queryOthers[T any](ctx context.Context, n Network, query func(context.Context, *httpapi.Client) (T, error)) (responses []response[T], coversAll bool) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
 	others, oneIsEnough := n.Others()
 	responses = make([]response[T], len(others))
 	if oneIsEnough {
+		// The link to a server may be slow, and the server needs queryTimeout for the other nodes.
+		ctx := httpapi.WithResponseTime(ctx, queryTimeout+time.Second)
 		for i, o := range others {
 			if responses[i] = queryOne(ctx, o, query); responses[i].err == nil {
 				return responses[i : i+1], true
@@ -41,6 +41,8 @@ func queryOthers[T any](ctx context.Context, n Network, query func(context.Conte
 		}
 		return responses, true
 	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
 	var wg sync.WaitGroup
 	for i, o := range others {
 		wg.Go(func() { responses[i] = queryOne(ctx, o, query) })

@@ -1,0 +1,151 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// clientRequest describes one request of a Client.
+type clientRequest struct {
+	method, path string
+	body         io.Reader     // optional
+	contentType  string        // of body
+	out          any           // receives a JSON response; optional
+	wait         time.Duration // how long the node may hold the request on purpose
+	mayBeEmpty   bool          // 204 is a valid response although out is set
+	brief        bool          // use the short form of the token, and omit optional headers
+}
+
+type responseTimeKey struct{}
+
+// WithResponseTime returns a context that makes a [Client] give up on a node that takes longer than
+// d to process a request, instead of 30 s. It suits callers that can use another node. Time that
+// the request and the response spend on the link does not count.
+func WithResponseTime(ctx context.Context, d time.Duration) context.Context {
+	return context.WithValue(ctx, responseTimeKey{}, d)
+}
+
+// withTimeout returns the context for one request, which the node may hold for wait.
+func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+	timeout, ok := ctx.Value(responseTimeKey{}).(time.Duration)
+	if !ok {
+		timeout = responseTimeout
+	}
+	if wait > 0 && !dial.Measured(c.hostPort).Near {
+		timeout += distantWaitSlack
+	}
+	return WithResponseTimeout(ctx, wait+timeout)
+}
+
+// call sends one request and decodes a 2xx response into out, unless out is nil.
+func (c *Client) call(ctx context.Context, method, path string, in, out any, wait time.Duration) error {
+	req := clientRequest{method: method, path: path, out: out, wait: wait}
+	if in != nil {
+		b, err := json.Marshal(in)
+		if err != nil {
+			return fmt.Errorf("encode request: %w", err)
+		}
+		req.body, req.contentType = bytes.NewReader(b), "application/json"
+	}
+	_, err := c.exchange(ctx, req)
+	return err
+}
+
+// exchange sends a request and reads the whole response. It returns the response without its body.
+func (c *Client) exchange(ctx context.Context, req clientRequest) (*http.Response, error) {
+	ctx, cancel := c.withTimeout(ctx, req.wait)
+	defer cancel()
+	resp, err := c.do(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	var read bytes.Buffer
+	if err := copyBounded(&read, resp.Body, maxResponseBytes); err != nil {
+		return nil, fmt.Errorf("%s %s at %s: read response: %w", req.method, req.path, c.base, err)
+	}
+	data := read.Bytes()
+	if resp.StatusCode == http.StatusInternalServerError && len(data) == 0 {
+		return nil, fmt.Errorf("%s %s at %s: %w", req.method, req.path, c.base, errEmpty500)
+	}
+	if resp.StatusCode/100 != 2 {
+		return nil, withLocalClock(ReadProblem(resp.StatusCode, resp.Header, data), resp.Header)
+	}
+	if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && req.method != http.MethodGet {
+		TellIndex(ctx, index)
+	}
+	if req.out == nil || req.mayBeEmpty && resp.StatusCode == http.StatusNoContent {
+		return resp, nil
+	}
+	if err := json.Unmarshal(data, req.out); err != nil {
+		return nil, fmt.Errorf("%s %s at %s: %w: %w", req.method, req.path, c.base, ErrForeign, err)
+	}
+	return resp, nil
+}
+
+// do sends a request. The caller closes the response body.
+func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, r.method, c.base+r.path, r.body)
+	if err != nil {
+		return nil, err
+	}
+	if r.body != nil {
+		req.Header.Set("Content-Type", r.contentType)
+	}
+	if r.contentType == typeSnapshot {
+		req.Header.Set("Expect", "100-continue") // avoids sending the body of a rejected request
+	}
+	if r.brief {
+		req.Header.Set("User-Agent", "")
+	}
+	markForwarded(req)
+	c.access.authorize(req, r.brief)
+	resp, err := c.http.Do(req)
+	if err != nil {
+		// The url.Error around it would repeat the method and the address.
+		if u, ok := errors.AsType[*url.Error](err); ok {
+			err = u.Err
+		}
+		return nil, &requestError{addr: c.base, cause: err, unreachable: ctx.Err() == nil}
+	}
+	if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil && req.URL.Scheme == "https" && c.access.OnMemberTime != nil {
+		c.access.OnMemberTime(at)
+	}
+	return resp, nil
+}
+
+// notableSkew is the difference between two clocks from which errors mention it. Tokens tolerate
+// that much.
+const notableSkew = 5 * time.Minute
+
+// withLocalClock adds the local time to the rejection of a token if the node's clock differs. The
+// rejection of an expired token already has the node's time.
+func withLocalClock(p *Problem, h http.Header) *Problem {
+	at, err := http.ParseTime(h.Get("Date"))
+	if err == nil && p.Status == http.StatusUnauthorized && time.Since(at).Abs() > notableSkew {
+		p.Detail += fmt.Sprintf(" (the clock of this machine shows %s)", time.Now().UTC().Format(time.RFC3339))
+	}
+	return p
+}
+
+// errResponseTooLarge is returned when a response exceeds its size limit.
+var errResponseTooLarge = errors.New("the response is too large")
+
+// copyBounded copies r to w. It returns errResponseTooLarge if r has more than limit bytes.
+func copyBounded(w io.Writer, r io.Reader, limit int64) error {
+	n, err := io.Copy(w, io.LimitReader(r, limit+1))
+	if err == nil && n > limit {
+		err = errResponseTooLarge
+	}
+	return err
+}

@@ -1,0 +1,78 @@
+package access
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// fakeServers never reaches a server.
+type fakeServers struct {
+	keys     []string
+	resumed  chan struct{}
+	attempts int
+}
+
+func (f *fakeServers) ServerKeys() []string     { return f.keys }
+func (f *fakeServers) Resumed() <-chan struct{} { return f.resumed }
+func (f *fakeServers) AtServer(context.Context, func(context.Context, *httpapi.Client) error) error {
+	f.attempts++
+	return httpapi.ErrNoNode
+}
+
+func credentialsWithKey(t *testing.T, id string) *clientCredentials {
+	t.Helper()
+	ring := keyring.NewRing(keyring.NewKey(time.Now()))
+	identity, _, err := keyring.FromToken(ring.Sign(&keyring.Token{Expires: time.Now().Add(time.Hour)}, keyring.KeyID{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &clientCredentials{Identity: identity, issued: keyring.Credentials{Keys: []keyring.PublicKey{{ID: id}}}}
+}
+
+func TestCertificateIsRenewedDailyOrWhenNetworkKeysMayHaveChanged(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys []string
+		want time.Duration
+	}{
+		"same keys":    {[]string{"a"}, 24 * time.Hour},
+		"a new key":    {[]string{"b", "a"}, time.Hour},
+		"older server": {nil, time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			if credentialsWithKey(t, "a").awaitRenewal(t.Context(), &fakeServers{keys: c.keys}); time.Since(began) != c.want {
+				t.Errorf("%s: renewed after %v, want %v", name, time.Since(began), c.want)
+			}
+		})
+	}
+}
+
+// The machine was suspended for weeks, and reconnects.
+func TestCertificateIsRenewedWhenMembersReportALaterTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cc, servers, began := credentialsWithKey(t, "a"), &fakeServers{keys: []string{"a"}, resumed: make(chan struct{})}, time.Now()
+		time.AfterFunc(time.Minute, func() {
+			cc.SetMemberTime(time.Now().AddDate(0, 0, 40))
+			servers.resumed <- struct{}{}
+		})
+		if cc.awaitRenewal(t.Context(), servers); time.Since(began) != time.Minute {
+			t.Errorf("renewed after %v, want a minute", time.Since(began))
+		}
+	})
+}
+
+func TestFailedRenewalsBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+		defer cancel()
+		servers := &fakeServers{}
+		if credentialsWithKey(t, "a").renewWithRetries(ctx, servers) || servers.attempts > 120 {
+			t.Errorf("%d attempts in a day", servers.attempts)
+		}
+	})
+}

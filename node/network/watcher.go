@@ -1,0 +1,99 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const (
+	// maxCuts is the number of consecutive long polls that must break before the polls are shortened.
+	// A single one may be a restart of the server.
+	maxCuts = 2
+	// shortenFor is how long the polls then stay shorter.
+	shortenFor = 6 * time.Hour
+)
+
+// watcher makes the polls of a client node. While nothing changes, they are the node's only traffic:
+// each poll carries the heartbeats, and the response has no table. Only keys is safe for concurrent use.
+type watcher struct {
+	beats *heartbeats
+	tag   string                   // of the last table; "" if the next poll must work with any server
+	keys  atomic.Pointer[[]string] // the server's network keys, from the last table
+
+	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
+	cuts       int           // consecutive polls that broke after more than followWait
+	limit      time.Duration // the longest poll until limitUntil
+	limitUntil time.Time
+}
+
+// poll waits for a table that differs from current, for at most wait. It returns nil and no error if
+// there is none, or if the poll must be repeated in its older form.
+func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table, wait time.Duration) (*httpapi.Clusters, error) {
+	if wait == 0 { // the server may be another one
+		w.tag = ""
+	}
+	began := time.Now()
+	if began.Before(w.limitUntil) {
+		wait = min(wait, w.limit)
+	}
+	req := httpapi.Watch{Index: current.Index, Tag: w.tag, Wait: wait}
+	if wait > 0 {
+		w.beats.attach(&req, current)
+	}
+	got, err := c.Watch(ctx, req)
+	took := time.Since(began)
+	if ctx.Err() == nil && took > followWait && req.Wait > followWait {
+		w.recordLongPoll(min(took, req.Wait), err)
+	}
+	if err != nil {
+		return nil, w.recordFailure(c, req, err)
+	}
+	w.beats.recordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
+	if w.tag = got.Tag; got.Table != nil {
+		w.keys.Store(&got.Table.Keys)
+	}
+	return got.Table, nil
+}
+
+// recordFailure handles a failed poll. It returns nil if the server rejected a poll with a tag. The
+// cause may be a heartbeat or an older server, and neither affects the table.
+func (w *watcher) recordFailure(c *httpapi.Client, req httpapi.Watch, err error) error {
+	_, rejected := errors.AsType[*httpapi.Problem](err)
+	rejected = rejected || errors.Is(err, httpapi.ErrForeign)
+	if errors.Is(err, httpapi.ErrForbidden) {
+		c.Close() // the connection may predate the certificate
+	}
+	w.beats.failed(req, rejected)
+	if !rejected || req.Tag == "" {
+		return err
+	}
+	w.tag = ""
+	return nil
+}
+
+// recordLongPoll halves the duration of polls if they keep breaking. idle is how long this one waited.
+func (w *watcher) recordLongPoll(idle time.Duration, err error) {
+	if err == nil {
+		w.cuts = 0
+		return
+	}
+	if w.cuts++; w.cuts >= maxCuts {
+		w.cuts, w.limit, w.limitUntil = 0, max(followWait, (idle/2).Truncate(time.Second)), time.Now().Add(shortenFor)
+	}
+}
+
+// ServerKeys returns the ids of the network keys of a client node's server, as of the last poll. It
+// returns nil if they are unknown, as they are with an older server.
+func (n *Network) ServerKeys() []string {
+	if _, c := n.parts(); c != nil {
+		if keys := c.follower.watcher.keys.Load(); keys != nil {
+			return *keys
+		}
+	}
+	return nil
+}
