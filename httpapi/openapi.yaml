@@ -637,11 +637,16 @@ paths:
         - { $ref: '#/components/parameters/Relay-To' }
       requestBody:
         required: true
-        content: { multipart/mixed: { schema: { type: string, format: binary } } }
+        description: Uploaders use the compact format if a response lists it in `Accept-Post`. The Go package `httpapi/transfer` documents that format and its response
+        content:
+          multipart/mixed: { schema: { type: string, format: binary } }
+          application/vnd.bucket-relay.batch: { schema: { type: string, format: binary } }
       responses:
         '200':
-          description: 'One line per part, in order: a `Receipt` with an additional field `status`, or a `Problem`. Parts without a line were not published'
-          content: { application/x-ndjson: { schema: { type: string } } }
+          description: 'One line per part, in order: a `Receipt` with an additional field `status`, or a `Problem`. Parts without a line were not published. A compact batch gets a compact response'
+          content:
+            application/x-ndjson: { schema: { type: string } }
+            application/vnd.bucket-relay.results: { schema: { type: string } }
         default: { $ref: '#/components/responses/Problem' }
   /{name}:
     servers:

@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// DistantFrom is the round trip from which a link does not count as a LAN.
-	DistantFrom = 5 * time.Millisecond
 	// SlowRate is the rate in bytes per second below which a link counts as slow. Even a small
 	// device compresses faster than that.
 	SlowRate = 2 << 20
@@ -45,10 +43,11 @@ type Peer struct {
 func NewPeer(mode Mode, log *slog.Logger) *Peer { return &Peer{mode: mode, log: log} }
 
 // Wrap returns a compressed connection over conn if compression is wanted, and otherwise conn
-// itself. conn is new and has completed any TLS handshake. roundTrip is its measured round trip.
-func (p *Peer) Wrap(conn net.Conn, roundTrip time.Duration) net.Conn {
+// itself. conn is new and has completed any TLS handshake. distant reports that its round trip is
+// longer than on a LAN.
+func (p *Peer) Wrap(conn net.Conn, distant bool) net.Conn {
 	p.mu.Lock()
-	p.distant = roundTrip >= DistantFrom
+	p.distant = distant
 	p.mu.Unlock()
 	if !p.Wanted() {
 		return conn

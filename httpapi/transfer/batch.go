@@ -31,7 +31,7 @@ const (
 	resultsType = "application/x-ndjson"
 )
 
-// batch is the body of a POST that delivers many small files:
+// batch is the body of a POST that delivers many small files. It is either compact, or has this form:
 //
 //	--<boundary>
 //	Content-Length: <bytes>
@@ -42,7 +42,7 @@ const (
 //	--<boundary>--
 type batch struct {
 	offers   []link.Offer
-	boundary string
+	boundary string // empty if the batch is compact
 	frame    []byte // the framing around the files, concatenated
 	ends     []int  // end offsets in frame: one piece precedes each file, and one follows the last
 	size     int64  // of the whole body
@@ -73,7 +73,14 @@ func newBatch(offers []link.Offer) *batch {
 	return b
 }
 
-func (b *batch) contentType() string { return batchType + "; boundary=" + b.boundary }
+func (b *batch) isCompact() bool { return b.boundary == "" }
+
+func (b *batch) contentType() string {
+	if b.isCompact() {
+		return compactType
+	}
+	return batchType + "; boundary=" + b.boundary
+}
 
 // body returns a reader for the whole batch.
 func (b *batch) body() io.Reader {
@@ -104,7 +111,7 @@ func (b *batch) filesStarted(read int64) int {
 func batchBoundary(contentType string) (string, error) {
 	kind, params, err := mime.ParseMediaType(contentType)
 	if err != nil || kind != batchType {
-		return "", fmt.Errorf("%w: Content-Type must be %s", httpapi.ErrBadHeader, batchType)
+		return "", fmt.Errorf("%w: Content-Type must be %s or %s", httpapi.ErrBadHeader, batchType, compactType)
 	}
 	b := params["boundary"]
 	if b == "" || len(b) > maxBoundaryBytes || strings.ContainsFunc(b, notPrintable) {
@@ -170,6 +177,19 @@ func (b *batchReader) next() (http.Header, error) {
 	return b.header()
 }
 
+// nextPart implements partReader.
+func (b *batchReader) nextPart() (o link.Offer, rejected, err error) {
+	h, err := b.next()
+	switch {
+	case errors.Is(err, errPart):
+		return o, err, nil
+	case err != nil:
+		return o, nil, err
+	}
+	o, rejected = parsePart(h)
+	return o, rejected, nil
+}
+
 // header reads the header block of a part, including the empty line that ends it.
 func (b *batchReader) header() (http.Header, error) {
 	block, err := b.br.Peek(maxPartHeader) // or all that is left
@@ -227,4 +247,42 @@ func (b *batchReader) peek(n int) ([]byte, error) {
 		return nil, io.ErrUnexpectedEOF
 	}
 	return got, err
+}
+
+// parsePart parses the headers of a part.
+func parsePart(h http.Header) (link.Offer, error) {
+	if len(h["Content-Location"]) != 1 {
+		return link.Offer{}, fmt.Errorf("%w: a part needs exactly one Content-Location", httpapi.ErrBadHeader)
+	}
+	name, err := unescapeName(h.Get("Content-Location"))
+	if err != nil {
+		return link.Offer{}, err
+	}
+	size := int64(-1)
+	p := headerParser{h: h}
+	p.read("Content-Length", func(s string) (err error) { size, err = parseCount(s); return })
+	if err := errors.Join(p.err, checkTransferEncoding(h)); err != nil {
+		return link.Offer{}, err
+	}
+	if size > maxBatchPartBytes {
+		return link.Offer{}, fmt.Errorf("%w: the part has %d bytes, and the limit is %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
+	}
+	o, err := parseOffer(h)
+	if err != nil {
+		return link.Offer{}, err
+	}
+	if o.digestFollows {
+		return link.Offer{}, fmt.Errorf("%w: %s is not allowed in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
+	}
+	o.Name, o.Size = name, size
+	return o.Offer, nil
+}
+
+// checkTransferEncoding rejects MIME transfer encodings, because base64 text would be stored undecoded.
+func checkTransferEncoding(h http.Header) error {
+	switch h.Get("Content-Transfer-Encoding") {
+	case "", "binary", "8bit", "7bit":
+		return nil
+	}
+	return fmt.Errorf("%w: Content-Transfer-Encoding", httpapi.ErrEncodedBody)
 }

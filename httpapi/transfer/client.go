@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -58,11 +60,15 @@ type ClientConfig struct {
 	MaxIdle int
 	// Access holds the credentials to present to collectors.
 	Access httpapi.Access
+	// Compress says when connections are compressed. The default is [compress.Auto].
+	Compress compress.Mode
+	// Logger gets a line when a collector declines compression. Nil discards it.
+	Logger *slog.Logger
 }
 
-// Client makes the requests of the transfer protocol. It keeps connections but no knowledge about
-// collectors, so its caller must choose the requests and file names that a collector supports.
-// Package httplink does that.
+// Client makes the requests of the transfer protocol. It keeps connections, and chooses the
+// compression and the batch format for each address. Its caller must choose the requests and file
+// names that a collector supports. Package httplink does that.
 //
 // A Client follows no redirects and uses no proxy. Every error is a [*link.Error]. It is safe for
 // concurrent use.
@@ -70,6 +76,7 @@ type Client struct {
 	nodeID   string
 	access   httpapi.Access
 	timeouts timeouts
+	peers    *peers
 	pooled   *http.Transport // reuses connections
 	// oneShot opens a new connection for each request, and waits for 100 Continue until the request
 	// itself times out.
@@ -83,14 +90,19 @@ func newClient(cfg ClientConfig, t timeouts) *Client {
 	transport := httpapi.DialConfig{
 		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(continueTimeout, t.firstByte),
 	}
-	c := &Client{nodeID: cfg.NodeID, access: cfg.Access, timeouts: t, pooled: httpapi.NewTransport(transport)}
+	known := &peers{mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
+	c := &Client{nodeID: cfg.NodeID, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
 	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
-	c.oneShot = httpapi.NewTransport(transport)
+	c.oneShot = known.transport(transport)
 	return c
 }
 
 // Close closes idle connections. Calls in flight continue until they finish or their contexts end.
 func (c *Client) Close() { c.pooled.CloseIdleConnections() }
+
+// WireBytes returns how many bytes the client has sent to and received from host:port, after
+// compression and including TLS. It does not count TCP and IP headers or retransmissions.
+func (c *Client) WireBytes(address string) uint64 { return c.peers.get(address).wireBytes.Load() }
 
 // Put delivers one file. A nil error means that the collector published the file durably, and that
 // its receipt matches the offer's id, size and digest. If Receipt.Original is set, the peer is the
@@ -165,7 +177,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 || o.Unchanged != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access}
+	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access, peer: c.peers.get(to.Address)}
 	x.mayResume, x.noReplay = offset == 0, target != ""
 	var hashed *hashedFile
 	if o.Unchanged != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -18,7 +19,8 @@ import (
 var ErrInvalidBatch = errors.New("invalid batch")
 
 // PutBatch delivers up to 1,024 files of at most 8 MiB each in one request. It always returns one
-// result per offer, in the same order.
+// result per offer, in the same order. The batch is compact if the collector's last response has
+// announced that format, and multipart otherwise.
 //
 // The error is nil if the collector responded for each file. Otherwise it is the [*link.Error] of
 // the whole request, and also the error of each file without its own result. As an exception, a
@@ -30,18 +32,35 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 		err = fmt.Errorf("%w: %w", ErrInvalidBatch, err)
 		return allFailed(offers, &link.Error{Outcome: link.Refused, Code: link.CodeNoBatch, Detail: err.Error(), Err: err})
 	}
-	req := c.newRequest(http.MethodPost, to, "")
-	b := newBatch(c.prepareParts(offers))
+	p, parts := c.peers.get(to.Address), c.prepareParts(offers)
+	if !p.compact.Load() || p.compactRejected.Load() || !fitsCompact(parts) {
+		return c.postBatch(ctx, to, newBatch(parts))
+	}
+	results, err := c.postBatch(ctx, to, newCompactBatch(parts))
+	if err == nil || link.ErrorOf(err).Code != link.CodeNoBatch || link.ErrorOf(err).Status == http.StatusMethodNotAllowed {
+		return results, err
+	}
+	// Either an older collector has taken over the address, or a proxy rejects the format.
+	p.compactRejected.Store(p.compact.Load())
+	if link.ErrorOf(err).Outcome == link.Unknown {
+		return results, err // a failure of a second request would hide the doubt
+	}
+	return c.postBatch(ctx, to, newBatch(parts))
+}
+
+// postBatch sends a batch and checks the results.
+func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]spool.Result, error) {
+	req, offers := c.newRequest(http.MethodPost, to, ""), b.offers
 	req.Header.Set("Content-Type", b.contentType())
-	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access}
+	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access, peer: c.peers.get(to.Address)}
 	if err := x.send(ctx, c.pooled, req); err != nil {
 		return b.failed(x, err)
 	}
 	defer x.end()
-	if err := x.checkBatchResponse(); err != nil {
+	if err := x.checkBatchResponse(b.resultsType()); err != nil {
 		return allFailed(offers, err)
 	}
-	results, err := decodeResults(x.resp.Body, len(offers))
+	results, err := b.decodeResults(x.resp.Body)
 	for i, r := range results {
 		if p, ok := errors.AsType[*httpapi.Problem](r.Err); ok {
 			results[i].Err = x.withEarlierTries(errorFromProblem(p, true))
@@ -117,10 +136,26 @@ func (b *batch) failed(x *exchange, err error) ([]spool.Result, error) {
 	return results, err
 }
 
+// resultsType returns the Content-Type of a collector's response to the batch.
+func (b *batch) resultsType() string {
+	if b.isCompact() {
+		return compactResultsType
+	}
+	return resultsType
+}
+
+// decodeResults parses a collector's response to the batch.
+func (b *batch) decodeResults(r io.Reader) ([]spool.Result, error) {
+	if b.isCompact() {
+		return decodeCompactResults(r, b.offers)
+	}
+	return decodeResults(r, len(b.offers))
+}
+
 // checkBatchResponse returns an error unless the response is a list of per-file results.
-func (x *exchange) checkBatchResponse() error {
+func (x *exchange) checkBatchResponse(contentType string) error {
 	status := x.resp.StatusCode
-	if status == http.StatusOK && x.resp.Header.Get("Content-Type") == resultsType {
+	if status == http.StatusOK && x.resp.Header.Get("Content-Type") == contentType {
 		return nil
 	}
 	if status/100 == 2 {

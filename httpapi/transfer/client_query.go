@@ -77,7 +77,7 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	req.Header.Set(headerSettled, formatMarks(marks))
 	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
 	defer cancel()
-	resp, err := c.pooled.RoundTrip(req.WithContext(limited))
+	resp, err := roundTrip(c.pooled, req.WithContext(limited))
 	if err != nil {
 		return unreachable(ctx, to, err)
 	}
@@ -90,7 +90,7 @@ func (c *Client) query(ctx context.Context, via *http.Transport, method string, 
 	limited, cancel := httpapi.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
-	resp, err := via.RoundTrip(c.newRequest(method, to, "").WithContext(limited))
+	resp, err := roundTrip(via, c.newRequest(method, to, "").WithContext(limited))
 	if err == nil {
 		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		_ = resp.Body.Close()

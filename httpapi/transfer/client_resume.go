@@ -32,7 +32,7 @@ func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer
 	req.Header.Set(headerKey, formatKey(o.Key))
 	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
 	defer cancel()
-	resp, err := c.pooled.RoundTrip(req.WithContext(limited))
+	resp, err := roundTrip(c.pooled, req.WithContext(limited))
 	if err != nil {
 		return 0, unreachable(ctx, to, err)
 	}

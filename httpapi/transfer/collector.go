@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -69,7 +71,7 @@ type CollectorConfig struct {
 // Collector is the endpoint that receives files:
 //
 //	PUT   /<escaped name>   send a file       201 or 200 with the receipt
-//	POST  /                 send a batch      200 with one line per part
+//	POST  /                 send a batch      200 with a result for each file
 //	HEAD  /<escaped name>   query progress    204, or 200 if the file is published
 //	PATCH /<escaped name>   resume an upload  201 or 200, or 204 if more is expected
 //	GET   /                 get a one-line description
@@ -115,7 +117,12 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
 	}
-	respond, err := c.dispatch(r.WithContext(ctx), body)
+	meter := &compress.Meter{Body: body}
+	respond, err := c.dispatch(r.WithContext(ctx), meter)
+	w.Header().Set(headerAcceptPost, acceptedBatches)
+	if meter.Slow() {
+		w.Header().Set(headerSlowLink, formatBool(true))
+	}
 	// Limit the time for draining the body and for writing the response.
 	body.GiveUp()
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(responseTimeout)) // net/http clears it afterwards
@@ -141,7 +148,7 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type responseFunc func(w http.ResponseWriter)
 
 // dispatch checks a request and calls the handler for its method.
-func (c *Collector) dispatch(r *http.Request, body *httpapi.PacedBody) (responseFunc, error) {
+func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, error) {
 	if err := c.cfg.Authorize.Check(r, httpapi.RightDeliver, c.cfg.Cluster); err != nil {
 		return nil, err
 	}

@@ -22,12 +22,12 @@ const (
 // slotWait is how long a batch waits for a slot.
 const slotWait = time.Second
 
-// batch receives many files in one request and responds with one line per file. Parts are staged as
+// batch receives many files in one request and responds with a result for each. Parts are staged as
 // they arrive and then published together, so that they share syncs and one group commit. Once the
 // first part is read, the status is 200 regardless of the results. A bad part does not affect the
 // others, and a broken connection loses only the incomplete parts.
 func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error) {
-	boundary, err := batchBoundary(r.Header.Get("Content-Type"))
+	parts, err := newPartReader(r.Header.Get("Content-Type"), io.LimitReader(body, maxBatchBytes))
 	if err != nil {
 		return nil, err
 	}
@@ -43,15 +43,41 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	}
 	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), upload: uploadOf(r.Context())}
 	defer b.drop()
-	b.readParts(newBatchReader(io.LimitReader(body, maxBatchBytes), boundary))
+	b.readParts(parts)
 	b.publish()
 	// Drain the body, still at the minimum rate. Otherwise a peer that is still writing would miss
 	// the response and resend published files.
 	_, _ = io.Copy(io.Discard, io.LimitReader(body, maxBatchBytes))
 	return func(w http.ResponseWriter) {
+		if _, compact := parts.(*compactReader); compact {
+			w.Header().Set("Content-Type", compactResultsType)
+			_, _ = w.Write(encodeCompactResults(c.cfg.ID, b.results)) // the peer may have disconnected
+			return
+		}
 		w.Header().Set("Content-Type", resultsType)
-		_, _ = w.Write(encodeResults(b.results)) // the peer may have disconnected
+		_, _ = w.Write(encodeResults(b.results))
 	}, nil
+}
+
+// partReader reads the files of a batch in one of its formats.
+type partReader interface {
+	// nextPart skips the rest of the current file and describes the next. rejected is an error that
+	// concerns only that file. err is final, and it is io.EOF after the last file.
+	nextPart() (o link.Offer, rejected, err error)
+	// Read reads the content of the current file.
+	io.Reader
+}
+
+// newPartReader returns the reader for a batch with the given Content-Type.
+func newPartReader(contentType string, body io.Reader) (partReader, error) {
+	if contentType == compactType {
+		return newCompactReader(body), nil
+	}
+	boundary, err := batchBoundary(contentType)
+	if err != nil {
+		return nil, err
+	}
+	return newBatchReader(body, boundary), nil
 }
 
 // batchRun is the state of a batch that is being received. One goroutine owns it.
@@ -67,9 +93,9 @@ type batchRun struct {
 
 // readParts reads the batch to its end or to a fatal error. The part with that error gets a result,
 // so that the sender knows why the remaining parts have none.
-func (b *batchRun) readParts(parts *batchReader) {
+func (b *batchRun) readParts(parts partReader) {
 	for {
-		h, err := parts.next()
+		o, rejected, err := parts.nextPart()
 		if errors.Is(err, io.EOF) {
 			return
 		}
@@ -80,12 +106,12 @@ func (b *batchRun) readParts(parts *batchReader) {
 		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
 		if err != nil {
 			b.setResult(part, spool.Receipt{}, err)
-			if errors.Is(err, errPart) {
-				continue
-			}
 			return
 		}
-		if part.Offer, err = b.readPart(h); err == nil {
+		if part.Offer, err = o, rejected; err == nil {
+			err = b.admit(o)
+		}
+		if err == nil {
 			err = b.stage(part, parts)
 		}
 		if err != nil {
@@ -155,45 +181,12 @@ func (b *batchRun) acquireSlot() bool {
 	}
 }
 
-// readPart parses and checks the headers of a part.
-func (b *batchRun) readPart(h http.Header) (link.Offer, error) {
-	if len(h["Content-Location"]) != 1 {
-		return link.Offer{}, fmt.Errorf("%w: a part needs exactly one Content-Location", httpapi.ErrBadHeader)
+// admit makes the checks of a part that do not need the inbox.
+func (b *batchRun) admit(o link.Offer) error {
+	if err := b.checkName(o.Name); err != nil {
+		return err
 	}
-	name, err := unescapeName(h.Get("Content-Location"))
-	if err == nil {
-		err = b.checkName(name)
-	}
-	if err != nil {
-		return link.Offer{}, err
-	}
-	size := int64(-1)
-	p := headerParser{h: h}
-	p.read("Content-Length", func(s string) (err error) { size, err = parseCount(s); return })
-	if err := errors.Join(p.err, checkTransferEncoding(h)); err != nil {
-		return link.Offer{}, err
-	}
-	if size > maxBatchPartBytes {
-		return link.Offer{}, fmt.Errorf("%w: the part has %d bytes, and the limit is %d", httpapi.ErrTooLarge, size, maxBatchPartBytes)
-	}
-	o, err := parseOffer(h)
-	if err != nil {
-		return link.Offer{}, err
-	}
-	if o.digestFollows {
-		return link.Offer{}, fmt.Errorf("%w: %s is not allowed in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
-	}
-	o.Name, o.Size = name, size
-	return o.Offer, b.check(o.Offer)
-}
-
-// checkTransferEncoding rejects MIME transfer encodings, because base64 text would be stored undecoded.
-func checkTransferEncoding(h http.Header) error {
-	switch h.Get("Content-Transfer-Encoding") {
-	case "", "binary", "8bit", "7bit":
-		return nil
-	}
-	return fmt.Errorf("%w: Content-Transfer-Encoding", httpapi.ErrEncodedBody)
+	return b.check(o)
 }
 
 // publish publishes the waiting parts.

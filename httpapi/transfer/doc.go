@@ -1,28 +1,40 @@
-// Package transfer delivers files from one node to another over HTTP. [Client] sends them, and
-// [Collector] receives them and passes them to an [Inbox]. Both ends of the protocol are in this
-// package, so that each header and body has exactly one encoder and one parser.
+// # Batches
 //
-// A Client only makes requests. Uploaders use it through [link.Link], which chooses the requests that
-// a collector supports.
+// A POST to / delivers many small files. Every collector that accepts batches accepts
+// multipart/mixed, with the headers above on each part, and responds with one line of JSON per
+// part. A collector that lists application/vnd.bucket-relay.batch in the Accept-Post header of its
+// responses also accepts the compact format:
 //
-// # A delivery
+//	batch   = *group 0x00
+//	group   = count:byte digest:32 bytes count*record
+//	record  = flags:byte id:delta name:delta size:uvarint
+//	          [cluster:string] [hops:string] [watermarks:string] [seconds:varint nanoseconds:uvarint]
+//	          content:size bytes
+//	string  = length:uvarint bytes
+//	delta   = shared:byte rest:string     the first shared bytes are those of the previous record
 //
-//	PUT /<escaped name> HTTP/1.1
-//	Content-Length: 1024
-//	Idempotency-Key: "3f0c…e1.00c0ffee00c0ffee.2a"
-//	Repr-Digest: sha-256=:<base64>:
-//	Relay-Mtime: 2026-07-01T12:00:00.000000000Z
-//	Relay-Cluster: cluster1
-//	Relay-Hops: n1, n2
-//	Relay-Settled: 00c0ffee00c0ffee=28
-//	Relay-To: 8d1f…20/c1
+// The flags 1, 2, 4 and 8 announce the optional fields in their order, and 16 marks a possible
+// duplicate. A record without a cluster or hops has those of the previous record. The strings have
+// the syntax of their headers, except that id and name are neither quoted nor escaped.
 //
-//	201 Created    {"id":…,"name":…,"published_as":…,"size":…,"sha256":…,"collector":…,"durability":"group"}
-//	200 OK         the same receipt, if the id was delivered before
-//	4xx and 5xx    a problem document (RFC 9457) with a stable code
+// If count is 1, digest is the SHA-256 of the content. Otherwise the group has up to 32 files of at
+// most 2 KiB each, and digest is the SHA-256 of their file list:
 //
-// All of these headers are optional. A plain PUT is also a durable delivery, but at-least-once. A
-// large file may be sent with chunked encoding: Upload-Length then gives its size,
-// "Relay-Digest-Follows: ?1" is set, and Repr-Digest is a trailer. Relay-To may appear on any
-// request to a collector and names the intended network and collector.
+//	list    = *(id:string size:uvarint SHA-256 of the content:32 bytes)
+//
+// The collector stages no file of a group before it has checked that digest. Its response has the
+// type application/vnd.bucket-relay.results:
+//
+//	{"files":512,"listed":[7],"sha256":…,"collector":…,"durability":"group"}
+//	{"status":507,"code":"full",…}
+//
+// The first line says how many files have a result. A file is listed, by its index, if it was
+// rejected, delivered before or published under another name. Its line follows, as in the response
+// to a multipart batch. All other files are published, and sha256 is the SHA-256 of the file list of
+// their receipts.
+//
+// # Compression
+//
+// Bodies are never encoded. On a slow link, package compress compresses the whole connection. A
+// collector adds "Relay-Slow-Link: ?1" to a response if the request's body arrived slowly.
 package transfer

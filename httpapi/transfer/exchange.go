@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -47,6 +48,7 @@ type exchange struct {
 	trailer http.Header   // sent after the body, with its content at that time; nil for none
 	timeout time.Duration // response timeout, counted from the arrival of the request
 	access  httpapi.Access
+	peer    *peer
 	// mayResume reports that the collector may reject the body in favor of a partial upload.
 	mayResume bool
 	// noReplay forbids the transport to send the request twice. The Node.js collector crashes if
@@ -90,14 +92,37 @@ func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Requ
 	x.timer.Stop()
 	err := x.setBody(req)
 	if err == nil {
-		x.resp, err = via.RoundTrip(req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
+		x.resp, err = x.roundTrip(via, req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
 	}
 	if err != nil {
 		return x.failed(req.Host, err)
 	}
+	x.peer.observe(x.resp)
 	x.responded.Store(true)
 	x.startTimer()
 	return nil
+}
+
+// roundTrip sends the request, and repeats it if the server declines compression. Such a server has
+// processed nothing, so the declined try does not expose the body.
+func (x *exchange) roundTrip(via *http.Transport, req *http.Request) (*http.Response, error) {
+	left := x.left.Load()
+	for {
+		resp, err := via.RoundTrip(req)
+		if !errors.Is(err, compress.ErrDeclined) {
+			return resp, err
+		}
+		x.reading.Wait()
+		x.exposed.Store(x.repeated.Load())
+		if x.left.Load() != left { // a large body cannot be read twice
+			return nil, err
+		}
+		again := *req
+		if again.Body, err = req.GetBody(); err != nil {
+			return nil, err
+		}
+		req = &again
+	}
 }
 
 // setBody sets the request's body. A small body is read into memory first, so that it is sent with
@@ -225,9 +250,9 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
 		GetConn: func(string) { x.timer.Stop() },
 		GotConn: func(c httptrace.GotConnInfo) {
-			x.access.Check(c.Conn)
+			outdated := x.peer.checkConn(c, x.access)
 			x.repeated.Store(x.exposed.Load())
-			x.try.Store(&try{conn: dial.Of(c.Conn), retired: httpapi.CloseIfRetired(c), continued: make(chan struct{})})
+			x.try.Store(&try{conn: dial.Of(c.Conn), retired: outdated || httpapi.CloseIfRetired(c), continued: make(chan struct{})})
 		},
 		Got100Continue: func() { close(x.try.Load().continued) },
 		WroteHeaders: func() {

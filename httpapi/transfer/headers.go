@@ -29,6 +29,8 @@ const (
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
 	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
+	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
+	headerAcceptPost        = "Accept-Post"          // in every response: the formats of a batch
 
 	headerOffset   = "Upload-Offset"
 	headerComplete = "Upload-Complete"
@@ -64,7 +66,7 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if o.Hops != "" {
 		add(headerHops, o.Hops)
 	}
-	if y := o.MTime.UTC().Year(); !o.MTime.IsZero() && y >= 0 && y <= 9999 {
+	if isValidMTime(o.MTime) {
 		add(headerMTime, o.MTime.UTC().Format(mtimeLayout))
 	}
 	if o.PossibleDuplicate {
@@ -175,10 +177,14 @@ func parseKey(s string) (string, error) {
 	} else if strings.ContainsAny(s, "\",;\\ ") {
 		return "", errMalformed
 	}
-	if key == "" || len(key) > maxKeyBytes || strings.ContainsFunc(key, notPrintable) {
+	if !isValidKey(key) {
 		return "", errMalformed
 	}
 	return key, nil
+}
+
+func isValidKey(key string) bool {
+	return key != "" && len(key) <= maxKeyBytes && !strings.ContainsFunc(key, notPrintable)
 }
 
 func notPrintable(r rune) bool { return r < 0x20 || r > 0x7e }
@@ -208,6 +214,12 @@ func parseDigest(s string) (*spool.Digest, error) {
 		found = &d
 	}
 	return found, nil
+}
+
+// isValidMTime reports whether a modification time is set and can be written as RFC 3339.
+func isValidMTime(t time.Time) bool {
+	year := t.UTC().Year()
+	return !t.IsZero() && year >= 0 && year <= 9999
 }
 
 func parseMTime(s string) (time.Time, error) {

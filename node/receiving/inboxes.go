@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -100,7 +101,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: in.senders.recording(in.cfg.Authorize), KeyScope: keyScope, Logger: log,
 	}), log)
-	r.server.Start(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, func(err error) {
+	r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {
 		in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
 	})
 	in.mu.Lock()

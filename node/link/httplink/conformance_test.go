@@ -3,6 +3,7 @@ package httplink
 import (
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/link/linktest"
 )
@@ -38,4 +39,16 @@ func TestConformanceOfLegacyLink(t *testing.T) {
 
 func TestConformanceWithRateLimit(t *testing.T) {
 	linktest.Run(t, link.NewRateLimit(1<<30).Wrap(newTestPool(t).Open), linktest.StartCollector)
+}
+
+func TestConformanceWithCompression(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *linktest.Collector{
+		"current": linktest.StartCollector, "older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector,
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := NewPool(Config{NodeID: "n1", Compress: compress.Always})
+			t.Cleanup(p.Close)
+			linktest.Run(t, p.Open, start)
+		})
+	}
 }

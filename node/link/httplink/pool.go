@@ -17,5 +17,9 @@ func NewPool(cfg Config) *Pool { return &Pool{transfer.NewClient(cfg)} }
 // Open returns a new link to a collector of any kind. It is a [link.Opener].
 func (p *Pool) Open(to link.Endpoint) link.Link { return &relayLink{client: p.client, to: to} }
 
+// WireBytes returns how many bytes the pool's links have exchanged with host:port, after compression
+// and including TLS.
+func (p *Pool) WireBytes(address string) uint64 { return p.client.WireBytes(address) }
+
 // Close closes idle connections. Calls in flight continue until they finish or their contexts end.
 func (p *Pool) Close() { p.client.Close() }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -40,6 +41,42 @@ type Collector struct {
 // does not accept subdirectories.
 func StartCollector(t *testing.T) *Collector {
 	t.Helper()
+	return startCollector(t, func(ln net.Listener) net.Listener {
+		return compress.NewListener(ln, compress.DefaultLimit, slog.New(slog.DiscardHandler))
+	}, func(h http.Handler) http.Handler { return h })
+}
+
+// StartOlderCollector is like StartCollector, but the collector supports neither compression nor
+// compact batches. It is also what a sender sees through an HTTP proxy that drops unknown headers.
+func StartOlderCollector(t *testing.T) *Collector {
+	t.Helper()
+	return startCollector(t, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost && !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/mixed") {
+				t.Errorf("a batch has the type %s, which was not announced", r.Header.Get("Content-Type"))
+			}
+			h.ServeHTTP(unannounced{w}, r)
+		})
+	})
+}
+
+// unannounced removes the announcement of compact batches from a response.
+type unannounced struct{ http.ResponseWriter }
+
+func (w unannounced) WriteHeader(status int) {
+	w.Header().Del("Accept-Post")
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w unannounced) Write(p []byte) (int, error) {
+	w.Header().Del("Accept-Post")
+	return w.ResponseWriter.Write(p)
+}
+
+func (w unannounced) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func startCollector(t *testing.T, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler) *Collector {
+	t.Helper()
 	c := newCollector(t)
 	c.Endpoint.Network, c.Endpoint.Collector = network, collectorID
 	in, err := inbox.Open(t.Context(), inbox.Config{Dir: c.dir, ReserveBytes: -1})
@@ -51,10 +88,10 @@ func StartCollector(t *testing.T) *Collector {
 		ID: collectorID, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
 		Network: func() string { return network }, Inbox: func() transfer.Inbox { return c.inbox },
 	})
-	server := httptest.Server{Listener: transfer.Listener{Listener: c.listener}}
+	server := httptest.Server{Listener: wrap(transfer.Listener{Listener: c.listener})}
 	server.Config = httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(1)
-		handler.ServeHTTP(w, r)
+		middleware(handler).ServeHTTP(w, r)
 	}), httpapi.Limits{}, nil)
 	server.Start()
 	t.Cleanup(func() {

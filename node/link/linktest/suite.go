@@ -36,6 +36,8 @@ func Run(t *testing.T, open link.Opener, start func(*testing.T) *Collector) {
 		"stops when the context ends":             testCancel,
 		"does not publish a bad source":           testBadSource,
 		"does not publish a wrong digest":         testWrongDigest,
+		"wrong digest does not affect others":     testWrongDigestAmongOthers,
+		"delivers many small files":               testManyFiles,
 		"withholds unsupported names":             testUnsupportedName,
 		"invalid offer does not affect others":    testInvalidOffer,
 		"another collector refuses":               testWrongCollector,
@@ -243,6 +245,29 @@ func testWrongDigest(f *fixture) {
 	o.Digest[0]++
 	if e := f.mustFail(f.send(o)[0].Err, link.Transient, link.CodeDigestMismatch); !e.FileSpecific() {
 		f.Errorf("%v is not file-specific", e)
+	}
+	f.checkFiles()
+}
+
+func testWrongDigestAmongOthers(f *fixture) {
+	if f.collector.Legacy {
+		f.Skip("the Node.js collector checks no digests")
+	}
+	f.checkOnlyOneFails(link.Transient, link.CodeDigestMismatch, func(o *link.Offer) { o.Digest[0]++ })
+}
+
+// testManyFiles sends files that the collector already has together with new ones.
+func testManyFiles(f *fixture) {
+	var offers []link.Offer
+	for i := range 80 {
+		offers = append(offers, NewOffer(fmt.Sprint("f", i), i*i/2))
+	}
+	f.mustDeliver(offers[40])
+	for i, r := range f.mustDeliver(offers...) {
+		o, got := offers[i], r.Receipt
+		if !f.collector.Legacy && (got.SHA256 != *o.Digest || got.PublishedAs != o.Name || got.Collector != collectorID || got.Duplicate != (i == 40)) {
+			f.Errorf("%s: got the receipt %+v", o.Name, got)
+		}
 	}
 	f.checkFiles()
 }
