@@ -21,7 +21,7 @@ const (
 
 // hostSetup is input for ip -batch. The route selects CUBIC, the default of most distributions,
 // so that results do not depend on the machine's default. The route overrides a TCP_CONGESTION
-// option that is set before a socket connects, but not one that is set afterwards.
+// option that is set before a socket connects. Setting the option afterwards works.
 const hostSetup = `link set lo up
 address add %[1]s/32 dev %[2]s
 link set %[2]s up txqueuelen 10000
@@ -103,7 +103,7 @@ func (h *Host) close() error {
 }
 
 // killProcesses kills the processes in the namespace. All of them were started through h, but the
-// caller cannot know those that detached from their parent, such as the sessions of sshd.
+// caller cannot track processes that leave their group, such as the sessions of sshd.
 func (h *Host) killProcesses() error {
 	own, err := h.namespace.Stat()
 	if err != nil {
