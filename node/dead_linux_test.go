@@ -28,7 +28,7 @@ func nodeWithDeadLetters(t *testing.T, files int, collectors ...string) *Node {
 		}
 		why := fmt.Appendf(nil, `{"code": "test", "cluster": "c", "collector": %q}`, collector)
 		for i := range files {
-			id := fmt.Sprintf("%016x.%x", 1, 1<<42+2*i)
+			id := fmt.Sprintf("%016x.%x", 1, 1<<42+2*int64(i))
 			err := errors.Join( // empty files, so that recording their digests causes no reads
 				os.WriteFile(filepath.Join(dead, fmt.Sprintf("%s.f%d", id, i)), nil, 0o640),
 				os.WriteFile(filepath.Join(dead, fmt.Sprintf("%s-why.f%d", id, i)), why, 0o640))
