@@ -103,7 +103,7 @@ func (q *Queue) reset() {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.loaded, q.dequeued, q.onDisk, q.scanned = nil, map[fileKey]bool{}, diskBacklog{}, false
+	q.loaded, q.urgent, q.dequeued, q.onDisk, q.scanned = nil, 0, map[fileKey]bool{}, diskBacklog{}, false
 }
 
 // removeV1Dirs removes the directories of version 1 once they are empty.

@@ -257,7 +257,9 @@ func (o *Outbox) prepareItems(c *claimBatch, f *claim) error {
 
 // newItem returns the item for one recipient's queue, without file metadata.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
-	it := Item{ID: f.id, Name: f.Name, Since: time.Now(), Fixed: fixed, Note: f.sourceItem.Note, queue: in, body: body}
+	now := time.Now()
+	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.o.isUrgent(f.Name),
+		Fixed: fixed, Note: f.sourceItem.Note, queue: in, body: body}
 	if fixed && !it.Old() {
 		it.ID.Seq |= fixedBit
 	}

@@ -18,7 +18,7 @@ type Config struct {
 	// must exist. If it is on another file system, files are copied.
 	Archive string
 	// MaxAge is the age at which the caller dead-letters files, or 0 for no limit. The outbox uses
-	// it only to decide whether the time in an id is plausible.
+	// it to decide whether the time in an id is plausible, and how often AgeLoop runs.
 	MaxAge time.Duration
 	// Logger receives log records. If it is nil, they are discarded.
 	Logger *slog.Logger

@@ -289,7 +289,9 @@ func (o *Outbox) RetrySelected(ctx context.Context, selects DeadSelector, match 
 		}
 		moved, _, err := dq.Move(ctx, items, to)
 		for i := range moved {
-			moved[i].Since = time.Now() // the file may have been dead-lettered for its age
+			it := &moved[i]
+			it.Since, it.AgedFrom = time.Now(), time.Now() // the file may have been dead-lettered for its age
+			it.Urgent = o.isUrgent(it.Name)
 		}
 		to.Return(moved...)
 		return len(moved), err

@@ -26,6 +26,7 @@
 //	    claimed                           locks out older builds; see package version1
 //	    reserve/                          space for the first claims on a full disk
 //	    old/                              claims of version 1 that are not yet in queues
+//	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
 //
 // An id is <epoch, 16 hex digits>.<seq, hex>. Each Open starts a run with a random epoch, and the

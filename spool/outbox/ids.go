@@ -102,6 +102,13 @@ func (s *idAllocator) next(fixed bool) spool.ID {
 	return spool.ID{Spool: s.spool, Epoch: s.epoch, Seq: seq}
 }
 
+// lastSeq returns the seq of the last allocated id, without fixedBit.
+func (s *idAllocator) lastSeq() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last
+}
+
 // watermark returns the highest seq up to which no id is pending.
 func (s *idAllocator) watermark() uint64 {
 	s.mu.Lock()

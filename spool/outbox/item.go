@@ -22,6 +22,11 @@ type Item struct {
 	MTime time.Time
 	// Since is the estimated time at which the file was claimed.
 	Since time.Time
+	// AgedFrom is the time from which Config.MaxAge counts. Unlike Since, it does not depend on the wall
+	// clock, and it excludes the time for which the outbox was closed; see age.go.
+	AgedFrom time.Time
+	// Urgent reports that the file has high priority; see [Outbox.SetUrgent].
+	Urgent bool
 	// Fixed reports that no other collector may take over the file. Version 1 did not store this
 	// flag; see Old.
 	Fixed bool
@@ -52,7 +57,7 @@ func (it Item) key() fileKey { return keyOf(it.ID.Epoch, it.ID.Seq) }
 func (it Item) fileName() string { return it.ID.FileName(it.Name) }
 
 func (it Item) entry() queueEntry {
-	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), item: &it, note: it.Note}
+	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), urgent: it.Urgent, item: &it, note: it.Note}
 }
 
 // Old reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
@@ -205,6 +210,7 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	}
 	epoch, seq, name, _ := spool.CutFileName(w.name)
 	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(epoch, seq),
+		AgedFrom: q.o.ages.agedFrom(w.fileKey), Urgent: w.urgent,
 		Fixed: seq >= firstSeq && seq&fixedBit != 0, Earlier: epoch != q.o.ids.epoch, Note: w.note, queue: q}
 	if w.shared {
 		it.body, err = q.bodyOf(w.name)

@@ -203,7 +203,13 @@ func readID(relay disk.Dir) (id spool.SpoolID, err error) {
 	return spool.ParseSpoolID(strings.TrimSuffix(string(text), "\n"))
 }
 
-func (o *Outbox) initIDs() error { return o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge) }
+func (o *Outbox) initIDs() error {
+	if err := o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge); err != nil {
+		return err
+	}
+	o.ages.init(o.dirs.relay, o.ids.epoch, o.ids.earlier)
+	return nil
+}
 
 // hasClaimedFiles reports whether d, or a directory up to depth levels below it, has an entry that is
 // named after an id.

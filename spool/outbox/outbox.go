@@ -27,6 +27,8 @@ type Outbox struct {
 	reserve  reserve
 	finder   *intake.Finder // guarded by claiming.mu, except for its concurrency-safe methods
 	ids      idAllocator
+	ages     ageLog
+	urgent   atomic.Pointer[func(name string) bool] // nil if no name is urgent
 	claiming claiming
 	registry registry
 	writers  writers

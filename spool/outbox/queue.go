@@ -35,6 +35,7 @@ type Queue struct {
 
 	mu       sync.Mutex
 	loaded   []queueEntry     // guarded by mu, like all fields below; oldest first
+	urgent   int              // entries in loaded that are urgent
 	dequeued map[fileKey]bool // dequeued or waiting for a writer; the value is true if shared
 	// incoming holds the ids of earlier runs under which files are being added. A scan skips them.
 	// Pending ids of this run are recognized by their seq instead.
@@ -65,6 +66,7 @@ type queueEntry struct {
 	fileKey
 	name   string // of the directory entry
 	shared bool
+	urgent bool
 	item   *Item // cached since the claim; nil if the file must be examined again
 	note   any   // the item's Note, which survives when item is dropped
 }
@@ -248,18 +250,23 @@ func (q *Queue) expects(k fileKey) bool {
 }
 
 // addLocked inserts a file into memory in order, unless it is already there. The file stays only
-// on disk if older files may be waiting there. If memory is full, the newest file is evicted.
+// on disk if older files may be waiting there, unless it is urgent. If memory is full, the newest
+// normal file is evicted.
 func (q *Queue) addLocked(w queueEntry) {
 	now := w.epoch == q.o.ids.epoch
-	if !q.scanned && now || q.onDisk.before(w.fileKey, now) {
+	limit := q.o.perQueue(q.o.cfg.Limits.Names)
+	if w.urgent && q.urgent >= limit || !w.urgent && (!q.scanned && now || q.onDisk.before(w.fileKey, now)) {
 		q.leaveOnDiskLocked(w.fileKey, w.shared)
 		return
 	}
 	q.insertLocked(w)
-	if last := len(q.loaded) - 1; last >= q.o.perQueue(q.o.cfg.Limits.Names) {
+	if len(q.loaded)-q.urgent > limit {
+		last := len(q.loaded) - 1
+		for q.loaded[last].urgent {
+			last--
+		}
 		q.leaveOnDiskLocked(q.loaded[last].fileKey, q.loaded[last].shared)
-		q.loaded[last] = queueEntry{}
-		q.loaded = q.loaded[:last]
+		q.loaded = slices.Delete(q.loaded, last, last+1)
 	}
 }
 
@@ -275,6 +282,7 @@ func (q *Queue) insertLocked(w queueEntry) {
 		w.item = nil // examined again when it is dequeued
 	}
 	q.loaded = slices.Insert(q.loaded, i, w)
+	q.urgent += countUrgent(w)
 }
 
 // leaveOnDiskLocked leaves a file on disk for the next scan.
@@ -344,8 +352,14 @@ func (q *Queue) putBack(ws []queueEntry) {
 
 // Take dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
 // items together with a disk error, and the caller then owns those items. Files that could not be
-// examined keep their positions.
-func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
+// examined keep their positions. An urgent file may precede older files that are only on disk.
+func (q *Queue) Take(ctx context.Context, n int) ([]Item, error) {
+	return q.take(ctx, n, q.pop, q.continueScan)
+}
+
+// take dequeues up to n items. pop supplies entries from memory, and refill reports whether it has
+// loaded more.
+func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error)) (items []Item, err error) {
 	if err := q.o.beginCall(); err != nil {
 		return nil, err
 	}
@@ -359,9 +373,9 @@ func (q *Queue) Take(ctx context.Context, n int) (items []Item, err error) {
 		if err := ctx.Err(); err != nil {
 			return items, errors.Join(append(errs, err)...)
 		}
-		ws := q.pop(n - len(items))
+		ws := pop(n - len(items))
 		if len(ws) == 0 {
-			more, err := q.continueScan(ctx)
+			more, err := refill(ctx)
 			if err != nil || !more {
 				return items, errors.Join(append(errs, err)...)
 			}
@@ -391,6 +405,7 @@ func (q *Queue) pop(n int) []queueEntry {
 	if q.loaded = q.loaded[n:]; len(q.loaded) == 0 {
 		q.loaded = nil // releases the backing array
 	}
+	q.urgent -= countUrgent(ws...)
 	for _, w := range ws {
 		q.dequeued[w.fileKey] = w.shared
 	}
@@ -411,14 +426,33 @@ type Depth struct {
 func (q *Queue) Depth() Depth {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	d := Depth{Files: q.lenLocked(), AtLeast: !q.scanned, Shared: q.onDisk.shared}
-	first, any := fileKey{}, false
+	d, first, found := q.depthLocked()
+	if found {
+		d.Oldest = q.o.ids.claimedAt(first.epoch, first.seq)
+	}
+	return d
+}
+
+// AgedFrom returns the [Item.AgedFrom] of the oldest file, or a later time. It is zero if no file is
+// known. It never waits for the disk.
+func (q *Queue) AgedFrom() time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if _, first, found := q.depthLocked(); found {
+		return q.o.ages.agedFrom(first)
+	}
+	return time.Time{}
+}
+
+// depthLocked returns the counts of a Depth, and the oldest file in memory if there is one.
+func (q *Queue) depthLocked() (d Depth, first fileKey, found bool) {
+	d = Depth{Files: q.lenLocked(), AtLeast: !q.scanned, Shared: q.onDisk.shared}
 	count := func(k fileKey, shared bool) {
 		if shared {
 			d.Shared++
 		}
-		if !any || q.o.ids.before(k, first) {
-			first, any = k, true
+		if !found || q.o.ids.before(k, first) {
+			first, found = k, true
 		}
 	}
 	for k, shared := range q.dequeued {
@@ -427,10 +461,7 @@ func (q *Queue) Depth() Depth {
 	for _, w := range q.loaded {
 		count(w.fileKey, w.shared)
 	}
-	if any {
-		d.Oldest = q.o.ids.claimedAt(first.epoch, first.seq)
-	}
-	return d
+	return d, first, found
 }
 
 // Count is like Depth, but first completes the initial scan of the directory. It blocks Take during

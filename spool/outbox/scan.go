@@ -48,8 +48,8 @@ func (q *Queue) continueScan(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 		q.collect(r, es)
-		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 {
-			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned
+		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 && q.o.urgent.Load() == nil {
+			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned, unless it may hide urgent files
 			return true, nil
 		}
 	}
@@ -80,6 +80,7 @@ func (q *Queue) beginScan() (bool, error) {
 // files.
 func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	var foreign []string
+	known := len(r.found)
 	q.mu.Lock()
 	for _, e := range es {
 		w, ok := parseEntry(e)
@@ -92,10 +93,11 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 		r.found = append(r.found, w)
 	}
 	q.mu.Unlock()
+	q.o.markUrgent(r.found[known:])
 	for _, name := range foreign {
 		q.o.recordForeign(q.dir.Path(), name)
 	}
-	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > 2*limit {
+	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > 3*limit {
 		q.trimFound(r, limit)
 	}
 }
@@ -119,17 +121,21 @@ func (q *Queue) compare(w queueEntry, k fileKey) int {
 	return 1
 }
 
-// trimFound sorts the files found and leaves all but the oldest limit files on disk.
+// trimFound sorts the files found and leaves all but the oldest limit files of each priority on
+// disk.
 func (q *Queue) trimFound(r *loadScan, limit int) {
 	slices.SortFunc(r.found, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
 	if len(r.found) <= limit {
 		return
 	}
-	for _, w := range r.found[limit:] {
-		r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
-	}
-	clear(r.found[limit:])
-	r.found = r.found[:limit]
+	var kept [2]int // normal and urgent files
+	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool {
+		n := &kept[countUrgent(w)]
+		if *n++; *n > limit {
+			r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
+		}
+		return *n > limit
+	})
 }
 
 // loadFound makes the files found so far available in memory.
@@ -141,7 +147,7 @@ func (q *Queue) loadFound(r *loadScan) {
 	// found.
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool { return !q.isOnDiskLocked(w.fileKey) })
 	if len(q.loaded) == 0 {
-		q.loaded = r.found
+		q.loaded, q.urgent = r.found, countUrgent(r.found...)
 	} else {
 		for _, w := range r.found {
 			q.insertLocked(w)

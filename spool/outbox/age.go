@@ -1,0 +1,160 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// The time in an id cannot show that a file has exceeded Config.MaxAge: a clock that was weeks behind
+// at the claim looks exactly like a file that has waited for weeks. Ages are therefore measured in
+// running time, which is the monotonic time for which the outbox has been open, summed over all runs.
+
+// agesName is the file in .relay that holds the checkpoints, oldest first:
+//
+//	1 <epoch, hex> <seq, hex> <running time, milliseconds> <CRC-32C of the fields before it, 8 hex digits>
+//
+// The last line has epoch 0 and holds the running time when the file was written. The file is replaced
+// atomically. Invalid lines are ignored. A lost line only makes files count as younger.
+const (
+	agesName       = "ages"
+	maxCheckpoints = 1024
+)
+
+// checkpoint states that all ids of an epoch up to seq existed at the running time at.
+type checkpoint struct {
+	fileKey
+	at time.Duration
+}
+
+// ageLog gives lower bounds for the ages of files. It is safe for concurrent use.
+type ageLog struct {
+	start  time.Time     // when the running time was 0, on this run's monotonic clock
+	opened time.Duration // running time at the start of this run
+	epoch  uint64        // of this run
+
+	mu     sync.Mutex
+	points []checkpoint // guarded by mu; oldest first
+}
+
+// init reads the checkpoints. It adds one for each earlier run that has no final checkpoint yet.
+func (l *ageLog) init(relay disk.Dir, epoch uint64, earlier []uint64) {
+	text, _ := disk.ReadSmall(relay, agesName, 1<<20) // without the file, ages count from now
+	for _, p := range parseCheckpoints(string(text)) {
+		if l.opened = max(l.opened, p.at); p.epoch != 0 {
+			l.points = append(l.points, p)
+		}
+	}
+	l.start, l.epoch = time.Now().Add(-l.opened), epoch
+	for _, e := range earlier {
+		if _, ok := l.find(fileKey{e, math.MaxUint64}); !ok {
+			l.points = append(l.points, checkpoint{fileKey{e, math.MaxUint64}, l.opened})
+		}
+	}
+}
+
+// agedFrom returns the earliest time at which a file is known to have been claimed.
+func (l *ageLog) agedFrom(k fileKey) time.Time {
+	at, ok := l.find(k)
+	switch {
+	case ok:
+		return l.start.Add(at)
+	case k.epoch == l.epoch:
+		return time.Now()
+	}
+	return l.start.Add(l.opened)
+}
+
+// find returns the running time of the first checkpoint that covers a file.
+func (l *ageLog) find(k fileKey) (at time.Duration, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.points {
+		if p.epoch == k.epoch && p.seq >= k.seq {
+			return p.at, true
+		}
+	}
+	return 0, false
+}
+
+// add records that this run has allocated all ids up to seq, and returns the content of the file. Of
+// an epoch's checkpoints that are older than maxAge, only the last is needed.
+func (l *ageLog) add(seq uint64, maxAge time.Duration) []byte {
+	k := fileKey{l.epoch, seq}
+	_, covered := l.find(k)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Since(l.start)
+	if !covered && seq >= firstSeq {
+		l.points = append(l.points, checkpoint{k, now})
+	}
+	lastExpired := map[uint64]uint64{} // seq by epoch
+	for _, p := range l.points {
+		if now-p.at >= maxAge {
+			lastExpired[p.epoch] = p.seq
+		}
+	}
+	l.points = slices.DeleteFunc(l.points, func(p checkpoint) bool { return p.seq < lastExpired[p.epoch] })
+	l.points = l.points[max(0, len(l.points)-maxCheckpoints):]
+	var text []byte
+	for _, p := range l.points {
+		text = append(text, p.String()...)
+	}
+	return append(text, checkpoint{at: now}.String()...)
+}
+
+// String returns the checkpoint's line in the file.
+func (p checkpoint) String() string {
+	line := fmt.Sprintf("1 %x %x %d", p.epoch, p.seq, p.at.Milliseconds())
+	return fmt.Sprintf("%s %08x\n", line, crc32.Checksum([]byte(line), castagnoli))
+}
+
+func parseCheckpoints(text string) (points []checkpoint) {
+	for line := range strings.Lines(text) {
+		var p checkpoint
+		_, err := fmt.Sscanf(line, "1 %x %x %d", &p.epoch, &p.seq, &p.at)
+		if p.at *= time.Millisecond; err == nil && p.String() == line {
+			points = append(points, p)
+		}
+	}
+	return points
+}
+
+// AgeLoop measures the ages of waiting files until ctx ends. It returns at once without
+// Config.MaxAge. While files wait, it stores a checkpoint every 32nd of MaxAge and when it ends.
+// Files of a run that is killed sooner count their age from the next start.
+func (o *Outbox) AgeLoop(ctx context.Context) {
+	if o.cfg.MaxAge <= 0 {
+		return
+	}
+	// Frequent checkpoints at first let a device that is often switched off accumulate running time.
+	longest := max(o.cfg.MaxAge/32, time.Second)
+	for pause := min(time.Minute, longest); ctx.Err() == nil; pause = min(2*pause, longest) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+		o.storeCheckpoint()
+	}
+}
+
+func (o *Outbox) storeCheckpoint() {
+	if o.beginCall() != nil {
+		return
+	}
+	defer o.endCall()
+	if !slices.ContainsFunc(o.Queues(), func(q *Queue) bool { return !q.Empty() }) {
+		return
+	}
+	text := o.ages.add(o.ids.lastSeq(), o.cfg.MaxAge)
+	if err := disk.ReplaceFile(o.dirs.relay, agesName, text, 0o640); err != nil {
+		o.log.Debug("cannot store the ages of queued files; after a restart they count as younger", "err", err)
+	}
+}

@@ -1,0 +1,79 @@
+package outbox
+
+import (
+	"context"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Priority is not stored. It follows from a file's name whenever the file is claimed, retried or
+// found by a scan. A queue keeps its urgent files in memory even if older files are only on disk, up
+// to the same number as normal files.
+
+// SetUrgent sets the function that selects the names of high priority. nil selects none. Files that
+// are already in memory keep their priority. urgent must not block or call the outbox.
+func (o *Outbox) SetUrgent(urgent func(name string) bool) {
+	if urgent == nil {
+		o.urgent.Store(nil)
+		return
+	}
+	o.urgent.Store(&urgent)
+}
+
+func (o *Outbox) isUrgent(name string) bool {
+	urgent := o.urgent.Load()
+	return urgent != nil && (*urgent)(name)
+}
+
+// markUrgent sets the priority of entries that a scan has found.
+func (o *Outbox) markUrgent(ws []queueEntry) {
+	if o.urgent.Load() == nil {
+		return
+	}
+	for i := range ws {
+		_, _, name, _ := spool.CutFileName(ws[i].name)
+		ws[i].urgent = o.isUrgent(name)
+	}
+}
+
+// HasUrgent reports whether TakeUrgent would find a file. It never waits for the disk.
+func (q *Queue) HasUrgent() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.urgent > 0
+}
+
+// TakeUrgent is like Take, but dequeues only urgent files. It does not scan the directory, so it
+// finds the files of earlier runs only after the first Take.
+func (q *Queue) TakeUrgent(ctx context.Context, n int) ([]Item, error) {
+	return q.take(ctx, n, q.popUrgent, func(context.Context) (bool, error) { return false, nil })
+}
+
+// popUrgent dequeues up to n urgent entries from memory.
+func (q *Queue) popUrgent(n int) (ws []queueEntry) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.urgent == 0 {
+		return nil
+	}
+	q.loaded = slices.DeleteFunc(q.loaded, func(w queueEntry) bool {
+		if !w.urgent || len(ws) == n {
+			return false
+		}
+		ws = append(ws, w)
+		q.dequeued[w.fileKey] = w.shared
+		return true
+	})
+	q.urgent -= len(ws)
+	return ws
+}
+
+func countUrgent(ws ...queueEntry) (n int) {
+	for i := range ws {
+		if ws[i].urgent {
+			n++
+		}
+	}
+	return n
+}
