@@ -3,7 +3,9 @@ package link
 import (
 	"context"
 	"io"
+	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -14,67 +16,156 @@ import (
 const (
 	// rateBurst is the burst size, in seconds at the configured rate.
 	rateBurst = 0.1
+	// minBurst keeps a low rate from being sent in packets that are mostly headers.
+	minBurst = 1 << 10
 	// ratePerRequest is the share of the rate that each request should get, in bytes per second.
 	// Collectors abort requests that are too slow, and thirty requests may share the rate.
 	ratePerRequest = 512 << 10
+	// minRequests lets a small file and an urgent file overtake a large one at any rate.
+	minRequests = 3
+
+	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly. Older
+	// collectors require 16 KiB/s.
+	codeTooSlow = "too-slow"
+	// savedBytes is how much a request to such a collector saves up before it starts. The collector
+	// keeps an aborted upload of this size, so that the next request resumes it.
+	savedBytes = 1 << 20
+	// savingTime is how long a link saves up after an abort. The collector may be upgraded meanwhile.
+	savingTime = time.Hour
 )
 
-// RateLimit limits the total bytes per second of all the links that it wraps. Bytes that are sent
-// again count toward the limit. Headers, probes and watermarks do not. It is safe for concurrent use.
+// RateLimit limits the total bytes per second of all the links that it wraps. It counts the bytes of
+// files before compression. Bytes that are sent again count toward the limit. Headers, probes and
+// watermarks do not. It is safe for concurrent use.
+//
+// If a collector rejects the rate as too slow, its link keeps to the limit on average: it waits for
+// the time that up to 1 MiB would take, and then sends that much at full speed.
 type RateLimit struct{ limiter *rate.Limiter }
 
 // NewRateLimit returns a limit of bytesPerSecond, which must be positive.
 func NewRateLimit(bytesPerSecond int64) *RateLimit {
-	burst := max(1, int(float64(bytesPerSecond)*rateBurst))
+	burst := int(min(max(float64(bytesPerSecond)*rateBurst, minBurst), math.MaxInt32))
 	return &RateLimit{rate.NewLimiter(rate.Limit(bytesPerSecond), burst)}
 }
 
 // Wrap returns an Opener whose links share the limit.
 func (r *RateLimit) Wrap(open Opener) Opener {
-	return func(to Endpoint) Link { return limitedLink{open(to), r.limiter} }
+	return func(to Endpoint) Link { return &limitedLink{Link: open(to), limit: r} }
 }
 
 // MaxRequests returns how many concurrent requests to one collector the rate supports, from 1 to most.
 func (r *RateLimit) MaxRequests(most int) int {
-	return int(min(int64(most), max(1, int64(r.limiter.Limit())/ratePerRequest)))
+	return int(min(int64(most), max(minRequests, int64(r.limiter.Limit())/ratePerRequest)))
 }
 
 // Delaying reports whether the limit is currently delaying files.
 func (r *RateLimit) Delaying() bool { return r.limiter.TokensAt(time.Now()) < 0 }
 
+// wait returns when n bytes may be sent. It waits for one burst at a time, so that concurrent
+// requests take turns.
+func (r *RateLimit) wait(ctx context.Context, n int64) error {
+	for n > 0 {
+		piece := min(n, int64(r.limiter.Burst()))
+		if err := r.limiter.WaitN(ctx, int(piece)); err != nil {
+			return err
+		}
+		n -= piece
+	}
+	return nil
+}
+
 // limitedLink is a Link that reads the bodies of its offers at a limited rate.
 type limitedLink struct {
 	Link
-	limiter *rate.Limiter
+	limit     *RateLimit
+	abortedAt atomic.Pointer[time.Time] // when the collector last rejected the rate; nil if never
 }
 
-// Send implements Link.
-func (l limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
+// Send implements Link. If the collector aborts a file because of the limit, Send continues with it
+// for as long as each request gets further. Such an abort is not a failure of the collector.
+func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
+	var total, reached int64 // reached is the end of the last request that the collector can resume
+	for _, o := range offers {
+		total += o.Size
+	}
+	offers = slices.Clone(offers)
+	for {
+		a := &allowance{ctx: ctx, limit: l.limit}
+		at := l.abortedAt.Load()
+		saves := at != nil && time.Since(*at) < savingTime
+		if saves {
+			a.save(min(total, total-reached+savedBytes/16)) // the last bytes of that request may not have arrived
+		}
+		results := l.Link.Send(ctx, a.apply(offers))
+		if !a.exceeded.Load() || !slices.ContainsFunc(results, isTooSlow) {
+			return results
+		}
+		l.abortedAt.Store(new(time.Now()))
+		if len(offers) > 1 || offers[0].Unchanged != nil || ErrorOf(results[0].Err).Outcome == Unknown || saves && a.end.Load() < reached+savedBytes/2 {
+			return results
+		}
+		if total >= savedBytes {
+			reached, offers[0].Resume = a.end.Load(), true
+		}
+	}
+}
+
+func isTooSlow(r spool.Result) bool { return r.Err != nil && ErrorOf(r.Err).Code == codeTooSlow }
+
+// allowance is the share of a RateLimit for one request.
+type allowance struct {
+	ctx      context.Context // of the call to Send
+	limit    *RateLimit
+	saved    atomic.Int64 // bytes that may be read without waiting; may be negative
+	exceeded atomic.Bool  // more was read than was saved
+	end      atomic.Int64 // offset after the last read
+}
+
+// save waits for the time that n bytes take, up to savedBytes. If the context ends, the request fails
+// for that reason.
+func (a *allowance) save(n int64) {
+	if n = min(n, savedBytes); a.limit.wait(a.ctx, n) == nil {
+		a.saved.Store(n)
+	}
+}
+
+// apply returns copies of the offers whose bodies use the allowance.
+func (a *allowance) apply(offers []Offer) []Offer {
 	offers = slices.Clone(offers)
 	for i := range offers {
 		if body := offers[i].Body; body != nil {
-			offers[i].Body = limitedBody{body, ctx, l.limiter}
+			offers[i].Body = limitedBody{body, a}
 		}
 	}
-	return l.Link.Send(ctx, offers)
+	return offers
 }
 
-// limitedBody waits for the limiter before each read. A link does not count the time spent in reading
+// PacedBody is implemented by an [Offer.Body] whose reads take time in proportion to their size. A
+// link should send each read at once and keep it short, or the collector sees a stalled sender.
+type PacedBody interface {
+	// MaxRead returns the most bytes that a link should read at a time.
+	MaxRead() int
+}
+
+// limitedBody waits for the limit before each read. A link does not count the time spent in reading
 // a body toward its timeouts.
 type limitedBody struct {
 	io.ReaderAt
-	ctx     context.Context // of the call to Send
-	limiter *rate.Limiter
+	*allowance
 }
+
+// MaxRead implements PacedBody.
+func (b limitedBody) MaxRead() int { return b.limit.limiter.Burst() }
 
 // ReadAt implements io.ReaderAt.
 func (b limitedBody) ReadAt(p []byte, offset int64) (int, error) {
-	for left := len(p); left > 0; {
-		n := min(left, b.limiter.Burst())
-		if err := b.limiter.WaitN(b.ctx, n); err != nil {
+	n := int64(len(p))
+	if missing := min(n, -b.saved.Add(-n)); missing > 0 {
+		b.exceeded.Store(true)
+		if err := b.limit.wait(b.ctx, missing); err != nil {
 			return 0, err
 		}
-		left -= n
 	}
+	b.end.Store(offset + n)
 	return b.ReaderAt.ReadAt(p, offset)
 }

@@ -55,7 +55,7 @@ func TestRateLimitIsSharedByAllLinks(t *testing.T) {
 }
 
 func TestLowRateAllowsFewRequests(t *testing.T) {
-	for perSecond, want := range map[int64]int{100e3: 1, 10e6: 19, 1e9: 30} {
+	for perSecond, want := range map[int64]int{1e3: 3, 10e6: 19, 1e9: 30} {
 		if got := NewRateLimit(perSecond).MaxRequests(30); got != want {
 			t.Errorf("%d bytes/s: %d requests, want %d", perSecond, got, want)
 		}
