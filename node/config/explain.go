@@ -18,6 +18,8 @@ type Route struct {
 	Outbox string `json:"outbox"` // name of the uploader
 	// Rule is the rule that matched, or empty if none did.
 	Rule string `json:"rule,omitempty"`
+	// Priority is "high" if the rule says so, and otherwise empty.
+	Priority string `json:"priority,omitempty"`
 	// Reason explains why the file stays in the outbox. It is empty if the file is sent.
 	Reason  string        `json:"reason,omitempty"`
 	Targets []RouteChoice `json:"targets"` // one for each cluster, in the order of the rule
@@ -64,6 +66,9 @@ func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 	}
 	d := u.Nexthop.Route(f)
 	r.Rule, r.Reason = d.Rule, d.Reason
+	if d.Urgent {
+		r.Priority = priorityHigh
+	}
 	for _, name := range d.Clusters {
 		r.Targets = append(r.Targets, choice(t, name, f))
 	}
@@ -151,6 +156,9 @@ func (r Route) String() string {
 		fmt.Fprintf(&b, ": not sent: %s", r.Reason)
 	default:
 		fmt.Fprintf(&b, ": routed by %s", r.Rule)
+	}
+	if r.Priority != "" {
+		fmt.Fprintf(&b, ", with %s priority", r.Priority)
 	}
 	for _, t := range r.Targets {
 		fmt.Fprintf(&b, "\n  %s", t)

@@ -67,9 +67,8 @@ type Uploader struct {
 	Rate int64
 }
 
-// minRate is the lowest rate that several collectors can share without treating the sender as
-// stalled.
-const minRate = 100_000
+// minRate is the lowest rate. Below it, headers would be a large part of the traffic.
+const minRate = 1000
 
 // SettleUnseen returns how long a file must be unchanged when the node cannot see its writers.
 // An operator who changes Settle chooses this time too.
@@ -154,7 +153,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.problem("settle", "use more than 0s and at most 1h", "settle %s is out of range", u.Settle)
 	}
 	if u.Rate != 0 && u.Rate < minRate {
-		k.problem("rate", "use at least 100KB/s, or remove the setting for no limit", "rate is too low (%d bytes per second)", u.Rate)
+		k.problem("rate", "use at least 1KB/s, or remove the setting for no limit", "rate is too low (%d bytes per second)", u.Rate)
 	}
 	if u.Keep != 0 && u.Keep < minKeep {
 		k.problem("after.keep", "use at least 1h, such as 30d, or remove the setting to keep all files", "keep %s is too short", u.Keep)
@@ -205,6 +204,7 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 		f.mapping(n, path,
 			field{"match", f.match(&r.Match)},
 			field{"cluster", f.clusterNames(&r.Clusters)},
+			field{"priority", f.priority(&r.Urgent)},
 		)
 		for _, key := range []string{"match", "cluster"} {
 			if _, ok := n.(*ast.MappingNode); ok && !f.positions.given(join(path, key)) {
@@ -227,6 +227,18 @@ func (f fileReader) rules(n ast.Node, path string) routing.Rules {
 	}
 	return rules
 }
+
+// priority reads whether a rule has high priority.
+func (r *reader) priority(urgent *bool) decodeFunc {
+	return parsed(r, urgent, "high or normal", "use high or normal", func(s string) (bool, error) {
+		if s != priorityHigh && s != "normal" {
+			return false, fmt.Errorf("unknown value %s", quote(s))
+		}
+		return s == priorityHigh, nil
+	})
+}
+
+const priorityHigh = "high"
 
 const remedyAfter = `use delete or { archive: DIR }`
 

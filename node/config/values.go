@@ -130,7 +130,7 @@ func (r *reader) rate(to *int64) decodeFunc {
 		if !ok && s != "0" {
 			return 0, fmt.Errorf("%s does not end in /s", quote(s))
 		}
-		return parseSize(strings.TrimSpace(size))
+		return parseFractionalSize(strings.TrimSpace(size))
 	})
 }
 
@@ -280,6 +280,26 @@ func parseSize(s string) (int64, error) {
 		return 0, fmt.Errorf("%s is too large", quote(s))
 	}
 	return n * unit, nil
+}
+
+var fractionForm = regexp.MustCompile(`^([0-9]{1,6}\.[0-9]{1,6}) ?([A-Za-z]+)$`)
+
+// parseFractionalSize is like parseSize, but also accepts a fraction with a unit, such as 1.5MB. It
+// rounds to whole bytes, but never to 0, which would mean no limit.
+func parseFractionalSize(s string) (int64, error) {
+	m := fractionForm.FindStringSubmatch(s)
+	if m == nil {
+		return parseSize(s)
+	}
+	unit, ok := sizeUnits[strings.ToLower(m[2])]
+	if !ok {
+		return 0, fmt.Errorf("%s has an unknown unit", quote(s))
+	}
+	n, err := strconv.ParseFloat(m[1], 64)
+	if n == 0 {
+		return 0, err
+	}
+	return max(1, int64(math.Round(n*float64(unit)))), err
 }
 
 // parseFileMode parses permission bits as chmod does: octal, with or without a leading 0 or 0o. It

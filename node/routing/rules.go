@@ -24,6 +24,8 @@ type Decision struct {
 	Clusters []fsm.ClusterName
 	// Rule describes the rule that decided. It is empty if no rule matched.
 	Rule string
+	// Urgent reports that the rule gives the file high priority.
+	Urgent bool
 	// Reason explains why the file stays. It is empty if the file has a target.
 	Reason string
 }
@@ -36,6 +38,7 @@ const ReasonNoCluster = "the expression returns no cluster"
 type Rule struct {
 	Match    *regexp.Regexp    // matched against the name, unanchored
 	Clusters []fsm.ClusterName // at least one
+	Urgent   bool              // the files have high priority
 }
 
 // Rules decide where the files of an outbox go. They are either a list of rules, where the first
@@ -50,6 +53,7 @@ type Rules struct {
 type rule struct {
 	match       *regexp.Regexp
 	clusters    []fsm.ClusterName
+	urgent      bool
 	description string
 }
 
@@ -69,6 +73,7 @@ func NewRules(list ...Rule) (Rules, error) {
 		rules.list = append(rules.list, rule{
 			match:       r.Match,
 			clusters:    unique(r.Clusters),
+			urgent:      r.Urgent,
 			description: fmt.Sprintf("rule %d (match '%s')", i+1, r.Match),
 		})
 	}
@@ -102,7 +107,11 @@ func (r Rules) String() string {
 	}
 	var text strings.Builder
 	for _, one := range r.list {
-		fmt.Fprintf(&text, "%s: %s\n", one.description, one.clusters)
+		fmt.Fprintf(&text, "%s: %s", one.description, one.clusters)
+		if one.urgent {
+			text.WriteString(" with high priority")
+		}
+		text.WriteByte('\n')
 	}
 	return text.String()
 }
@@ -114,7 +123,7 @@ func (r Rules) None() bool { return r.list == nil && r.expr == nil }
 func (r Rules) List() []Rule {
 	var list []Rule
 	for _, one := range r.list {
-		list = append(list, Rule{one.match, one.clusters})
+		list = append(list, Rule{one.match, one.clusters, one.urgent})
 	}
 	return list
 }
@@ -129,6 +138,20 @@ func (r Rules) Clusters() []fsm.ClusterName {
 	return unique(names)
 }
 
+// Urgent returns a function that reports whether files of a name have high priority, or nil if none
+// has. Priority depends only on the name, so a queue can determine it from a directory listing. An
+// expression may depend on the size and therefore cannot set it.
+func (r Rules) Urgent() func(name string) bool {
+	list := r.list
+	for len(list) > 0 && !list[len(list)-1].urgent {
+		list = list[:len(list)-1]
+	}
+	if len(list) == 0 {
+		return nil
+	}
+	return func(name string) bool { return Rules{list: list}.Route(FileFacts{Name: name}).Urgent }
+}
+
 // Route decides where a file goes. It never blocks, does I/O or fails. If the expression fails, the
 // file stays and the Decision's Reason contains the error.
 func (r Rules) Route(f FileFacts) Decision {
@@ -137,7 +160,7 @@ func (r Rules) Route(f FileFacts) Decision {
 	}
 	for _, rule := range r.list {
 		if rule.match.MatchString(f.Name) {
-			return Decision{Clusters: rule.clusters, Rule: rule.description}
+			return Decision{Clusters: rule.clusters, Rule: rule.description, Urgent: rule.urgent}
 		}
 	}
 	return Decision{Reason: "no rule matches the name"}
