@@ -179,6 +179,9 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 			}
 		}
 		if len(old) == 0 {
+			if items[len(items)-1].Urgent {
+				continue // urgent files may be dequeued before older ones
+			}
 			break // the remaining files are newer
 		}
 		n, left, doErr := do(h.files, old)

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -25,6 +26,7 @@ type tableEntry struct {
 type collector struct {
 	id       fsm.CollectorID
 	log      *slog.Logger
+	near     func(address string) bool // Config.Near
 	schedule *schedule.Schedule[*file] // the queue's; gets the collector's health and capabilities
 
 	tableEntry
@@ -33,9 +35,10 @@ type collector struct {
 	link link.Link // to endpoint; nil until the collector has been in the table
 	// generation counts the changes of link. A response from an earlier generation says nothing
 	// about the collector's health or capabilities.
-	generation int
-	legacy     bool        // the collector runs bucket-relay for Node.js
-	failure    *link.Error // the last failure; nil after a success, and never nil while the breaker is open
+	generation  int
+	cancelProbe context.CancelFunc // ends the last probe; nil before the first
+	legacy      bool               // the collector runs bucket-relay for Node.js
+	failure     *link.Error        // the last failure; nil after a success, and never nil while the breaker is open
 	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
 	hasEarlierMarks bool
 }
@@ -46,6 +49,9 @@ const codeGossip = "unseen"
 // setEntry applies the collector's entry in the table.
 func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 	if c.link == nil || e.endpoint != c.endpoint {
+		if c.cancelProbe != nil { // it may wait for many seconds, and no request starts meanwhile
+			c.cancelProbe()
+		}
 		c.link = open(e.endpoint)
 		c.generation++
 		c.learnCapabilities()
@@ -58,6 +64,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 		c.schedule.Breaker.EndBackoff(now)
 	}
 	c.tableEntry = e
+	c.schedule.SetDistant(c.distant())
 }
 
 // unlist records that the collector has left the table or the cluster cl. cl is zero if the
@@ -122,18 +129,37 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	c.failure = failure
 	c.schedule.Breaker.Fail(now, schedule.Failure{
 		Unreachable: failure.Code == link.CodeUnreachable, NotReady: failure.Unavailable(), RetryAfter: failure.RetryAfter,
+		Metered: c.metered(r.took), Progressed: progressed(failure, r.took),
 	})
 }
 
+// distant reports whether the collector may be beyond the LAN.
+func (c *collector) distant() bool { return c.near != nil && !c.near(c.endpoint.Address) }
+
+// localFailure is the time within which only this host or the LAN can fail an attempt.
+const localFailure = 10 * time.Millisecond
+
+// metered reports whether an attempt that failed after the given time may have left the LAN. The time
+// identifies a collector on the LAN that has been down since this node started.
+func (c *collector) metered(took time.Duration) bool { return took >= localFailure && c.distant() }
+
+// progressed reports whether a request broke only after it had made progress. A request without
+// progress times out sooner.
+func progressed(e *link.Error, took time.Duration) bool {
+	return (e.Code == link.CodeCut || e.Code == link.CodeStalled) && took >= 15*time.Second
+}
+
 // recordProbe updates the collector's health from the result of a probe.
-func (c *collector) recordProbe(generation int, err error, now time.Time) {
+func (c *collector) recordProbe(generation int, err error, began, now time.Time) {
 	switch {
 	case generation != c.generation:
 	case err == nil:
 		c.markHealthy()
 	case c.schedule.Breaker.Open():
 		c.failure = link.ErrorOf(err)
-		c.schedule.Breaker.Fail(now, schedule.Failure{Unreachable: true})
+		c.schedule.Breaker.Fail(now, schedule.Failure{
+			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: c.failure.Code != link.CodeUnreachable,
+		})
 	}
 }
 

@@ -14,6 +14,10 @@ type Config struct {
 	MaxConn int           // maximum concurrent requests per collector; at least 1
 	Window  int           // files in memory, shared by the collectors
 	MaxAge  time.Duration // older files become dead letters; 0 means no limit
+	Rate    int64         // the limit of the links in bytes per second; 0 if they have none
+	// Near reports whether the last connection to an address showed that it is on the LAN. It must not
+	// block. If it is nil, all collectors count as near.
+	Near    func(address string) bool
 	Network func() string // returns the id of the table's network, or ""
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
 	// must not block or call the Uploader. If it is nil, messages name only the collector.
@@ -40,6 +44,8 @@ type Routes struct {
 	Filter *regexp.Regexp // nil lets every name pass
 	Final  *regexp.Regexp // names that are final although they look temporary; may be nil
 	Table  fsm.Table
+	// Urgent reports whether files of a name have high priority. It is nil if no name has.
+	Urgent func(name string) bool
 	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
 	// empty. The zero Pause means not paused. A nil function pauses nothing.
 	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) Pause

@@ -57,6 +57,13 @@ func (d *directory) take(ctx context.Context, n int) ([]outbox.Item, error) {
 	return items, err
 }
 
+// takeUrgent is like take for urgent files.
+func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error) {
+	items, err := d.files.TakeUrgent(ctx, n)
+	d.setFault(opRead, err)
+	return items, err
+}
+
 // removeDelivered removes delivered files. It returns their number, and the files that stay because
 // they have changed since they were sent. The directory keeps any other file for takeDueRemovals,
 // so it is never sent to another collector.

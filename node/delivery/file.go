@@ -60,6 +60,9 @@ func (f *file) Position() schedule.Position {
 // Suspect implements schedule.File.
 func (f *file) Suspect() bool { return f.blamed >= 2 }
 
+// Urgent implements schedule.File.
+func (f *file) Urgent() bool { return f.item.Urgent }
+
 // inDoubt reports whether the queue's collector may have published the file.
 func (f *file) inDoubt() bool { return !f.doubtSince.IsZero() }
 

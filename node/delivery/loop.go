@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // loop keeps the queue moving until the uploader stops. It sleeps while nothing is due.
@@ -64,12 +65,16 @@ func (q *queue) startProbe() {
 		return
 	}
 	target, generation := q.collector.link, q.collector.generation
+	ctx, cancel := context.WithCancel(q.u.ctx)
+	q.collector.cancelProbe = cancel
 	q.u.wg.Go(func() {
-		err := target.Probe(q.u.ctx)
+		defer cancel()
+		began := time.Now()
+		err := target.Probe(ctx)
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		q.schedule.EndProbe()
-		q.collector.recordProbe(generation, err, time.Now())
+		q.collector.recordProbe(generation, err, began, time.Now())
 		signal(q.wake) // the probe blocked all requests, even to a new address
 	})
 }
@@ -90,7 +95,7 @@ func (q *queue) expire() {
 	q.mu.Lock()
 	expired := q.schedule.Remove(func(f *file, isDelayed bool) bool {
 		// A file that could not be made a dead letter waits for its delay to end.
-		return now.Sub(f.item.Since) >= maxAge && (!isDelayed || f.code != codeMaxAge)
+		return now.Sub(f.item.AgedFrom) >= maxAge && (!isDelayed || f.code != codeMaxAge)
 	})
 	q.mu.Unlock()
 	for _, f := range expired {
@@ -111,16 +116,24 @@ func expiredReason(maxAge time.Duration, lastFailure string) string {
 // expiryInterval returns how often files are checked against maxAge.
 func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
 
-// load reads as many files into memory as the schedule asks for.
+// load reads as many files into memory as the schedule asks for. Urgent files come second, because
+// the first call scans the directory for them.
 func (q *queue) load() {
+	q.loadWith(q.schedule.ToLoad, q.dir.take)
+	if q.dir.files.HasUrgent() {
+		q.loadWith(q.schedule.UrgentToLoad, q.dir.takeUrgent)
+	}
+}
+
+func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context, int) ([]outbox.Item, error)) {
 	now := time.Now()
 	q.mu.Lock()
-	n, fixed := q.schedule.ToLoad(q.loaded), routing.IsAll(q.collector.mode)
+	n, fixed := wanted(q.loaded), routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
 	if n == 0 || q.u.closing.Load() || now.Before(q.loadAt) {
 		return
 	}
-	items, err := q.dir.take(q.u.ctx, n)
+	items, err := take(q.u.ctx, n)
 	if err != nil {
 		q.loadAt = now.Add(diskRetryDelay)
 	}
@@ -153,17 +166,19 @@ func (q *queue) startRequests() {
 	}
 }
 
-// wakePool wakes the cluster's pool if this queue may have capacity.
+// wakePool wakes the cluster's pool if this queue may have capacity, or if the pool has urgent files,
+// which need none.
 func (q *queue) wakePool() {
 	q.mu.Lock()
-	mayHaveCapacity := q.collector.listed && (q.schedule.Breaker.Open() || q.spareLocked() > 0)
+	listed, mayHaveCapacity := q.collector.listed, q.schedule.Breaker.Open() || q.spareLocked() > 0
+	inPooledMode := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
-	if !mayHaveCapacity {
+	if !listed || !mayHaveCapacity && !inPooledMode {
 		return
 	}
 	q.u.mu.Lock()
 	defer q.u.mu.Unlock()
-	if p := q.u.router.pools[q.cluster]; p != nil && !p.files.Empty() {
+	if p := q.u.router.pools[q.cluster]; p != nil && (mayHaveCapacity && !p.files.Empty() || p.files.HasUrgent()) {
 		signal(p.wake)
 	}
 }

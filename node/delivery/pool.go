@@ -45,7 +45,7 @@ func (p *pool) loop() {
 		if !p.turn.TryLock() {
 			continue
 		}
-		err := errors.Join(p.expire(), p.distribute())
+		err := errors.Join(p.expire(), p.distributeUrgent(), p.distribute())
 		p.turn.Unlock()
 		p.u.mu.Lock()
 		p.fault = err
@@ -58,6 +58,28 @@ func (p *pool) loop() {
 			timer.Reset(expiryInterval(p.u.cfg.MaxAge))
 		}
 	}
+}
+
+// distributeUrgent moves the urgent files to healthy collectors, regardless of their capacity. Any
+// error is a disk error.
+func (p *pool) distributeUrgent() error {
+	for p.files.HasUrgent() && p.u.ctx.Err() == nil && !p.u.closing.Load() {
+		p.u.mu.Lock()
+		q, paused := forUrgent(p.u.router.members[p.cluster]), p.u.router.pauseOf(p.cluster, "").active()
+		p.u.mu.Unlock()
+		if q == nil || paused {
+			return nil
+		}
+		items, err := p.files.TakeUrgent(p.u.ctx, schedule.MaxBatchFiles)
+		if err != nil {
+			p.files.Return(items...)
+			return err
+		}
+		if err := p.moveTo(items, q); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // distribute moves files to collectors until it runs out of files or capacity. If no collector has
@@ -111,11 +133,11 @@ func (p *pool) moveTo(items []outbox.Item, to *queue) error {
 func (p *pool) expire() error {
 	maxAge := p.u.cfg.MaxAge
 	for maxAge > 0 && p.u.ctx.Err() == nil {
-		if oldest := p.files.Depth().Oldest; oldest.IsZero() || time.Since(oldest) < maxAge {
+		if oldest := p.files.AgedFrom(); oldest.IsZero() || time.Since(oldest) < maxAge {
 			return nil
 		}
 		items, err := p.files.Take(p.u.ctx, schedule.MaxBatchFiles)
-		isOld := func(it outbox.Item) bool { return time.Since(it.Since) >= maxAge }
+		isOld := func(it outbox.Item) bool { return time.Since(it.AgedFrom) >= maxAge }
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		p.files.Return(slices.DeleteFunc(items, isOld)...)
 		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),

@@ -42,10 +42,10 @@ type queue struct {
 }
 
 func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
-	s := schedule.New[*file](schedule.Config{MaxRequests: u.cfg.MaxConn, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))})
+	s := schedule.New[*file](schedule.Config{MaxRequests: u.cfg.MaxConn, Rate: u.cfg.Rate, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))})
 	q := &queue{
 		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
-		schedule: s, collector: collector{id: id, log: u.cfg.Logger, schedule: s, unlistedSince: time.Now()},
+		schedule: s, collector: collector{id: id, log: u.cfg.Logger, near: u.cfg.Near, schedule: s, unlistedSince: time.Now()},
 	}
 	q.failover.q = q
 	return q
@@ -104,6 +104,13 @@ func (q *queue) available(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.availableLocked(now, false)
+}
+
+// acceptsUrgent reports whether the collector is healthy and may be given files.
+func (q *queue) acceptsUrgent() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.schedule.Breaker.Open() && q.availableLocked(time.Now(), false)
 }
 
 // capacity returns how many more files the collector can accept and how full its queue is, from 0

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	minResumedSize  = 1 << 20  // smallest file whose upload is resumed
+	minResumedSize  = 8 << 10  // smallest file whose upload is resumed
 	minStreamedSize = 16 << 20 // smallest file hashed while it is sent; hashing it first costs 10 ms
 )
 
@@ -70,7 +70,7 @@ func (r *request) send() {
 			continue
 		}
 		o.Cluster, o.Settled = string(r.from.cluster), marks
-		o.Resume = !r.legacy && f.resume && o.Size >= minResumedSize
+		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
 		}
@@ -110,7 +110,7 @@ func mayStream(f *file) bool {
 // finish records the results and acts on the result of each file.
 func (r *request) finish() {
 	q, u := r.from, r.from.u
-	t := &triage{schedule: q.schedule, now: time.Now(), stopping: u.ctx.Err() != nil}
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, stopping: u.ctx.Err() != nil}
 	if r.toStandIn() {
 		r.to.mu.Lock()
 		r.recordLocked(t.now, t.stopping)
@@ -140,6 +140,7 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 	if !stopping {
 		summary = r.summarize()
 	}
+	q.schedule.SetDistant(q.collector.distant()) // the request has measured the round trip
 	q.schedule.Finish(now, r.Request, summary)
 	q.u.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)

@@ -18,7 +18,7 @@ type router struct {
 	pools   map[fsm.ClusterName]*pool
 }
 
-// admit returns a file's recipients, or the reason reason it stays in the outbox.
+// admit returns a file's recipients, or the reason why it stays in the outbox.
 func (r *router) admit(f intake.File) intake.File {
 	routed := intake.File{
 		Final:     !routing.AwaitsRename(f.Name, r.Filter, r.Final),
@@ -104,11 +104,24 @@ func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool)
 	if cl.Mode == fsm.ModeKey || old {
 		return preferred(members, routing.KeyOf(cl, name), time.Now())
 	}
+	if r.Urgent != nil && r.Urgent(name) {
+		return forUrgent(members)
+	}
 	if p := r.pools[cl.Name]; p != nil && !p.files.Empty() {
 		return nil // do not overtake the files in the pool
 	}
 	q, _ := leastFull(members, false)
 	return q
+}
+
+// forUrgent returns the collector for urgent files in mode one, or nil if none is healthy. If all
+// queues are full, any of them will do, because urgent files overtake the others.
+func forUrgent(members []*queue) *queue {
+	members = slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.acceptsUrgent() })
+	if q, _ := leastFull(members, false); q != nil || len(members) == 0 {
+		return q
+	}
+	return members[rand.IntN(len(members))]
 }
 
 // preferred chooses by rendezvous hashing among the available collectors, or among all collectors if

@@ -26,7 +26,8 @@ const maxMismatches = 3
 type triage struct {
 	schedule *schedule.Schedule[*file]
 	now      time.Time
-	stopping bool // the uploader has canceled its requests
+	took     time.Duration // of the request
+	stopping bool          // the uploader has canceled its requests
 
 	delivered []*file // the collector has the file
 	vanished  []*file // the file is no longer on disk
@@ -95,6 +96,10 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 	}
 	if collectorFails && (unrelatedToFile || f.blamed == 1) {
 		return true
+	}
+	if progressed(e, t.took) { // a long upload is interrupted often, and must not wait longer each time
+		t.schedule.Delay(f, t.now)
+		return false
 	}
 	t.delay(f, e.RetryAfter)
 	return false

@@ -24,7 +24,7 @@ import (
 //
 // Lock order: the turn of a queue or pool, Uploader.mu, queue.mu, and then directory.mu or
 // OpenFiles.mu. No goroutine holds the mu of two queues. With any mu held, call only the outbox
-// methods that never wait for the disk (Len, Empty and Depth), because the outbox calls admit under
+// methods that never wait for the disk (Len, Empty, HasUrgent and Depth), because the outbox calls admit under
 // its own lock.
 type Uploader struct {
 	cfg      Config
@@ -65,6 +65,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 	u.attachAll()
 	u.wg.Go(u.claimLoop)
 	u.wg.Go(func() { ob.SealLoop(ctx) })
+	u.wg.Go(func() { ob.AgeLoop(ctx) })
 	return u
 }
 
@@ -98,6 +99,7 @@ func (u *Uploader) Rescan() { u.outbox.Rescan() }
 // SetRoutes replaces the rules and the table. New rules apply to files that are claimed afterwards.
 // Queued files stay in their queues.
 func (u *Uploader) SetRoutes(r Routes) {
+	u.outbox.SetUrgent(r.Urgent)
 	u.mu.Lock()
 	now, network := time.Now(), u.cfg.Network()
 	u.router.Routes, u.router.members = r, map[fsm.ClusterName][]*queue{}
@@ -148,6 +150,17 @@ func (u *Uploader) SetDown(ids map[fsm.CollectorID]bool) {
 		if u.down[q.id] != before[q.id] {
 			q.updateCollector(func(c *collector) { c.setGossip(u.down[q.id], now) })
 		}
+	}
+}
+
+// EndBackoff makes the next attempt at each failing collector due at once. Call it when the network
+// or the node's credentials may work again.
+func (u *Uploader) EndBackoff() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now := time.Now()
+	for _, q := range u.queues {
+		q.updateCollector(func(c *collector) { c.schedule.Breaker.EndBackoff(now) })
 	}
 }
 

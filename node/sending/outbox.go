@@ -64,6 +64,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	table, _ := o.network.Table()
 	own := o.common
 	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
+	own.Rate = c.Rate
 	u := delivery.Open(own, ob, open, o.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
 	o.recordMounts(r)

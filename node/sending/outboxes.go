@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
@@ -33,6 +34,9 @@ type Network interface {
 	Table() (fsm.Table, <-chan struct{})
 	// Down returns the collectors that uploaders should choose last.
 	Down() map[fsm.CollectorID]bool
+	// Resumed returns a channel that is closed at the next reload, or when a client node reaches a
+	// server again.
+	Resumed() <-chan struct{}
 	// Loopback returns a check for collectors that other hosts cannot reach.
 	Loopback() network.LoopbackCheck
 }
@@ -103,6 +107,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		Near: func(address string) bool { return dial.Measured(address).Near },
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

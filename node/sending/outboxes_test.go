@@ -26,6 +26,7 @@ type staticNetwork struct{}
 func (staticNetwork) ID() string                      { return "" }
 func (staticNetwork) Down() map[fsm.CollectorID]bool  { return nil }
 func (staticNetwork) Loopback() network.LoopbackCheck { return network.LoopbackCheck{} }
+func (staticNetwork) Resumed() <-chan struct{}        { return nil }
 
 func (staticNetwork) Table() (fsm.Table, <-chan struct{}) {
 	c1 := fsm.Collector{ID: "c1", Cluster: "c", Address: "127.0.0.1", Port: 1, State: fsm.StateActive}

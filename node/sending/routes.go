@@ -7,8 +7,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
-// RouteLoop gives the uploaders every new table until the node closes.
+// RouteLoop gives the uploaders every new table until the node closes. It also ends their backoffs
+// when the network may work again.
 func (o *Outboxes) RouteLoop() {
+	resumed := o.network.Resumed()
 	for {
 		_, changed := o.network.Table()
 		o.route()
@@ -16,6 +18,11 @@ func (o *Outboxes) RouteLoop() {
 		case <-o.life.Done():
 			return
 		case <-changed:
+		case <-resumed:
+			resumed = o.network.Resumed()
+			for _, r := range o.all() {
+				r.uploader.EndBackoff()
+			}
 		}
 	}
 }
@@ -48,7 +55,10 @@ func (o *Outboxes) SetDown() {
 
 // routesOf builds the routes of an outbox.
 func (o *Outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
-	return delivery.Routes{Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table, Paused: o.pauses.of(c.Name)}
+	return delivery.Routes{
+		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table,
+		Urgent: c.Nexthop.Urgent(), Paused: o.pauses.of(c.Name),
+	}
 }
 
 // outboxRules binds the routing rules to one outbox.

@@ -22,26 +22,26 @@ const (
 	minDescriptors = 16
 )
 
-// IsLarge reports whether a file of the given size needs a request of its own.
+// IsLarge reports whether a file of the given size needs a request of its own on every link.
 func IsLarge(size int64) bool { return size > MaxSmallSize }
 
 // batchLimit is the size at which a batch is full.
 type batchLimit struct {
 	files int
 	bytes int64 // the last file of a batch may exceed it
+	work  int64 // the batch's share of the budget; the last file may exceed it too
 }
 
 func (b batchLimit) reachedBy(files int, bytes int64) bool {
-	return files >= b.files || bytes >= b.bytes
+	return files >= b.files || bytes >= b.bytes || files > 0 && workOf(files, bytes) >= b.work
 }
 
 // batchLimit returns the current size of a full batch. It is one file for a collector that is
-// failing or may not support batches. Concurrent requests share the window.
+// failing or may not support batches. Concurrent requests share the window and the budget.
 //
-// A fast collector gets more bytes, because each request costs it syncs. On a slow link, a broken
-// connection would repeat too much.
+// A fast collector gets more bytes, because each request costs it syncs.
 func (s *Schedule[F]) batchLimit() batchLimit {
-	limit := batchLimit{files: 1, bytes: batchBytes}
+	limit := batchLimit{files: 1, bytes: batchBytes, work: s.budget.work / int64(s.Limit())}
 	if s.batching == BatchingSupported && !s.Breaker.Open() {
 		limit.files = min(MaxBatchFiles, max(minBatchFiles, s.window/(2*s.Limit())))
 	}
@@ -65,6 +65,8 @@ func (s *Schedule[F]) cutBatch(files []F, limit batchLimit, freeDescriptors int)
 	for n < len(files) && !limit.reachedBy(n, bytes) && buffered < batchBytes {
 		size := files[n].Size()
 		switch {
+		case n > 0 && size > s.budget.work: // an interrupted upload is resumed only if it is sent alone
+			return n, descriptors
 		case size <= MaxBufferedSize:
 			buffered += size
 		case descriptors >= allowed:

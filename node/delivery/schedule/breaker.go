@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// MaxBackoff is the longest delay before a retry. It also caps the delay that a collector requests.
+// MaxBackoff is the longest delay before a retry, unless a [Failure] is metered. It also caps the delay that a collector requests.
 const MaxBackoff = 30 * time.Second
 
 const (
@@ -16,6 +16,15 @@ const (
 	// grows with the length of the outage.
 	minPoll = 150 * time.Millisecond
 	maxPoll = 900 * time.Millisecond
+
+	// outageShare is the ratio between the length of an outage and the next delay. Backoff thus
+	// prolongs an outage by 5 % at most.
+	outageShare = 20
+
+	// These limits apply where traffic may cost money. Each keeps it below about 0.7 MB a day: a failed
+	// connection costs up to 300 bytes, and a rejected request with its TLS handshake about 7 KB.
+	maxMeteredPoll  = time.Minute
+	maxMeteredRetry = 15 * time.Minute
 )
 
 // Backoff returns the delay after the n-th consecutive failure. Its upper bound doubles from 250 ms
@@ -44,6 +53,12 @@ type Failure struct {
 	Unreachable bool          // no connection could be opened, or a probe failed
 	NotReady    bool          // the collector responds and may become ready at any time
 	RetryAfter  time.Duration // the delay that the collector requested; 0 for none
+	// Metered reports that the attempt may have left the LAN, so a long outage needs longer delays.
+	Metered bool
+	// Connected reports that a probe failed only after it had opened a connection.
+	Connected bool
+	// Progressed reports that the link worked for a while before it broke. The outage starts anew.
+	Progressed bool
 }
 
 // Breaker is a circuit breaker that limits requests to a failing collector.
@@ -73,18 +88,24 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 	if b.Open() && now.Before(b.until) {
 		return
 	}
-	if !b.Open() {
-		b.since = now
+	if !b.Open() || f.Progressed {
+		b.since, b.failures = now, 0
 	}
 	b.health = Failing
 	if f.Unreachable {
 		b.health = Unreachable
 	}
 	b.failures++
-	delay := Backoff(b.failures, b.rand)
+	delay, share := Backoff(b.failures, b.rand), now.Sub(b.since)/outageShare
 	if f.Unreachable || f.NotReady {
-		delay = min(max(now.Sub(b.since)/20, minPoll), maxPoll)
-		delay -= time.Duration(b.rand.Int64N(int64(delay / 3)))
+		delay = b.jitter(min(max(share, minPoll), maxPoll))
+	}
+	if f.Metered && share > maxPoll {
+		limit := maxMeteredRetry
+		if f.Unreachable && !f.Connected {
+			limit = maxMeteredPoll
+		}
+		delay = max(delay, b.jitter(min(share, limit)))
 	}
 	b.until = now.Add(max(delay, min(f.RetryAfter, MaxBackoff)))
 }
@@ -103,5 +124,10 @@ func (b *Breaker) EndBackoff(now time.Time) { b.failures, b.until = min(b.failur
 
 // Reset marks the collector as healthy.
 func (b *Breaker) Reset() { *b = Breaker{rand: b.rand} }
+
+// jitter shortens a delay by up to a third.
+func (b *Breaker) jitter(d time.Duration) time.Duration {
+	return d - time.Duration(b.rand.Int64N(int64(d/3)))
+}
 
 func (b *Breaker) due(now time.Time) bool { return !now.Before(b.until) }

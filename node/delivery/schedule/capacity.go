@@ -25,6 +25,15 @@ func (s *Schedule[F]) ToLoad(loaded int) int {
 	return s.window - used
 }
 
+// UrgentToLoad is like ToLoad for urgent files, which are read even if the window is full. They get
+// a quarter of the window, so that normal files are still read during a backlog of urgent ones.
+func (s *Schedule[F]) UrgentToLoad(loaded int) int {
+	if loaded >= (delayedWindows+2)*s.window {
+		return 0
+	}
+	return max(0, s.window/4-s.urgent.len())
+}
+
 // Pace returns the estimated number of files that the collector accepts in a second. It starts at
 // 16 and doubles with each request that takes at most a second. After a slower request it is the
 // measured rate.
@@ -44,8 +53,7 @@ func (s *Schedule[F]) Spare(unsent int) int {
 // bounce between this queue and healthy ones. The result is therefore false during that time,
 // unless alone reports that there is no healthy queue.
 func (s *Schedule[F]) NeedsTrialFile(now time.Time, alone bool) bool {
-	return s.Breaker.health == Failing && s.Breaker.due(now) && (alone || s.inFlight.requests() == 0) &&
-		!s.small.hasTrusted() && !s.large.hasTrusted()
+	return s.Breaker.health == Failing && s.Breaker.due(now) && (alone || s.inFlight.requests() == 0) && !s.hasTrusted()
 }
 
 // updatePace records a successful request. requests is the number in flight, including that one.

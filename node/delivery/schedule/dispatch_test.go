@@ -46,8 +46,8 @@ func TestNext(t *testing.T) {
 		{"unreachable", 4, 5, 5, func(x *fixture) { x.Breaker.Suspect(epoch) }, ""},
 		{"probe in flight", 4, 5, 5, func(x *fixture) { x.Breaker.Suspect(epoch); x.StartProbe(epoch); x.Breaker.Reset() }, ""},
 		{"a trial prefers a small file", 4, 5, 5, failing, "1"},
-		{"a trial avoids a suspect file", 4, 1, 1, func(x *fixture) { failing(x); x.small.files[0].suspect = true }, "L"},
-		{"a trial uses a suspect file if there is no other", 4, 1, 0, func(x *fixture) { failing(x); x.small.files[0].suspect = true }, "1"},
+		{"a trial avoids a suspect file", 4, 1, 1, func(x *fixture) { failing(x); x.normal.small.files[0].suspect = true }, "L"},
+		{"a trial uses a suspect file if there is no other", 4, 1, 0, func(x *fixture) { failing(x); x.normal.small.files[0].suspect = true }, "1"},
 	} {
 		x := newFixture(c.maxRequests)
 		x.add(c.small, small)
@@ -184,7 +184,7 @@ func TestQueuesShareDescriptors(t *testing.T) {
 func TestRequeueRestoresTheOrderOfClaims(t *testing.T) {
 	x := newFixture(4)
 	files := x.add(9, small)
-	x.small.take(6)
+	x.normal.small.take(6)
 	x.Requeue(files[0:2])
 	x.Requeue(files[4:6])
 	x.Requeue(files[2:4])

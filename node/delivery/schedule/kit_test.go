@@ -18,11 +18,14 @@ type testFile struct {
 	size    int64
 	seq     uint64
 	suspect bool
+	urgent  bool
 }
 
 func (f *testFile) Size() int64        { return f.size }
 func (f *testFile) Position() Position { return Position{Seq: f.seq} }
 func (f *testFile) Suspect() bool      { return f.suspect }
+
+func (f *testFile) Urgent() bool { return f.urgent }
 
 // fixture is a schedule whose requests end when the test calls finish.
 type fixture struct {
@@ -32,11 +35,14 @@ type fixture struct {
 	added   uint64
 }
 
-// newFixture returns a fixture for a collector that supports batches, with a fixed request limit.
+// newFixture returns a fixture for a collector that supports batches, with a fixed request limit
+// and a fast link.
 func newFixture(maxRequests int) *fixture {
 	s := New[*testFile](Config{MaxRequests: maxRequests, BaseRequests: maxRequests, Rand: rand.New(rand.NewPCG(1, 2))})
 	s.SetBatching(BatchingSupported)
 	s.SetWindow(4096)
+	s.budget.set(maxBudget)
+	s.applyBudget()
 	return &fixture{Schedule: s, free: unlimited}
 }
 
@@ -74,9 +80,9 @@ func (x *fixture) finish(i int) Request[*testFile] {
 
 // refill tops up the small lane, and the large lane if withLarge is set.
 func (x *fixture) refill(withLarge bool) {
-	x.add((x.maxRequests+1)*MaxBatchFiles-x.small.len(), small)
+	x.add((x.maxRequests+1)*MaxBatchFiles-x.normal.small.len(), small)
 	if withLarge {
-		x.add(4-x.large.len(), large)
+		x.add(4-x.normal.large.len(), large)
 	}
 }
 

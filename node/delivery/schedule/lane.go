@@ -26,6 +26,22 @@ func (l *lane[F]) requeue(files []F) {
 	l.bytes += totalSize(files)
 }
 
+// merge inserts files, which are in the order of their claims, at their positions.
+func (l *lane[F]) merge(files []F) {
+	if len(files) == 0 {
+		return
+	}
+	l.bytes += totalSize(files)
+	merged := make([]F, 0, len(l.files)+len(files))
+	for _, f := range l.files {
+		for len(files) > 0 && files[0].Position().before(f.Position()) {
+			merged, files = append(merged, files[0]), files[1:]
+		}
+		merged = append(merged, f)
+	}
+	l.files = append(merged, files...)
+}
+
 // take removes and returns up to n files from the front. It returns nil if there are none.
 func (l *lane[F]) take(n int) []F {
 	if n = min(n, len(l.files)); n == 0 {

@@ -1,6 +1,9 @@
 package schedule
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Parameters of the limiter. Goodput is noisy because disk speed is: with a collector on the same
 // machine, it varies by 10 to 20 % between rounds.
@@ -28,6 +31,7 @@ const (
 type limiter struct {
 	few, many int
 	limit     int // either few or many
+	ceiling   int // the most requests that the budget justifies; 0 for no such bound
 	era       int // counts the changes of limit
 
 	rate      float64 // goodput at the established limit; 0 if unknown
@@ -63,6 +67,9 @@ func newLimiter(few, many int) limiter {
 	return limiter{few: few, many: many, limit: few, nextRest: 1}
 }
 
+// current returns how many requests may be in flight.
+func (l *limiter) current() int { return min(l.limit, cmp.Or(l.ceiling, l.limit)) }
+
 // record adds a completed request to the current round.
 func (l *limiter) record(now time.Time, s sample) {
 	if s.era != l.era || l.few == l.many {
@@ -79,7 +86,7 @@ func (l *limiter) record(now time.Time, s sample) {
 	if s.full {
 		r.full++
 	}
-	if r.requests >= l.limit && now.Sub(r.begun) >= minRound {
+	if r.requests >= l.current() && now.Sub(r.begun) >= minRound {
 		ended := *r
 		l.round = round{}
 		l.evaluate(ended)
@@ -99,7 +106,7 @@ func (l *limiter) evaluate(r round) {
 	switch {
 	case r.full*4 < r.requests: // there is little to send
 		l.fallBack(l.era)
-	case r.full*4 < r.requests*3 || r.inFlight*4 < r.requests*l.limit*3:
+	case r.full*4 < r.requests*3 || r.inFlight*4 < r.requests*l.current()*3:
 		// Without a backlog, goodput only reflects the supply of files.
 	case l.warmingUp:
 		l.warmingUp = false
@@ -107,7 +114,7 @@ func (l *limiter) evaluate(r round) {
 		l.compare(r.goodput())
 	default:
 		l.rate = r.goodput()
-		slow := r.work < slowRequest*r.took.Seconds()
+		slow := r.work < slowRequest*r.took.Seconds() && (l.ceiling == 0 || l.ceiling > l.few)
 		if l.rest--; l.rest < 0 && (slow || l.limit == l.many) {
 			l.trying = true
 			l.change(l.other())

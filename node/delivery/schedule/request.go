@@ -13,6 +13,7 @@ type Request[F File] struct {
 	load     inFlight // the request's share of Schedule.inFlight
 	full     bool     // a large file or a full batch
 	era      int      // the limiter's era when the request started
+	budget   int64    // the budget when the request started
 	borrowed bool     // the files belong to another queue
 }
 
@@ -29,10 +30,12 @@ type Result struct {
 
 // inFlight sums up requests.
 type inFlight struct {
-	small, large int   // requests
-	files        int   // small and large files
-	unbuffered   int   // small files that hold a descriptor
-	weight       int64 // of the small files; see loadOf
+	small, large             int   // requests
+	urgentSmall, urgentLarge int   // how many of those requests are urgent
+	work                     int64 // of the requests for small files; see workOf
+	files                    int   // small and large files
+	unbuffered               int   // small files that hold a descriptor
+	weight                   int64 // of the small files; see loadOf
 }
 
 func (t *inFlight) requests() int { return t.small + t.large }
@@ -41,6 +44,9 @@ func (t *inFlight) requests() int { return t.small + t.large }
 func (t *inFlight) add(r inFlight, sign int) {
 	t.small += sign * r.small
 	t.large += sign * r.large
+	t.urgentSmall += sign * r.urgentSmall
+	t.urgentLarge += sign * r.urgentLarge
+	t.work += int64(sign) * r.work
 	t.files += sign * r.files
 	t.unbuffered += sign * r.unbuffered
 	t.weight += int64(sign) * r.weight
@@ -52,11 +58,15 @@ const maxWeight = 4 * batchBytes
 // loadOf describes one request. A buffered file weighs its size. A file that holds a descriptor
 // weighs a quarter of its size, which allows about 1,024 open files or four batches of
 // fastBatchBytes. With fewer, the CPUs idle while the collector syncs.
-func loadOf[F File](files []F) inFlight {
-	if IsLarge(files[0].Size()) {
-		return inFlight{large: 1, files: 1}
+func (s *Schedule[F]) loadOf(files []F) inFlight {
+	urgent := 0
+	if files[0].Urgent() {
+		urgent = 1
 	}
-	load := inFlight{small: 1, files: len(files)}
+	if len(files) == 1 && files[0].Size() > s.maxSmall {
+		return inFlight{large: 1, urgentLarge: urgent, files: 1}
+	}
+	load := inFlight{small: 1, urgentSmall: urgent, files: len(files), work: workOf(len(files), totalSize(files))}
 	for _, f := range files {
 		size := f.Size()
 		if size > MaxBufferedSize {
@@ -72,11 +82,11 @@ func loadOf[F File](files []F) inFlight {
 // any number of small files. ok is false if too few file descriptors are free.
 //
 // The request ignores the limits on requests in flight, because the schedule's own files could
-// occupy all slots indefinitely. It does not count toward the measured throughput.
+// occupy all slots indefinitely. It counts toward the budget, but not toward the pace or the limiter.
 func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok bool) {
 	n, descriptors := 1, 0
 	if !IsLarge(files[0].Size()) {
-		n, descriptors = s.cutBatch(files, batchLimit{s.batchLimit().files, batchBytes}, freeDescriptors)
+		n, descriptors = s.cutBatch(files, batchLimit{s.batchLimit().files, batchBytes, s.budget.work}, freeDescriptors)
 	}
 	if n == 0 {
 		return r, false
@@ -88,6 +98,11 @@ func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok b
 
 // Finish ends a request. The owner gets its files back.
 func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
+	if result.Files > 0 {
+		s.budget.record(now, s.sharedLoad(r, result), result.Took)
+	} else if result.Failed {
+		s.budget.fail(r.budget)
+	}
 	switch {
 	case r.borrowed:
 	case result.Files > 0:
@@ -100,6 +115,18 @@ func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 		s.limiter.fallBack(r.era)
 	}
 	s.inFlight.add(r.load, -1)
+	s.applyBudget()
+}
+
+// sharedLoad estimates the work that the link delivered during a request that is still counted as in
+// flight. Connections get equal shares, so that is the request's own work times the requests of its
+// kind. Batches that were smaller or began later do not count in full.
+func (s *Schedule[F]) sharedLoad(r Request[F], result Result) int64 {
+	own := workOf(result.Files, result.Bytes)
+	if r.load.large > 0 {
+		return own * int64(s.inFlight.large)
+	}
+	return max(own, min(own*int64(s.inFlight.small), s.inFlight.work, r.budget))
 }
 
 // FilesInFlight returns the number of files in unfinished requests.
@@ -107,7 +134,7 @@ func (s *Schedule[F]) FilesInFlight() int { return s.inFlight.files }
 
 // start counts a request for files that are in no list.
 func (s *Schedule[F]) start(files []F, descriptors int) Request[F] {
-	r := Request[F]{Files: files, Descriptors: descriptors, load: loadOf(files), era: s.limiter.era}
+	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work}
 	r.full = r.load.large > 0 || s.batchLimit().reachedBy(len(files), totalSize(files))
 	if s.batching == BatchingUnknown || s.Breaker.Open() {
 		r.era = noEra // a trial request says nothing about throughput

@@ -18,6 +18,8 @@ type File interface {
 	// Suspect reports whether the file has repeatedly caused failures. A suspect file is the last
 	// choice for a trial request.
 	Suspect() bool
+	// Urgent reports whether the file has high priority.
+	Urgent() bool
 }
 
 // Position orders files by the time of their claims.
@@ -50,6 +52,8 @@ type Config struct {
 	// BaseRequests is the number of requests in flight unless MaxRequests gives more throughput.
 	// 0 means 4.
 	BaseRequests int
+	// Rate is the most bytes per second that the owner sends, or 0 if it has no limit.
+	Rate int64
 	// Rand supplies the jitter of backoffs. The Schedule must be its only user.
 	Rand *rand.Rand
 }
@@ -65,14 +69,16 @@ type Schedule[F File] struct {
 	batching    Batching
 	rand        *rand.Rand
 
-	small, large lane[F]
-	delayed      []delayed[F] // soonest first
+	urgent, normal class[F]
+	maxSmall       int64        // size of the largest file in a small lane
+	delayed        []delayed[F] // soonest first
 
-	inFlight     inFlight
-	probing      bool // a probe is in flight
-	smallWasLast bool // the last regular request carried small files
-	limiter      limiter
-	pace         int // files that the collector accepts in about a second
+	inFlight  inFlight
+	probing   bool // a probe is in flight
+	overtakes int  // urgent requests since the last normal one, while normal files waited
+	budget    budget
+	limiter   limiter
+	pace      int // files that the collector accepts in about a second
 }
 
 // delayed is a file in its own backoff.
@@ -83,26 +89,39 @@ type delayed[F File] struct {
 
 // New returns an empty schedule for a healthy collector whose batching is unknown.
 func New[F File](cfg Config) *Schedule[F] {
-	return &Schedule[F]{
+	s := &Schedule[F]{
 		Breaker:     Breaker{rand: cfg.Rand},
 		maxRequests: cfg.MaxRequests,
 		window:      minWindow,
 		rand:        cfg.Rand,
 		limiter:     newLimiter(cmp.Or(cfg.BaseRequests, baseRequests), cfg.MaxRequests),
 		pace:        minPace,
+		budget:      newBudget(cfg.Rate),
+		maxSmall:    MaxSmallSize,
 	}
+	s.applyBudget()
+	return s
 }
 
 // SetBatching records what the collector supports.
 func (s *Schedule[F]) SetBatching(b Batching) { s.batching = b }
 
+// SetDistant records whether the collector may be beyond the LAN, where traffic is slow or costs
+// money. It is false for a new Schedule.
+func (s *Schedule[F]) SetDistant(distant bool) { s.budget.distant = distant }
+
 // Add appends a file to its lane.
 func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }
 
-// Requeue returns files to their original positions. They must be all small or all large.
+// Requeue returns files to their original positions.
 func (s *Schedule[F]) Requeue(files []F) {
-	if len(files) > 0 {
-		s.laneOf(files[0]).requeue(files)
+	for len(files) > 0 {
+		l, n := s.laneOf(files[0]), 1
+		for n < len(files) && s.laneOf(files[n]) == l {
+			n++
+		}
+		l.requeue(files[:n])
+		files = files[n:]
 	}
 }
 
@@ -134,7 +153,10 @@ func (s *Schedule[F]) Advance(now time.Time) {
 // the order of [Schedule.Waiting]. match may modify the file, but not the schedule's lists.
 func (s *Schedule[F]) Remove(match func(f F, isDelayed bool) bool) []F {
 	inLane := func(f F) bool { return match(f, false) }
-	removed := slices.Concat(s.small.remove(inLane), s.large.remove(inLane))
+	var removed []F
+	for _, l := range s.lanes() {
+		removed = append(removed, l.remove(inLane)...)
+	}
 	s.delayed = slices.DeleteFunc(s.delayed, func(d delayed[F]) bool {
 		matches := match(d.file, true)
 		if matches {
@@ -145,11 +167,12 @@ func (s *Schedule[F]) Remove(match func(f F, isDelayed bool) bool) []F {
 	return removed
 }
 
-// Waiting yields the small files, the large files and then the delayed files.
+// Waiting yields the urgent files, the normal files and then the delayed files. Within each priority,
+// small files come first.
 func (s *Schedule[F]) Waiting() iter.Seq[F] {
 	return func(yield func(F) bool) {
-		for _, files := range [...][]F{s.small.files, s.large.files} {
-			for _, f := range files {
+		for _, l := range s.lanes() {
+			for _, f := range l.files {
 				if !yield(f) {
 					return
 				}
@@ -189,7 +212,11 @@ func (s *Schedule[F]) FirstDelayed() (f F, until time.Time, ok bool) {
 // RetryAt returns when the next probe or trial request may start. ok is false if the collector is
 // healthy, or if a request or probe has to end first.
 func (s *Schedule[F]) RetryAt() (at time.Time, ok bool) {
-	return s.Breaker.until, s.Breaker.Open() && s.inFlight.requests() == 0 && !s.probing
+	blocking := s.inFlight.requests()
+	if s.Breaker.health == Failing { // see takeTrial
+		blocking = s.inFlight.small
+	}
+	return s.Breaker.until, s.Breaker.Open() && blocking == 0 && !s.probing
 }
 
 // StartProbe reports whether an unreachable collector is due for a probe. If so, no request starts
@@ -205,10 +232,3 @@ func (s *Schedule[F]) StartProbe(now time.Time) bool {
 
 // EndProbe records the end of a probe. The owner reports its result to the Breaker.
 func (s *Schedule[F]) EndProbe() { s.probing = false }
-
-func (s *Schedule[F]) laneOf(f F) *lane[F] {
-	if IsLarge(f.Size()) {
-		return &s.large
-	}
-	return &s.small
-}

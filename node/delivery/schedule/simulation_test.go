@@ -45,8 +45,10 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	m.s.SetWindow(rng.IntN(2048))
 	sizes := []int64{0, 1 << 10, 1 << 10, MaxBufferedSize, MaxBufferedSize + 1, MaxSmallSize, large}
 	sizes = sizes[:1+rng.IntN(len(sizes))]
+	urgentPercent := []int{0, 2, 60}[rng.IntN(3)]
+	m.s.SetDistant(rng.IntN(2) == 0)
 	for seq := range uint64(rng.IntN(1500)) {
-		m.files = append(m.files, &testFile{size: sizes[rng.IntN(len(sizes))], seq: seq})
+		m.files = append(m.files, &testFile{size: sizes[rng.IntN(len(sizes))], seq: seq, urgent: rng.IntN(100) < urgentPercent})
 	}
 	m.onDisk = slices.Clone(m.files)
 	return m
@@ -177,7 +179,7 @@ func (m *simulation) checkRequest(r Request[*testFile]) {
 		m.t.Fatal("a batch goes to a collector that must get single files")
 	case b.Health() == Unreachable || !m.probeEnds.IsZero():
 		m.t.Fatal("a request goes to a collector that must get only probes")
-	case b.Open() && (len(m.flights) > 0 || m.now.Before(b.Until())):
+	case b.Open() && (m.s.inFlight.small > 1 || r.load.large > 0 && len(m.flights) > 0 || m.now.Before(b.Until())):
 		m.t.Fatal("a trial request started too early")
 	}
 }
@@ -201,18 +203,21 @@ func (m *simulation) checkPlaces() {
 
 func (m *simulation) checkLimits() {
 	s := m.s
+	for _, l := range s.lanes() {
+		if l.bytes != totalSize(l.files) || slices.ContainsFunc(l.files, func(f *testFile) bool { return s.laneOf(f) != l }) {
+			m.t.Fatal("a lane has a wrong size or a file of another lane")
+		}
+	}
 	var sum inFlight
 	for _, f := range m.flights {
-		sum.add(loadOf(f.Files), 1)
+		sum.add(f.load, 1)
 	}
 	switch {
 	case s.inFlight != sum:
 		m.t.Fatalf("in flight: %+v, want %+v", s.inFlight, sum)
-	case s.small.bytes != totalSize(s.small.files) || s.large.bytes != totalSize(s.large.files):
-		m.t.Fatal("the size of a lane is not the sum of its files")
 	case len(m.flights) > s.maxRequests || s.Limit() < 1 || s.Limit() > s.maxRequests:
 		m.t.Fatalf("%d requests at a limit of %d, want at most %d", len(m.flights), s.Limit(), s.maxRequests)
-	case sum.weight > maxWeight+batchBytes+fastBatchBytes/4:
+	case sum.weight > maxWeight+int64(1+min(1, sum.urgentSmall))*(batchBytes+fastBatchBytes/4):
 		m.t.Fatalf("the small files in flight weigh %d", sum.weight)
 	case m.free < -minDescriptors:
 		m.t.Fatalf("%d descriptors are free", m.free)
