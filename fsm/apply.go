@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// apply applies one command. On error, only the level may have changed. apply must be
-// deterministic: its only inputs are the state and the command.
+// apply applies one command. A command that fails changes nothing, except that it may raise
+// s.minLevel. apply must be deterministic: its only inputs are the state and the command.
 func (s *state) apply(index uint64, c Command) (Result, error) {
 	if level := c.Level(); level >= LevelHandover {
 		s.minLevel = max(s.minLevel, level) // even if the command fails, because it stays in the log

@@ -104,8 +104,9 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// Allocations, unlike time, do not depend on the machine. They reveal a command that copies or
-// parses the whole table, because 10,000 collectors take 1 MB.
+// The test measures allocations, because they do not depend on the machine as time does.
+// Allocations reveal a command that copies or parses the whole table, because 10,000 collectors
+// take 1 MB.
 func TestCommandCostIsIndependentOfTableSize(t *testing.T) {
 	const most = 32 << 10 // bytes per command
 	for _, s := range layouts {

@@ -106,10 +106,10 @@ type CollectorPut struct {
 	Port      int         `json:"port,omitempty"`
 	SkipPorts []int       `json:"skip_ports,omitempty"` // at most 1000
 	PortStart int         `json:"port_start,omitempty"` // 0: DefaultPortStart
-	// External marks a collector that is not run by a member. It counts as absent after three
-	// missed heartbeats. Heartbeats are due every EveryMS milliseconds (1 s to 24 h; 0 means
-	// DefaultHeartbeat), and a registration counts as one. A collector without a Node must be
-	// external.
+	// External marks a collector that is not run by a member, but by a client node or by
+	// bucket-relay for Node.js. Such a collector counts as absent after three missed heartbeats.
+	// Heartbeats are due every EveryMS milliseconds (1 s to 24 h; 0 means DefaultHeartbeat), and a
+	// registration counts as one. A collector without a Node must be external.
 	External bool  `json:"external,omitempty"`
 	EveryMS  int64 `json:"every_ms,omitempty"`
 	// Token is the id of the token that the requester presented. An unknown id is ignored.
@@ -128,7 +128,7 @@ type CollectorState struct {
 // removed collector. It returns ErrNotFound if the collector does not exist.
 //
 // If IfSilentSinceMS (Unix milliseconds) is set, the collector is removed only if it is external
-// and has sent no heartbeat after that time. Only leaders of older releases set this field. Current
+// and has sent no heartbeat after that time. Only a leader that runs 0.2.0 sets this field. Later
 // releases keep a silent collector until an operator removes it.
 type CollectorDelete struct {
 	Cluster         ClusterName `json:"cluster,omitempty"` // empty matches any cluster
@@ -188,7 +188,8 @@ type payload struct {
 
 // Encode encodes a command for the log; see the package comment for the layout. Time is truncated
 // to milliseconds. Encode returns ErrInvalid if ReqID or Body is missing or too large, or if Decode
-// would reject the result. One such entry in the log would stop every node.
+// would reject the result. The last check matters because a single log entry that cannot be decoded
+// would stop every node.
 func (c Command) Encode() ([]byte, error) {
 	if c.ReqID == "" || len(c.ReqID) > maxReqID {
 		return nil, fmt.Errorf("%w: request id of %d bytes, want 1 to %d", ErrInvalid, len(c.ReqID), maxReqID)

@@ -36,8 +36,8 @@ func sampleCommand(b Body) Command {
 	return Command{ReqID: "4f5a2f4e-33b6-4cf1-b8d0-7a9a9f1c0002", Time: noon.Add(7 * time.Millisecond), Actor: "n1", Body: b}
 }
 
-// The golden files represent existing logs. A difference requires a new version with its own file;
-// do not use -update.
+// The golden files represent existing logs. If the encoding changes, add a new command version with
+// its own golden file; do not use -update.
 func TestCommandEncodingMatchesGoldenFiles(t *testing.T) {
 	for name, body := range samples {
 		t.Run(name, func(t *testing.T) {

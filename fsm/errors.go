@@ -54,7 +54,7 @@ const maxFailureBytes = 500 // bytes
 
 // fail returns the error for a rejected command. Its text is stored in the replicated state, so the
 // messages that Apply produces must never be reworded. That includes those of CheckIdent and
-// CheckAddress. Package network rewords the unclear ones for display.
+// CheckAddress. Package node/network rewords unclear messages before it shows them to an operator.
 func fail(sentinel error, format string, args ...any) error {
 	text := fmt.Sprintf("%s: %s", sentinel, fmt.Sprintf(format, args...))
 	if len(text) > maxFailureBytes {

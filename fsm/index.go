@@ -15,7 +15,7 @@ type index struct {
 	nodes     map[string][]slot // by node id, sorted; omits collectors without a node
 }
 
-// slot is a port in use.
+// slot is a port in use, together with the collector that uses it.
 type slot struct {
 	port    int
 	id      CollectorID
@@ -76,8 +76,8 @@ func (x *index) at(host string, port int) (CollectorID, bool) {
 	return "", false
 }
 
-// freePort returns the lowest port from start that is not in skip and is not used at the host or by
-// the node. It returns 0 if no port is free.
+// freePort returns the lowest port, counting up from start, that is not in the set skip and that no
+// collector of the given host or node uses. It returns 0 if no port is free.
 func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
 	atHost, own := slotsFrom(x.hosts[host], start), slotsFrom(x.nodes[node], start)
 	for p := start; p <= maxPort; p++ {

@@ -31,8 +31,8 @@ func New() *FSM { return &FSM{s: newState(), changed: make(chan struct{})} }
 
 // Apply implements raft.FSM. It returns an *Outcome, which the caller owns.
 //
-// A request whose ReqID is among the last 4096 changes nothing and returns its first outcome,
-// including the index in that outcome.
+// A request whose ReqID is among the last 4096 changes nothing and returns the outcome of its first
+// application. Result.Index is therefore the table index of that time, not the current index.
 //
 // A command that this release cannot decode puts the FSM into a permanent failed state; see Failed.
 // That command and all later ones return ErrUnknownCommand and are not applied. Log entries that

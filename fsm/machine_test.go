@@ -163,7 +163,7 @@ func TestViewWithoutChangeDoesNotAllocate(t *testing.T) {
 }
 
 // One command removes both collectors of a node, and another moves a collector between clusters. A
-// reader must see each command completely or not at all.
+// goroutine that takes views must see each command completely or not at all.
 func TestReadersSeeNoPartialChange(t *testing.T) {
 	r := newReplica(t)
 	mover := func(i int) Body {

@@ -2,12 +2,14 @@ package fsm
 
 import "time"
 
-// CollectorReplace removes a collector and registers its successor in one step, so that no
-// table lacks both. The successor usually has the same id and another node. It starts as
-// active. If it requests no port, it gets the old collector's port unless that port is taken.
+// CollectorReplace removes a collector and registers its successor in one step. With two separate
+// commands, uploaders could briefly see a table with neither collector, and the files that they
+// claimed then would skip it. The successor usually has the same id but belongs to another node. It
+// starts as active. If it requests no port, it gets the old collector's port unless that port is
+// taken.
 //
-// ErrNotFound means that Node does not own a collector ID. Other errors are as for
-// [CollectorPut]. The command needs [LevelHandover].
+// ErrNotFound means that there is no collector with the given ID, or that it does not belong to
+// Node. Other errors are as for [CollectorPut]. The command needs [LevelHandover].
 type CollectorReplace struct {
 	ID        CollectorID  `json:"id"`
 	Node      string       `json:"node"`
@@ -33,7 +35,8 @@ func (s *state) collectorReplace(index uint64, at time.Time, b CollectorReplace)
 			return Result{}, err
 		}
 	}
-	// The port is settled before the first change, so that the registration below cannot fail.
+	// Choose the port before changing anything. The registration below then cannot fail, so a
+	// failed command never leaves the old collector deleted.
 	place := Collector{ID: old.ID, Node: put.Node, Address: put.Address, Port: put.Port}
 	if err := s.assignPort(&place, old, true, put); err != nil {
 		return Result{}, err

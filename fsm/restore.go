@@ -12,8 +12,8 @@ import (
 )
 
 // Restore implements raft.FSM. It replaces the state atomically and closes r. It returns
-// ErrBadSnapshot if the snapshot is corrupt, truncated or in a newer format. A failed FSM stays
-// failed.
+// ErrBadSnapshot if the snapshot is corrupt, truncated or in a newer format. Restore does not clear
+// the error that [FSM.Failed] reports.
 func (f *FSM) Restore(r io.ReadCloser) error {
 	s, err := readState(r)
 	_ = r.Close() // read-only
@@ -321,13 +321,15 @@ type Target struct {
 	// Index becomes the snapshot's applied index and its table index, so that callers waiting for a
 	// table change see one.
 	Index uint64
-	// Collectors stay in the table even if the snapshot omits them or describes them differently,
-	// because they exist and files are queued for them. A collector in the snapshot with the same
-	// address and port as one of them is removed.
+	// Collectors are the currently registered collectors. They stay in the table even if the
+	// snapshot omits them or describes them differently, because uploaders may have files queued
+	// for them. A collector in the snapshot with the same address and port as one of them is
+	// removed.
 	Collectors []Collector
 	// Beats holds the heartbeats of the external collectors in Collectors.
 	Beats map[CollectorID]Beat
-	// Tokens are merged with the snapshot's tokens, because the snapshot may predate a revocation.
+	// Tokens are the current tokens. They are merged with the snapshot's tokens, because the
+	// snapshot may predate a revocation.
 	Tokens []Token
 	// ByToken and MinLevel come from the current View.
 	ByToken  bool

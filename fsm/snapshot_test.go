@@ -53,8 +53,8 @@ func checkReplica(tb testing.TB, r *replica) {
 	}
 }
 
-// The golden file represents existing snapshots. A difference requires a new format with its own
-// file; do not use -update.
+// The golden file represents existing snapshots. If the encoding changes, add a new format version
+// with its own golden file; do not use -update.
 func TestSnapshotEncodingMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	file := golden(t, "snapshot-v1.bin", r.snapshot())

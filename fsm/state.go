@@ -11,7 +11,8 @@ import (
 // bucket-relay for Node.js.
 const DefaultPortStart = 10100
 
-// Node is a node's entry in the catalogue. Liveness is tracked by gossip, not here.
+// Node is a node's entry in the catalogue, the replicated list of the network's nodes. Liveness is
+// tracked by gossip, not here.
 type Node struct {
 	ID   string `json:"id"` // UUID
 	Name string `json:"name"`
@@ -33,7 +34,7 @@ type View struct {
 	Nodes     []Node  // sorted by id
 	Tokens    []Token // sorted by id; omits tokens that expired long ago
 	ByToken   bool    // whether any collector was ever registered with a token; see Level
-	MinLevel  int     // highest level of any command so far, from LevelHandover on; otherwise 0
+	MinLevel  int     // highest level of any command so far; 0 while that is below LevelHandover
 }
 
 // state is the private data that commands modify in place. Changed clusters are copied only when a

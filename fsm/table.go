@@ -33,8 +33,8 @@ const (
 	ModeKey Mode = "key"
 )
 
-// DefaultFailoverAfter is how long a file in doubt waits for its collector before it fails over to
-// another. It applies to ModeOne and ModeKey.
+// DefaultFailoverAfter is how long a file in doubt (sent, but without a response) waits for its
+// collector before it is sent to another collector. It applies to ModeOne and ModeKey.
 const DefaultFailoverAfter = 30 * time.Second
 
 // State says whether a collector accepts new files.

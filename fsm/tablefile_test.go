@@ -14,8 +14,8 @@ import (
 
 func tableText(t Table) string { return viewText(View{Table: t}) }
 
-// The golden file represents tables on existing disks. A difference requires a new version with its
-// own file; do not use -update.
+// The golden file represents tables on existing disks. If the encoding changes, add a new format
+// version with its own golden file; do not use -update.
 func TestTableEncodingMatchesGoldenFile(t *testing.T) {
 	want := populatedReplica(t).View().Table
 	b, err := EncodeTable(want)

@@ -32,8 +32,12 @@ type TokenRevoke struct {
 func (TokenPut) kind() Kind    { return KindTokenPut }
 func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 
-// Feature levels. Each node gossips the level that it supports. A node stops if it receives a
-// command or snapshot of a higher level, so neither may be sent until all nodes support that level.
+// Feature levels. A level stands for the commands and snapshot records that a release understands.
+// Release 0.3.0 supports the levels up to LevelCollectorTokens, and 0.2.0 supports none of these
+// three.
+//
+// Each node gossips the highest level that it supports. A node stops if it receives a command or
+// snapshot of a higher level, so neither may be sent until all raft servers support that level.
 const (
 	LevelTokens          = 2 // supports tokens
 	LevelCollectorTokens = 3 // records which token registered a collector
@@ -56,8 +60,10 @@ func (c Command) Level() int {
 }
 
 // Level returns the feature level required to restore the state. Every release supports level 0.
-// The level must never fall, because the log still holds the commands that raised it. Old token
-// records are dropped only when a new one is added, so Tokens never becomes empty again.
+//
+// The level must never fall, because the log still holds the commands that raised it, and a server
+// that joins later replays them. It is nevertheless safe to derive LevelTokens from Tokens: old
+// token records are dropped only when a new record is added, so Tokens never becomes empty again.
 func (v View) Level() int {
 	switch {
 	case v.MinLevel > 0:

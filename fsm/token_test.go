@@ -43,8 +43,9 @@ func TestRevokedTokenIsInEveryTable(t *testing.T) {
 	}
 }
 
-// The operator who revokes a token sees its collectors. An unknown token is not recorded, because
-// older releases may still have to read the state.
+// A collector records its token, so that an operator who revokes the token can see which collectors
+// it registered. An unknown token is not recorded: that would raise the level of the state, which
+// 0.2.0 could then no longer read.
 func TestCollectorRecordsItsToken(t *testing.T) {
 	r := newReplica(t)
 	put := func(token string, want string, changed bool) {
@@ -116,7 +117,7 @@ func TestNewTokenDropsLongExpiredRecords(t *testing.T) {
 }
 
 // The golden file represents existing snapshots with tokens. snapshot-v1.bin represents those
-// without tokens, which older releases can read.
+// without tokens, which 0.2.0 can read.
 func TestSnapshotWithTokensMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	if r.View().Level() != 0 {
@@ -148,8 +149,9 @@ func TestCopiedSnapshotKeepsRevocations(t *testing.T) {
 	}
 }
 
-// A release that supports tokens but not collector tokens stops at both the command and the state.
-// It could receive the command for as long as the log has it, so the level must not fall.
+// A node that supports LevelTokens but not LevelCollectorTokens stops when it receives a
+// registration with a token, or a snapshot with such a collector. The registration stays in the log
+// even after the collector is gone, so the level must not fall.
 func TestCollectorTokenRaisesTheLevelPermanently(t *testing.T) {
 	r := newReplica(t)
 	put := CollectorPut{ID: "c", Cluster: "orders", Node: "far", Address: "10.0.0.1", Port: 1, External: true}
