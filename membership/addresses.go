@@ -19,8 +19,9 @@ import (
 const lookupTimeout = 3 * time.Second
 
 // advertise returns the IP address to advertise in gossip, or "" to let the transport choose. A
-// name that does not resolve yet must not prevent startup, so advertise then returns "" and the
-// problem. For a name that resolves to a loopback address, see externalAddress.
+// name that does not resolve yet must not prevent startup, so advertise then returns "" and an
+// error that the caller can log as a warning. For a name that resolves to a loopback address, see
+// externalAddress.
 func advertise(ctx context.Context, t transport, name string, seeds []string) (ip string, problem error) {
 	if name == "" {
 		return "", nil
@@ -47,7 +48,8 @@ func advertise(ctx context.Context, t transport, name string, seeds []string) (i
 // In order of preference, it returns another address of the name, a specific listen address, the
 // source address of the route to a seed, or the address of the default route. It keeps loopback
 // only if this node listens on loopback, all other seeds are on loopback, or there is no network.
-// The error explains why the name was not used.
+// If the name was not used, the error explains why. It is only a warning unless the address is
+// empty.
 func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.Addr, seeds []string) (string, error) {
 	if !ips[0].IsLoopback() || s.listenAddr.Addr().IsLoopback() {
 		return ips[0].String(), nil
@@ -78,9 +80,9 @@ func (s *sockets) externalAddress(ctx context.Context, name string, ips []netip.
 	return "", fmt.Errorf("%w, and the machine has no other address; set advertise to the IP address at which other nodes reach this node", problem)
 }
 
-// resolveSeeds returns the addresses of all seeds, excluding self and the transport's own
-// addresses, together with any lookup errors. Lookups run concurrently, so an unresponsive name
-// server costs only one timeout.
+// resolveSeeds returns the addresses of all seeds, together with any lookup errors. It omits the
+// transport's own addresses and self, which is this node's advertised host:port. Lookups run
+// concurrently, so an unresponsive name server costs only one timeout.
 func resolveSeeds(ctx context.Context, t transport, self string, seeds []string) ([]netip.AddrPort, error) {
 	found := make([][]netip.AddrPort, len(seeds))
 	errs := make([]error, len(seeds))
@@ -130,7 +132,8 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 	return found, nil
 }
 
-// routeTo returns the source address that this machine uses to reach other. It sends no packets.
+// routeTo returns the source address that this machine uses to reach the given address. It sends no
+// packets.
 func routeTo(other netip.AddrPort) (netip.Addr, error) {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(other))
 	if err != nil {

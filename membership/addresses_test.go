@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// Debian and Ubuntu write the host's own name into /etc/hosts as 127.0.1.1.
+// Debian and Ubuntu write the host's own name into /etc/hosts as 127.0.1.1. Other nodes would dial
+// themselves if a node advertised that address.
 func TestLoopbackNameIsNotAdvertised(t *testing.T) {
 	names := map[string]string{"n1": "127.0.1.1", "n2": "10.0.0.2", "n3": "10.0.0.3", "here": "127.0.0.1", "both": "127.0.1.1 10.9.9.9", "dns": "10.0.0.1"}
 	const own, route = "192.168.7.1", "10.0.0.1"

@@ -145,7 +145,7 @@ func (p *Pool) memberAlive(n *memberlist.Node) {
 }
 
 // NotifyLeave implements memberlist.EventDelegate. memberlist does not say whether the node failed
-// or left, so the node's last announced intent decides.
+// or left, so a node counts as left if it had announced an Intent, and as failed otherwise.
 func (c callbacks) NotifyLeave(n *memberlist.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,9 +179,10 @@ func (c callbacks) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []b
 	}
 }
 
-// parseLibraryLog parses two conditions from memberlist's log that its API does not expose: a member is
-// suspect (Node.State is never set), or is reachable only by TCP. If the wording changes, a test
-// fails, and a suspect is shown as alive for the second until it fails.
+// parseLibraryLog parses two conditions from memberlist's log that its API does not expose: a
+// member is suspect (Node.State is never set), or is reachable only by TCP. If a new version of
+// memberlist rewords these lines, a test fails. The effect on a node would be small: a suspect
+// member would be shown as alive until it is declared failed, about a second later.
 func (p *Pool) parseLibraryLog(text string) {
 	note := func(gossip string, change func(string) bool) {
 		p.mu.Lock()

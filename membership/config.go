@@ -50,8 +50,8 @@ type Security interface {
 	OpenFrom(packet []byte, from netip.AddrPort) (plain []byte, ok bool)
 }
 
-// sealBytes is the space reserved in a packet for encryption. memberlist also exceeds its own size
-// limit by a few bytes.
+// sealBytes is the space reserved in a packet for encryption. It includes a margin, because
+// memberlist's packets can exceed their configured size by a few bytes.
 const sealBytes = 50
 
 // validate reports everything that is wrong with c.
@@ -97,9 +97,9 @@ func listConfig() *memberlist.Config {
 	c.GossipInterval, c.PushPullInterval = gossipInterval, pushPullInterval
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, 2
 	c.TCPTimeout = streamTimeout
-	// A node that misses responses assumes that it is slow and probes less often. Limit that
-	// slowdown to a factor of 2 instead of memberlist's 8, because with timeouts this short a
-	// single failed member triggers it.
+	// When its probes get no response, memberlist assumes that this node is overloaded, and probes
+	// less often. With timeouts this short, a single failed member is enough to cause that. Limit
+	// the slowdown to a factor of 2 instead of memberlist's default of 8.
 	c.AwarenessMaxMultiplier = 2
 	c.RetransmitMult = retransmitMult
 	c.EnableCompression = false

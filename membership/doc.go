@@ -1,6 +1,7 @@
 // Package membership uses gossip to track which nodes of the network are alive. It is the only
-// importer of hashicorp/memberlist and does not depend on raft, assignments or HTTP. Liveness is
-// used only for ranking and never decides a delivery.
+// importer of hashicorp/memberlist and does not depend on raft, assignments or HTTP. Uploaders use
+// liveness only to choose which collector to try first. Whether a file is delivered depends only on
+// the transfer itself.
 //
 // A [Pool] is this node's connection to the gossip network. [Open] starts it, [Pool.Members] lists
 // the known nodes, [Pool.Update] changes this node's [Meta], and [Pool.Leave] and [Pool.Close] end

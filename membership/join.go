@@ -41,8 +41,8 @@ func (p *Pool) joinLoop() {
 	}
 }
 
-// awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. Once a
-// second, it checks whether this node has become alone, which changes the delay.
+// awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. The delay
+// is shorter while this node knows no other live member, so it checks for that once a second.
 func (p *Pool) awaitNextJoin(last time.Time, tries int) bool {
 	wait := jitter(min(minJoinBackoff<<min(max(tries-1, 0), 10), maxJoinBackoff))
 	for {
@@ -129,7 +129,8 @@ func (p *Pool) recordForeignLocked(seeds, targets []netip.AddrPort, errs []error
 	}
 	for i, target := range targets {
 		switch {
-		// memberlist keeps only the text of a delegate's error.
+		// Compare the text, because memberlist does not wrap the error from NotifyMerge and
+		// errors.Is would not find it.
 		case errs[i] != nil && strings.Contains(errs[i].Error(), errOtherNetwork.Error()) && slices.Contains(seeds, target):
 			p.foreignSeeds[target] = time.Now()
 		case errs[i] == nil || time.Since(p.foreignSeeds[target]) > refusalRetention:

@@ -76,7 +76,7 @@ func (l *testNetwork) form(n int) []*Pool {
 }
 
 // formQuiet is like form, but also waits until the join messages are no longer retransmitted,
-// because they would clear a suspicion.
+// because a late join message would make a suspect member count as alive again.
 func (l *testNetwork) formQuiet(n int) []*Pool {
 	l.t.Helper()
 	pools := l.form(n)

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// announceTimeout limits the wait for each of the two final messages to be sent.
+// announceTimeout limits the wait for each of the two final messages to be sent: this node's
+// intent, and memberlist's leave message.
 const announceTimeout = time.Second
 
 // Leave announces that this node is leaving the network permanently, and then leaves. The pool
@@ -57,7 +58,7 @@ func (p *Pool) announceAndLeave(ctx context.Context, intent Intent) error {
 			m.Intent = intent
 		}
 	})
-	<-p.updated // takes a millisecond; a late update could replace the final messages
+	<-p.updated // wait for updateLoop to end, or its broadcast could replace the final messages
 	if err := p.list.UpdateNode(timeLeft(ctx, announceTimeout)); err != nil {
 		p.log.add(slog.LevelDebug, "timed out announcing the intent to stop or leave", slog.Any("err", err))
 	}

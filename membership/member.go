@@ -60,7 +60,7 @@ type Refusal struct {
 	Reason  string // self-contained message for operators
 	At      time.Time
 	// Fatal is set if this node is the offender. It must then not report itself as ready. In a name
-	// clash, the offender is the newer node.
+	// clash, the offender is the node that does not keep the name; see hasPriority.
 	Fatal bool
 	// Clash is set for a name clash. At is then the time at which the clash began.
 	Clash bool

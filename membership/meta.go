@@ -118,7 +118,8 @@ const (
 	flagHasState = 1
 )
 
-// The slice indexes are the wire codes. Only append to these lists.
+// A role or intent is encoded as its index in these lists. Other releases read those numbers, so
+// only append to the lists.
 var (
 	roleCodes   = []Role{RoleNone, RoleLeader, RoleVoter, RoleNonvoter, RoleFollower}
 	intentCodes = []Intent{IntentNone, IntentStop, IntentLeave}

@@ -23,7 +23,7 @@ func fullMeta() Meta {
 	}
 }
 
-// Other releases read these bytes.
+// The encoding must not change, because nodes of other releases decode it.
 func TestEncodedMetaIsGolden(t *testing.T) {
 	const file = "testdata/meta-1.hex"
 	got, err := fullMeta().encode()

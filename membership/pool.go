@@ -37,7 +37,7 @@ type Pool struct {
 	table        *table
 	meta         []byte // of table.self, encoded
 	refused      refusals
-	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when each last showed that
+	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when a join last failed for that reason
 	aloneReason  string                       // why no other node was found; empty if one was, or there is none to try
 	changed      chan struct{}
 }
@@ -242,7 +242,8 @@ func (p *Pool) expire(now time.Time) {
 	}
 }
 
-// logClashes logs the name clashes that are not in known, and returns the current set.
+// logClashes logs each new name clash and returns the set of current clashes. known is the set that
+// the previous call returned.
 func (p *Pool) logClashes(known map[string]bool) map[string]bool {
 	p.mu.Lock()
 	clashes := p.table.clashes()

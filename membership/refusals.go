@@ -56,8 +56,8 @@ func (rs refusals) list(clashes []Refusal) []Refusal {
 	return out
 }
 
-// clashes returns a refusal for each live member that has the same name as an older one, ignoring
-// case. Nodes that see the same members return the same clashes.
+// clashes returns a refusal for each live member whose name, ignoring case, is also used by a live
+// member with priority (see hasPriority). Nodes that see the same members return the same clashes.
 func (t *table) clashes() []Refusal {
 	oldest := make(map[string]Member)
 	all := t.members()
@@ -86,9 +86,9 @@ func (t *table) clashes() []Refusal {
 	return out
 }
 
-// hasPriority reports whether a has priority over b for a name. The node with raft state wins, then the
-// higher generation, then the lower node id. Times cannot decide, because each node sees itself
-// first.
+// hasPriority reports whether a has priority over b for a name. The node with raft state wins, then
+// the higher generation, then the lower node id. The rule cannot be "whichever joined first": each
+// node sees itself join before the other, so the two would disagree.
 func hasPriority(a, b Member) bool {
 	if a.HasState != b.HasState {
 		return a.HasState

@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// networkOf opens the nodes from..to of one network, with the first as the seed.
+// networkOf opens the nodes with the numbers from through to, all with the given network id. The
+// first of them is the seed.
 func networkOf(l *testNetwork, id string, from, to int) []*Pool {
 	l.t.Helper()
 	var pools []*Pool

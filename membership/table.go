@@ -45,8 +45,8 @@ func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	return true
 }
 
-// setGone marks a generation of a node as failed or left. It ignores a superseded generation. It
-// returns the member and whether the table changed.
+// setGone marks the generation with the given gossip name as failed or left. It ignores a
+// superseded generation. It returns the member and whether the table changed.
 func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	e := t.find(gossip)
 	if e == nil || !e.reachable() {
@@ -59,8 +59,10 @@ func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	return e.Member, true
 }
 
-// isSuperseded reports whether a later generation of m's node is alive. Dead generations do not
-// count, because a node with a restored data directory would otherwise be rejected for days.
+// isSuperseded reports whether a later generation of m's node is alive. A later generation that is
+// dead does not count. A node whose data directory was restored from a backup starts with a lower
+// generation than before, and would otherwise be rejected for the three days that the dead
+// generation stays listed.
 func (t *table) isSuperseded(m Meta) bool {
 	if m.NodeID == t.self.NodeID {
 		return m.Generation < t.self.Generation
