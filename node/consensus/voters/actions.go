@@ -46,7 +46,7 @@ func (s *situation) decide() []Action {
 	rules := []func() []Action{
 		s.addresses, // first, because all other actions need reachable servers
 		s.putNodes,
-		s.dropExcess, // before promotions, so that swaps do not accumulate voters
+		s.dropExcess, // before promotions, so that one swap of voters ends before the next begins
 		s.promotions,
 		s.handOver,
 		s.leaving,
@@ -81,8 +81,9 @@ func (s *situation) addresses() []Action {
 	return append(direct, freed...) // direct updates resolve most conflicts without placeholders
 }
 
-// freeAddress returns the actions that free an address for node id. It returns nil if the address is
-// free. It returns an empty, non-nil slice if a server that is alive still uses the address.
+// freeAddress returns the actions that free an address for node id. It returns nil if the address
+// is free. It returns an empty, non-nil slice if a server that is alive still uses the address, so
+// that it cannot be freed and the caller has to wait.
 func (s *situation) freeAddress(id, address string) []Action {
 	for _, other := range s.Servers {
 		if other.ID == id || other.Address != address {
@@ -100,7 +101,7 @@ func (s *situation) freeAddress(id, address string) []Action {
 // placeholderAddress returns an unresolvable address (RFC 2606) that is unique to the server.
 func placeholderAddress(id string) string { return id + ".invalid:1" }
 
-// additions adds the chosen standbys to the configuration as nonvoters.
+// additions adds the nodes that were chosen as spare voters to the configuration, as nonvoters.
 func (s *situation) additions() []Action {
 	var actions []Action
 	for _, id := range s.standbys {

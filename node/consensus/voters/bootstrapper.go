@@ -41,7 +41,7 @@ type Bootstrapper struct {
 
 	mu        sync.Mutex
 	promised  promise
-	committed bool // a bootstrap is in progress, so no promises are made
+	committed bool // this node is bootstrapping raft, so it makes no promises to others
 }
 
 // Run tries to form a network every second and on every gossip change. It returns when ctx ends or

@@ -2,7 +2,9 @@ package voters
 
 import "time"
 
-// handover is the leader's record of a replaced node whose collectors wait for its successor.
+// handover is the leader's record of a replaced node, which is a dead node whose name a new node
+// has taken. The leader keeps the replaced node's collectors in the table for a while, so that the
+// new node, its successor, can take them over.
 type handover struct {
 	successor  string    // node id; empty if there is no handover
 	collecting bool      // the successor owns a collector

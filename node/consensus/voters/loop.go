@@ -18,8 +18,9 @@ const (
 	// retryMax is the maximum backoff for a failed action. The backoff starts at busyInterval and
 	// doubles.
 	retryMax = 30 * time.Second
-	// unloggedFailures is how often an action may fail before the failure is logged. The resulting delay
-	// of a few seconds hides failures during a leadership change.
+	// unloggedFailures is how often an action may fail before the failure is logged. These attempts
+	// take a few seconds, so the failures that are normal during a leadership change are not
+	// logged.
 	unloggedFailures = 3
 )
 
@@ -151,7 +152,8 @@ func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 }
 
 // act executes one action. A persistent failure is logged once per distinct error. A successful
-// action gets a backoff too, so that an action without effect cannot keep the loop busy.
+// action gets a backoff too. If it had no effect, decide returns it again, and the loop would
+// otherwise repeat it without a pause.
 func (l *Loop) act(ctx context.Context, a Action, subject string, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

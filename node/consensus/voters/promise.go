@@ -59,9 +59,9 @@ type promise struct {
 
 func (p promise) holds() bool { return p.to != "" && time.Now().Before(p.until) }
 
-// promise binds this node to the initiator to, or returns the reason why it cannot. A promise to
-// another node takes precedence. Only a lower id overrides this node's promise to itself, which
-// cancels its own attempt.
+// promise binds this node to the initiator with the given id, or returns the reason why it cannot.
+// An unexpired promise to another node cannot be overridden. If this node is an initiator itself,
+// it gives way only to an initiator with a lower id, and its own attempt then fails in commit.
 func (b *Bootstrapper) promise(to string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -78,7 +78,8 @@ func (b *Bootstrapper) promise(to string) string {
 	return ""
 }
 
-// begin binds this node to itself, or returns the reason why it cannot.
+// begin starts this node's own attempt: as the initiator, the node makes a promise to itself. If
+// that is not possible, begin returns the reason why it cannot.
 func (b *Bootstrapper) begin() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -110,7 +110,8 @@ func normalizeName(name string) string { return strings.ToLower(name) }
 
 // assignNames determines which node holds each name. Among nodes that are alive, a node that the
 // network knows has priority, then the node that has been alive longest. A name passes from a dead
-// node to a new one once they have been dead and alive, respectively, for 10 s.
+// node to a new node once the old node has been dead for 10 s and the new node has been alive for
+// 10 s.
 func (s *situation) assignNames() {
 	ids := s.allIDs()
 	slices.SortFunc(ids, func(a, b string) int {

@@ -18,16 +18,17 @@ const (
 	// stableFor is how long a nonvoter must be alive before it is promoted. It is also how long a
 	// node must be dead before a new node can take its name.
 	stableFor = 10 * time.Second
-	// swapAfter is how long a voter must be dead to be swapped for a standby.
+	// swapAfter is how long a voter must be dead before a spare voter replaces it.
 	swapAfter = 30 * time.Second
 	// silentAfter is how long a nonvoter may be unresponsive before another node is tried in its
 	// place.
 	silentAfter = time.Minute
-	// startGrace is how long the collectors of a replaced node wait for a successor that has
-	// registered no collector yet. It may still be opening its spools.
+	// startGrace is how long the collectors of a replaced node stay in the table if its successor
+	// has registered no collector yet. The successor may still be opening its spools.
 	startGrace = 10 * time.Minute
-	// claimGrace is how long they wait once the successor has registered a collector. It
-	// repeats its other registrations at least every 5 s.
+	// claimGrace is how long the collectors of a replaced node stay in the table once its successor
+	// has registered a collector. The successor is then running and retries its other registrations
+	// at least every 5 s, so a short time is enough.
 	claimGrace = 15 * time.Second
 	// maxLag is how many log entries a server may lag by and still count as caught up, as in
 	// Consul's autopilot.
@@ -51,7 +52,7 @@ type situation struct {
 	rejected map[string]string // id → reason for rejection
 	voters   []string          // ids, sorted
 	live     []string          // ids of the voters that are not to be replaced
-	standbys []string          // ids that are to be nonvoters, best first
+	standbys []string          // ids of the nodes chosen as spare voters, best first
 }
 
 // newSituation indexes the state of gossip and raft. Call memory.remember and then classify to fill in
@@ -73,7 +74,7 @@ func newSituation(now time.Time, self string, policy Policy, members []Member, s
 	return s
 }
 
-// classify determines the name holders, the rejected members, the voters and the standbys.
+// classify determines the name holders, the rejected members, the voters and the spare voters.
 func (s *situation) classify() {
 	s.holder, s.rejected = make(map[string]string), make(map[string]string)
 	s.assignNames()
@@ -118,7 +119,7 @@ func (s *situation) healthy(id string) bool {
 // isCaughtUp reports whether a server is healthy and has nearly the whole log.
 func (s *situation) isCaughtUp(id string) bool { return s.healthy(id) && s.Contacts[id].Lag <= maxLag }
 
-// ready reports whether a standby may be promoted.
+// ready reports whether a spare voter may be promoted.
 func (s *situation) ready(id string) bool { return s.isCaughtUp(id) && s.stable(s.member[id]) }
 
 // stable reports whether a member has been alive for stableFor.
@@ -170,8 +171,8 @@ func (s *situation) allIDs() []string {
 	return slices.Compact(ids)
 }
 
-// chooseStandbys returns the nodes that should be nonvoters, up to MaxVoters minus the number of
-// live voters. Current nonvoters are preferred unless they are unresponsive.
+// chooseStandbys returns the nodes that should be spare voters (nonvoters), up to MaxVoters minus
+// the number of live voters. Current nonvoters are preferred unless they are unresponsive.
 func (s *situation) chooseStandbys() []string {
 	var ids []string
 	for id, m := range s.member {
@@ -228,8 +229,8 @@ func (m *memory) remember(s *situation) {
 	*m, s.memory = now, now
 }
 
-// trackLiveness records since when neither gossip nor raft has had contact with a node. If gossip saw
-// the node fail, it uses that time, unless raft had contact later.
+// trackLiveness records since when neither gossip nor raft has had contact with a node. That is the
+// time at which gossip saw the node fail or, if it is later, the time of raft's last contact.
 func (a *absence) trackLiveness(s *situation, id string) {
 	if s.alive(id) || s.Contacts[id].Recent {
 		a.seen, a.deadSince = s.now, time.Time{}
