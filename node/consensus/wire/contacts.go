@@ -44,8 +44,9 @@ const (
 	// warnAfter is how long a live node may be silent before a warning is logged. It is longer than
 	// a restart.
 	warnAfter = 10 * time.Second
-	// warnRecent is how recent the last failure must be for a warning. Followers send no requests,
-	// so their records go stale.
+	// warnRecent is how recent the last failure must be for a warning. A node stops sending
+	// requests when it becomes a follower, so an old failure does not show that the peer is still
+	// unreachable.
 	warnRecent = 5 * time.Second
 )
 
@@ -110,7 +111,8 @@ func (c *contacts) acknowledged(id string, index uint64) {
 	k.Index, k.AcknowledgedAt = index, time.Now()
 }
 
-// confirmed records that a node accepted this node as its leader for a request sent at sent.
+// confirmed records that a node accepted this node as its leader. sent is the time at which the
+// accepted request was sent.
 func (c *contacts) confirmed(id string, sent time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,8 +121,8 @@ func (c *contacts) confirmed(id string, sent time.Time) {
 	}
 }
 
-// warn logs one warning for each live node that has been silent for warnAfter. Gossip reports dead
-// nodes.
+// warn logs one warning for each live node that has been silent for warnAfter. It skips dead nodes,
+// because package membership already logs those.
 func (c *contacts) warn(alive func(id string) bool) {
 	warned, now := map[string]error{}, time.Now()
 	c.mu.Lock()

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// gate briefly holds back entries for a node. After each request with entries, raft reads the
-// server's address without a lock. No such request may complete while raft updates that address. A
-// gate is safe for concurrent use.
+// gate briefly holds back the requests that carry log entries to a node, to avoid a data race in
+// raft. After each such request, raft reads the server's address without a lock. No such request
+// may therefore complete while raft updates that address. A gate is safe for concurrent use.
 type gate struct {
 	mu   sync.Mutex
 	held map[string]hold // by node id
@@ -19,8 +19,8 @@ type hold struct {
 	released chan struct{}
 }
 
-// pass blocks while the node is held, or until closing is closed. Every request with entries calls
-// it just before being sent.
+// pass blocks while requests to the node are held back. It returns early if the channel closing is
+// closed. Every request with entries calls it just before being sent.
 func (g *gate) pass(id string, closing <-chan struct{}) {
 	for {
 		g.mu.Lock()
@@ -42,7 +42,8 @@ func (g *gate) pass(id string, closing <-chan struct{}) {
 }
 
 // hold blocks requests with entries for the node until release is called. It returns once a request
-// is waiting at the gate, or after timeout if none arrives.
+// is waiting at the gate, or after timeout if none arrives. Raft sends a node one such request at a
+// time, so a waiting request proves that no other is in flight.
 func (g *gate) hold(ctx context.Context, id string, timeout time.Duration) (release func()) {
 	h := hold{arrived: make(chan struct{}, 1), released: make(chan struct{})}
 	g.mu.Lock()

@@ -110,7 +110,7 @@ func echo(s *stream) {
 	_, _ = c.Write(b[:])
 }
 
-// ask dials to, sends the byte 1 and returns the response.
+// ask dials the node with the given id and address, sends the byte 1 and returns the response.
 func ask(s *stream, id, to string) (byte, error) {
 	c, err := s.Dial(target(id, to), time.Second)
 	if err != nil {

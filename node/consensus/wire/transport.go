@@ -74,13 +74,13 @@ type Transport struct {
 	closing chan struct{}
 }
 
-// Leads reports whether this node is the leader in term and has server id in its configuration. The
-// channel is closed when leadership ends, and possibly earlier.
+// Leads reports whether this node is the leader in the given term, and the server with the given id
+// is in its configuration. The channel is closed when leadership ends, and possibly earlier.
 type Leads func(term uint64, id string) (leads bool, changed <-chan struct{})
 
-// errOutdated replaces a rejection of a request from a term in which this node is no longer the
-// leader. Raft would apply the rejection to its current term, and step down again if it has been
-// re-elected.
+// errOutdated is returned to raft instead of a peer's rejection if the request belongs to a term in
+// which this node no longer leads. Raft steps down when it sees such a rejection, even if this node
+// has since been elected again in a later term. An error only counts as a failed request.
 var errOutdated = errors.New("request from an earlier term was rejected")
 
 // Open starts listening and returns a Transport.
@@ -101,7 +101,8 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	return &Transport{cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger, name: cfg.displayName}, closing: make(chan struct{})}, nil
 }
 
-// SetLeadsFunc sets the function that decides whether held entries should keep waiting.
+// SetLeadsFunc sets the function through which the transport learns whether this node still leads.
+// Entries for an unresponsive node are held back only as long as it does.
 func (t *Transport) SetLeadsFunc(f Leads) { t.leads.Store(&f) }
 
 // Contact returns a summary of another node's responses.
@@ -155,8 +156,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, arg
 	return nil
 }
 
-// rejectionError returns the error for a rejected request: errOutdated if this node no longer leads that
-// server in term, and nil otherwise.
+// rejectionError returns the error for a rejected request: errOutdated if this node is no longer
+// that server's leader in the given term. Otherwise it returns nil, and raft handles the rejection
+// itself.
 func (t *Transport) rejectionError(term uint64, by raft.ServerID) error {
 	if leads, _ := t.leadsFor(term, string(by)); !leads {
 		return errOutdated
@@ -227,8 +229,9 @@ func (t *Transport) leadsFor(term uint64, id string) (leads bool, changed <-chan
 	return true, nil
 }
 
-// awaitResponsive blocks while node id is unresponsive. It returns early if the transport closes,
-// this node is no longer the leader in term, or id is no longer in the configuration.
+// awaitResponsive blocks while the node with the given id is unresponsive. It returns early if the
+// transport closes, this node is no longer the leader in the given term, or the other node is no
+// longer in the configuration.
 func (t *Transport) awaitResponsive(id string, term uint64) {
 	for {
 		back := t.contacts.silent(id)

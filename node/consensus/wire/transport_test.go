@@ -200,7 +200,8 @@ func TestLateRejectionDoesNotDeposeLeader(t *testing.T) {
 	})
 }
 
-// Gossip sees a returning node shortly before that node responds to raft.
+// Gossip sees a returning node shortly before that node responds to raft. This short interval must
+// not cause the warning that a live node is unresponsive.
 func TestReturningPeerCausesNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
