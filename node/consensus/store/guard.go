@@ -15,9 +15,10 @@ var ErrDisk = errors.New("the disk that holds the raft log failed")
 
 // guard monitors writes to the disk. It is safe for concurrent use.
 //
-// If a write takes longer than hangAfter, the node withdraws from raft until the write completes.
-// Otherwise a leader whose main loop is blocked on the disk would keep sending heartbeats from
-// other goroutines and would never be replaced (hashicorp/raft#503).
+// If a write takes longer than hangAfter, the node withdraws from raft (it closes its raft
+// connections and stops leading) until the write completes. Otherwise a leader whose main loop is
+// blocked on the disk would keep sending heartbeats from other goroutines and would never be
+// replaced (hashicorp/raft#503).
 //
 // A write that fails or takes longer than failAfter poisons the store, and no further write is
 // attempted. After a failed fsync the contents of the disk are unknown, and the next fsync may
@@ -25,7 +26,7 @@ var ErrDisk = errors.New("the disk that holds the raft log failed")
 //
 // A write to a full disk is retried, and counts as hung until space is available. This is safe
 // because the kernel has accepted none of the data and the retry writes all of it again. Meanwhile,
-// files continue to flow by the last table.
+// the node keeps delivering files according to the last table that it has.
 type guard struct {
 	withdraw func(withdrawn bool) // called when the first write hangs and when the last one ends
 	failed   func(error)          // called once, when poisoned
@@ -50,8 +51,8 @@ const (
 	diskFullRetry = time.Second
 )
 
-// do runs write and waits until it completes, failAfter elapses or ctx ends. Once ctx has ended,
-// the result of the write does not affect the state of the guard.
+// do calls the function write and waits until it completes, failAfter elapses or ctx ends. Once ctx
+// has ended, the result of the write does not affect the state of the guard.
 func (g *guard) do(ctx context.Context, what string, write func() error) error {
 	if err := g.poisoned(); err != nil {
 		return err

@@ -68,12 +68,13 @@ func (s *Store) Close() error {
 // KeyTerm is the name under which raft stores the current term.
 const KeyTerm = "CurrentTerm"
 
-// Bootstrap calls do. During the call, the store reports the term as zero if the log is empty.
+// Bootstrap calls the given function, which bootstraps raft. During the call, the store reports the
+// term as zero if the log is empty.
 //
 // Raft does not bootstrap a server that has a term, and it writes the term before the first entry.
-// A crash between these writes would prevent bootstrap forever. So would a vote for a server that
-// was lost before it sent an entry. Ignoring the term is safe because all nodes of the new network
-// have agreed to the bootstrap.
+// A crash between these writes would leave a term without a log, and prevent bootstrap forever. The
+// same state arises if this node votes for a server that is then lost before it sends an entry.
+// Ignoring the term is safe because all nodes of the new network have agreed to the bootstrap.
 func (s *Store) Bootstrap(do func() error) error {
 	s.bootstrapping.Store(true)
 	defer s.bootstrapping.Store(false)
