@@ -25,13 +25,14 @@ func await(ctx context.Context, submit func() raft.Future) error {
 	}
 }
 
-// doneFuture is a future that has failed.
+// doneFuture is a future that has already completed, with an error or with nil.
 type doneFuture struct{ err error }
 
 func (f doneFuture) Error() error { return f.err }
 
-// callTracker tracks pending raft calls. Raft drops queued requests when it shuts down, so their callers
-// would wait forever. It is safe for concurrent use.
+// callTracker tracks pending raft calls. Raft drops queued requests when it shuts down, so their
+// callers would wait forever. The engine therefore lets the pending calls finish before it shuts
+// raft down. It is safe for concurrent use.
 type callTracker struct {
 	mu      sync.Mutex // held to add to pending
 	closed  bool

@@ -15,8 +15,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// cluster is a network of peers on an in-memory transport. It does the work of package network: it
-// publishes each peer's status by gossip and forwards bootstrap queries.
+// cluster is a network of peers on an in-memory transport: a raft cluster, not a group of
+// collectors. It does the work of package network: it publishes each peer's status by gossip and
+// forwards bootstrap queries.
 type cluster struct {
 	*nodes
 	names  map[string]string // id → name, for nodes without the default name

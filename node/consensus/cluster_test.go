@@ -110,8 +110,8 @@ func (c *cluster) begin(ids ...string) {
 	})
 }
 
-// A voter that was replaced in a full network learns on its return that it is no longer a raft
-// server, and follows the table.
+// The network has as many voters as it may have, so a replaced voter is not needed as a spare
+// voter. It learns on its return that it is no longer a raft server, and follows the table.
 func TestClusterNotifiesAReplacedVoter(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4", "n5")

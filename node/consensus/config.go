@@ -42,8 +42,9 @@ type Config struct {
 	// NewID returns a random id for a network or a request.
 	NewID func() string
 	// Contested, if not nil, is called for each log entry that was rejected because it registers a
-	// collector id of another node. Every replica calls it, also while it replays its log. It runs
-	// on raft's goroutine and must return at once.
+	// collector id that another node owns. holder is the id of that node. Every replica calls
+	// Contested, including while it replays its log after a restart. It runs on raft's goroutine
+	// and must return at once.
 	Contested func(put fsm.CollectorPut, holder string, at time.Time)
 	// Logger receives the messages of this package and of raft.
 	Logger *slog.Logger

@@ -43,7 +43,8 @@ const (
 )
 
 // openEngine opens the parts in dependency order. On error it closes the parts that are already
-// open. Raft reports leadership changes on elected.
+// open. Raft sends true on the channel elected when this node becomes the leader, and false when it
+// stops leading.
 func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, err error) {
 	e = &engine{}
 	defer func() {
@@ -122,8 +123,9 @@ func (e *engine) startRaft(ctx context.Context, c *raft.Config, m *machine, snap
 // close shuts raft down, waiting at most timeout, and closes the transport and the store.
 func (e *engine) close(timeout time.Duration) error {
 	e.store.StopWaiting()
-	// Shutdown waits for the replication goroutines, so release their held entries and abort their
-	// requests in flight.
+	// Raft's Shutdown waits for its replication goroutines. They may be blocked in the transport,
+	// which holds back entries for unreachable peers, or waiting for a response. End both kinds of
+	// wait first.
 	e.trans.StopWaiting()
 	e.trans.Withdraw(true)
 	e.calls.close(timeout / 2) // a disconnected leader soon steps down and fails pending calls

@@ -16,8 +16,9 @@ var (
 	// ErrQuorum is returned when a change would leave fewer healthy voters than a
 	// majority. Nothing was changed.
 	ErrQuorum = errors.New("the network would lose its quorum")
-	// ErrOutdated is returned for a command or snapshot that would stop a server with an older
-	// version. The wrapping error names the nodes to upgrade. Nothing was changed.
+	// ErrOutdated is returned for a command or snapshot that needs a higher feature level than some
+	// server supports (see [fsm.Command.Level]). That server would stop if it received the command
+	// or snapshot. The wrapping error names the nodes to upgrade. Nothing was changed.
 	ErrOutdated = errors.New("some nodes run an older version")
 	// ErrUnknownServer is returned for the id of a server that is not in the configuration.
 	ErrUnknownServer = errors.New("no such raft server")
@@ -37,7 +38,7 @@ var (
 	ErrTooLarge = errors.New("snapshot too large")
 )
 
-// Errors that are sent to Failed.
+// Fatal errors, which arrive on the channel of [Peer.Failed].
 var (
 	// ErrDisk means that the disk does not respond or has lost written data.
 	ErrDisk = store.ErrDisk

@@ -36,7 +36,8 @@ func (l *leadership) change(update func()) {
 	l.changed = make(chan struct{})
 }
 
-// isWithdrawn reports whether this node has withdrawn.
+// isWithdrawn reports whether this node has suspended raft because its disk hangs, is full or has
+// failed.
 func (l *leadership) isWithdrawn() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -49,8 +50,8 @@ func (l *leadership) state() (leads bool, changed <-chan struct{}) {
 	return l.elected && !l.withdrawn, l.changed
 }
 
-// run calls work each time this node becomes leader. The context of work is canceled when
-// leadership ends, and calls of work never overlap.
+// run calls the function work each time this node becomes leader. The context that it passes is
+// canceled when leadership ends. The calls never overlap.
 func (l *leadership) run(ctx context.Context, work func(context.Context)) {
 	for ctx.Err() == nil {
 		leads, changed := l.state()

@@ -10,12 +10,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
-// requireLevel returns ErrOutdated unless every server supports level. That is the case if the state
-// already has the level, or if every server has announced it through gossip. A server that gossip
-// does not know counts as outdated.
+// requireLevel returns ErrOutdated unless every server supports the given feature level (see
+// [fsm.Command.Level]). That is the case if the state already has the level, or if every server has
+// announced it through gossip. A server that gossip does not know counts as outdated.
 //
-// If the level is new, no server can be added until done is called. After that, the level of the
-// state keeps outdated servers out.
+// If the state does not have the level yet, requireLevel locks the configuration, so that no
+// outdated server is added before the caller's command is applied. The caller must call done to
+// release the lock. By then the command has raised the level of the state, and the leader adds no
+// server below that level.
 func (p *Peer) requireLevel(ctx context.Context, level int) (done func(), err error) {
 	if level == 0 || level <= p.FSM().View().Level() {
 		return func() {}, nil

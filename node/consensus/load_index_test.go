@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Callers that wait for a table change wait for a higher index.
+// Callers that wait for a table change wait for a higher index, so they would miss the change if
+// loading a snapshot lowered the index.
 func TestTableIndexNeverDecreases(t *testing.T) {
 	n := newNodes(t, nil)
 	leader := n.mustForm("n1")

@@ -120,8 +120,9 @@ func (p *Peer) Answer(q voters.Query) voters.Answer { return p.bootstrapper.Answ
 // rejected, not yet ready or spare. The map is empty on a node that is not the leader.
 func (p *Peer) Reasons() map[string]string { return p.loop.Reasons() }
 
-// Successor returns the id of the member that replaces a dead node of the same name. It
-// returns "" while the dead node is still a raft server, and on a node that is not the leader.
+// Successor returns the id of the member that has taken over the name of the dead node with the
+// given id, and so may take over its collectors. It returns "" while the dead node is still a raft
+// server, and on a node that is not the leader.
 func (p *Peer) Successor(id string) string { return p.loop.Successor(id) }
 
 // Failed returns a channel that delivers the fatal error for which the node must stop: the state

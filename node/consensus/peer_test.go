@@ -22,7 +22,8 @@ func TestSingleNodeKeepsWhatItCommittedAcrossARestart(t *testing.T) {
 	mustPropose(t, p, "c2")
 }
 
-// Raft writes the term and the first entry in two separate commits.
+// Raft writes the term and the first entry in two separate transactions, so a crash can leave a
+// term without a log.
 func TestNodeWithTermButNoLogCanBootstrap(t *testing.T) {
 	for what, written := range map[string]map[string]uint64{
 		"crash during bootstrap":               {store.KeyTerm: 1},

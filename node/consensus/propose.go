@@ -29,9 +29,12 @@ func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	return p.ProposeAfter(ctx, nil, c)
 }
 
-// ProposeAfter is Propose, but first appends another command without waiting for its commit, so
-// that replicas apply both in quick succession. The outcome of first is discarded. It may be nil,
-// and every version must understand it.
+// ProposeAfter is like Propose, but appends an additional command, with the body first, to the log
+// before c. It does not wait for the additional command to be committed, so replicas apply both in
+// quick succession. Only the outcome of c is returned.
+//
+// The argument first may be nil. Its feature level is not checked, so it must be a command that
+// every release understands.
 func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(proposeTimeout))
 	defer cancel()
@@ -109,8 +112,8 @@ func (p *Peer) Confirm(ctx context.Context) error {
 	if err := p.checkLeader(); err != nil {
 		return err
 	}
-	// Until an entry of its own term is committed, a leader does not know what
-	// was committed before it.
+	// A new leader does not know which entries earlier leaders committed until it has committed an
+	// entry of its own term. The barrier is such an entry.
 	term := p.engine.raft.CurrentTerm()
 	if p.confirmed.Load() != term {
 		if err := p.barrier(ctx); err != nil {
@@ -157,8 +160,12 @@ func (p *Peer) verify(ctx context.Context) error {
 }
 
 // lastCommandIndex returns the index of the last unapplied command at or before index. If there is
-// none, it returns an index that is already applied. Only commands change the view, and a restored
-// machine does not know the indexes of the other entries that its snapshot covers.
+// none, it returns an index that is already applied.
+//
+// Confirm waits for this index instead of the commit index. That is enough, because only commands
+// change the view. It is also necessary: raft does not pass barriers to the machine, and a machine
+// restored from a snapshot knows only the index of its last command, so it might never reach the
+// commit index.
 func (p *Peer) lastCommandIndex(index uint64) uint64 {
 	for applied := p.machine.appliedIndex(); index > applied; index-- {
 		var l raft.Log

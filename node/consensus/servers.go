@@ -20,8 +20,9 @@ func (p *Peer) Servers() []voters.Server {
 }
 
 // configuration returns raft's latest configuration, sorted by id, and the index of the last
-// applied configuration. The index can be 0, for unknown, after a restart. During a change it is
-// the index of the previous configuration, so raft rejects another change that is based on it.
+// applied configuration. The index can be 0, for unknown, after a restart. While a change is in
+// progress, the list is already the new configuration, but the index is still that of the previous
+// one. Raft therefore rejects a second change that is made with this index.
 func (p *Peer) configuration() (servers []voters.Server, index uint64) {
 	index = p.machine.configIndex() // read first: raft rejects a stale index, but cannot detect a stale list
 	f := p.engine.raft.GetConfiguration()
@@ -68,8 +69,8 @@ func (p *Peer) bootstrap(ctx context.Context, servers []voters.Server) error {
 
 // changeConfig makes one configuration change, on the leader only. Raft rejects it if the current
 // configuration does not have the index prevIndex; 0 disables that check. After a successful call,
-// the configuration method reflects the change. An existing server's address is updated in place,
-// and a voter that is added as a nonvoter keeps its vote.
+// p.configuration returns the new configuration and its index. An existing server's address is
+// updated in place, and a voter that is added as a nonvoter keeps its vote.
 func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Server, prevIndex uint64) error {
 	if err := p.checkLeader(); err != nil {
 		return err
@@ -108,8 +109,9 @@ func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Serv
 	return nil
 }
 
-// holdMoving holds back entries for a server whose address is about to change. The returned
-// function waits until raft has recorded the change, and then releases the entries.
+// holdMoving stops sending log entries to a server whose address is about to change, because raft's
+// replication goroutine reads the address without a lock. The returned function waits until raft
+// has recorded the change, and then releases the entries.
 func (p *Peer) holdMoving(ctx context.Context, s voters.Server) (moved func()) {
 	before, known := p.server(s.ID)
 	if !known || before.Address == s.Address || s.ID == p.cfg.NodeID {
@@ -118,7 +120,9 @@ func (p *Peer) holdMoving(ctx context.Context, s voters.Server) (moved func()) {
 	release := p.engine.trans.Hold(ctx, s.ID)
 	return func() {
 		defer release()
-		// The main loop handles this call after the change. The change reports any lost leadership.
+		// VerifyLeader serves only as a way to wait: raft's main loop handles it after it has
+		// recorded the new address. Its error can be ignored, because the address change itself
+		// fails if leadership was lost.
 		_ = p.engine.calls.await(ctx, p.engine.raft.VerifyLeader)
 	}
 }
@@ -203,8 +207,8 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 }
 
 // lockConfig acquires the local lock for reading and then changing the configuration. Raft normally
-// rejects a change that is based on a stale configuration. That check is unavailable after a
-// restart from a snapshot, when the index of the configuration is unknown.
+// rejects a change that is based on a stale configuration. The lock is needed because that check is
+// unavailable after a restart from a snapshot, when the index of the configuration is unknown.
 func (p *Peer) lockConfig(ctx context.Context) (done func(), err error) {
 	select {
 	case p.configLock <- struct{}{}:

@@ -20,15 +20,15 @@ var (
 	errDown     = errors.New("the node is down")
 )
 
-// write submits a command through the node at. After an error that is not from the state machine,
-// the outcome is unknown.
+// write submits a command through the node whose id is the argument at. After an error that is not
+// from the state machine, the outcome is unknown.
 func (s *sim) write(ctx context.Context, at, reqID string, body fsm.Body) (fsm.Result, error) {
 	return atLeader(ctx, s, at, func(p *Peer) (fsm.Result, error) {
 		return p.Propose(context.Background(), fsm.Command{ReqID: reqID, Actor: at, Body: body})
 	})
 }
 
-// read gets a linearizable view from the leader through the node at.
+// read gets a linearizable view from the leader, through the node whose id is the argument at.
 func (s *sim) read(ctx context.Context, at string) (fsm.View, error) {
 	return atLeader(ctx, s, at, func(p *Peer) (fsm.View, error) {
 		if err := p.Confirm(context.Background()); err != nil {
@@ -52,8 +52,8 @@ func atLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (T
 	}
 }
 
-// tryLeader runs do locally if the node is the leader, and otherwise on the node that it considers
-// the leader. A forwarded request is not forwarded again.
+// tryLeader calls the function do locally if the node is the leader, and otherwise on the node that
+// it considers the leader. A forwarded request is not forwarded again.
 func tryLeader[T any](ctx context.Context, s *sim, at string, do func(p *Peer) (T, error)) (T, error) {
 	var none T
 	p := s.peer(at)

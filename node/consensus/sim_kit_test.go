@@ -36,7 +36,7 @@ type sim struct {
 	acked map[fsm.ClusterName]bool
 }
 
-// inSim runs a test in a bubble.
+// inSim runs a test with a new sim in a testing/synctest bubble, which has a fake clock.
 func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -64,7 +64,7 @@ func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 // full reports whether to run the long forms of the tests.
 func full() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
 
-// shortOrFull returns short in a normal run and long in a full run.
+// shortOrFull returns its first argument in a normal run, and its second with BUCKET_RELAY_FULL=1.
 func shortOrFull[T any](short, long T) T {
 	if full() {
 		return long

@@ -193,7 +193,7 @@ func TestSimReconnectedFollowerCatchesUp(t *testing.T) {
 	}
 }
 
-// A follower with high latency does not slow down writes. If a connection fits into the dial
+// A follower with high latency does not slow down writes. If a round trip takes less than the dial
 // timeout, the follower lags only by its latency. Otherwise it catches up once the latency falls.
 func TestSimSlowFollowerDoesNotSlowWrites(t *testing.T) {
 	t.Parallel()

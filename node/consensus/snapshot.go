@@ -69,7 +69,8 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	if err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
-	// Raft gives the snapshot the index before+1. The gap leaves room for commands in flight.
+	// Raft installs the snapshot at the index after meta.Index, so the snapshot is rewritten for
+	// that index. Adding loadGap leaves room for commands that are appended in the meantime.
 	before := p.engine.raft.LastIndex() + loadGap
 	b, view, err := p.prepareSnapshot(raw, before+1, force)
 	if err != nil {

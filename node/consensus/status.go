@@ -20,8 +20,8 @@ const (
 	RoleLeader   Role = "leader"
 	RoleVoter    Role = "voter"
 	RoleNonvoter Role = "nonvoter"
-	// RoleFollower is a node outside the raft configuration. It follows the table by other means,
-	// or waits to be added.
+	// RoleFollower is a node outside the raft configuration, not a follower in raft's sense. It
+	// fetches the table from other members over HTTP, or waits to be added.
 	RoleFollower Role = "follower"
 )
 
@@ -159,8 +159,8 @@ func (p *Peer) hasState() bool { return p.engine.raft.LastIndex() > 0 }
 // networkID returns the configured network id, or else the id in the replicated state.
 func (p *Peer) networkID() string { return cmp.Or(p.cfg.NetworkID, p.machine.View().NetworkID) }
 
-// leadsFor reports whether this node is the leader in term and has server id in its configuration.
-// The channel is closed when leadership may have changed.
+// leadsFor reports whether this node is the leader in the given term, and the server with the given
+// id is in its configuration. The channel is closed when leadership may have changed.
 func (p *Peer) leadsFor(term uint64, id string) (leads bool, changed <-chan struct{}) {
 	_, changed = p.lead.state() // get the channel first, so that no later change is missed
 	r := p.engine.raft
@@ -268,8 +268,9 @@ func (p *Peer) respondedRecently(s ServerHealth) bool {
 	return s.LastContact >= 0 && s.LastContact <= p.cfg.scale(2*electionTimeout)
 }
 
-// countVoters counts the voters other than without, and the healthy ones among them. A voter is
-// healthy if gossip reports it alive and it has responded recently.
+// countVoters counts the voters, and the healthy voters among them. It skips the voter whose id is
+// the argument without, which may be empty. A voter is healthy if gossip reports it alive and it
+// has responded recently.
 func (p *Peer) countVoters(servers []ServerHealth, without string) (all, healthy int) {
 	for _, s := range servers {
 		if s.Voter && s.ID != without {

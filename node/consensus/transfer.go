@@ -15,12 +15,12 @@ import (
 // transferTimeout is how long a leadership transfer may take, before Config.Multiplier.
 const transferTimeout = 5 * time.Second
 
-// Transfer transfers leadership to the voter with the id to. If to is empty, it picks the healthy
-// voter with the least lag. A transfer to this node does nothing.
+// Transfer transfers leadership to the voter with the given id. If the id is empty, it picks the
+// healthy voter with the least lag. A transfer to this node does nothing.
 //
-// Transfer returns *NotLeaderError if this node is not the leader, ErrUnknownServer if to is not a
-// voter, and ErrQuorum if no other voter is healthy. It returns ErrUnavailable if the transfer does
-// not finish within 5 s; this node may then still be the leader.
+// Transfer returns *NotLeaderError if this node is not the leader, ErrUnknownServer if the id is
+// not that of a voter, and ErrQuorum if no other voter is healthy. It returns ErrUnavailable if the
+// transfer does not finish within 5 s; this node may then still be the leader.
 func (p *Peer) Transfer(ctx context.Context, to string) error {
 	if err := p.checkLeader(); err != nil {
 		return err
@@ -62,12 +62,14 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 // errNotFollowing is returned when the target of a transfer does not accept entries.
 var errNotFollowing = errors.New("the node does not acknowledge log entries")
 
-// awaitFollowing returns nil once the voter has acknowledged entries after since, or this node is
-// no longer the leader.
+// awaitFollowing returns nil once the voter has acknowledged entries later than the given time, or
+// this node is no longer the leader.
 //
-// A transfer must not start earlier. Raft signals the voter's replication goroutine through a
-// channel of capacity 1. If a second signal blocks behind an unread one, raft rejects every
-// command, permanently if leadership ends in the meantime (hashicorp/raft#696).
+// A transfer to a voter that accepts no entries can block raft. For each transfer, raft signals the
+// voter's replication goroutine through a channel of capacity 1. If that goroutine is busy with an
+// unreachable voter, the signal of a second transfer blocks behind the first. Raft rejects every
+// command while it is blocked, and does so permanently if leadership ends in the meantime
+// (hashicorp/raft#696).
 func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) error {
 	for !p.engine.trans.Contact(id).AcknowledgedAt.After(since) && p.engine.raft.State() == raft.Leader {
 		if !pause(ctx, p.cfg.scale(commitTimeout)) {
@@ -77,7 +79,8 @@ func (p *Peer) awaitFollowing(ctx context.Context, id string, since time.Time) e
 	return nil
 }
 
-// nextLeader returns the target of a transfer. If to is empty, it picks the successor.
+// nextLeader returns the target of a transfer. If no id is given, it picks the healthy voter with
+// the least lag.
 func (p *Peer) nextLeader(to string) (voters.Server, error) {
 	if to == "" {
 		if to = p.successor(); to == "" {
