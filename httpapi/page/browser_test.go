@@ -16,7 +16,8 @@ import (
 
 const nodesDrawn = `document.querySelectorAll('#nodes-list details').length === 10`
 
-// press clicks the first enabled button below the selector within whose label starts with text.
+// press clicks the first enabled button whose label starts with text. within is a CSS selector for
+// the part of the page to search.
 func press(b *pagetest.Browser, within, text string) {
 	find := `[...document.querySelectorAll('` + within + ` button')].find((b) => b.textContent.startsWith('` + text + `') && !b.disabled)`
 	b.Want("the button "+text, find)
@@ -79,8 +80,8 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.WantClean(addr)
 }
 
-// A change uses the filter of the displayed list. To remove many files, the user must type their
-// number.
+// Retrying or removing dead letters applies to the files that match the filter of the displayed
+// list. To remove many files, the user must confirm by typing how many there are.
 func TestPageChangesDeadLetters(t *testing.T) {
 	b, s := pagetest.Open(t), newFakeNetwork()
 	addr := s.serve(t, nil)

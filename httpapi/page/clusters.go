@@ -12,9 +12,9 @@ import (
 
 // QueueRow combines the queues for one collector over all outboxes of the network.
 //
-// It embeds the API's type, so that a new field of [httpapi.Queue] reaches the script without a
-// change here. Files and OldestS cover all outboxes. The other embedded fields come from the
-// queue with the worst status among the queues that have files.
+// It embeds the API's type, so that a new field of [httpapi.Queue] reaches the page's JavaScript
+// without a change here. Files and OldestS cover all outboxes. The other embedded fields come from
+// the queue with the worst status among the queues that have files.
 type QueueRow struct {
 	httpapi.Queue
 

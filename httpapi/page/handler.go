@@ -35,7 +35,7 @@ var contentTypes = map[string]string{
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// cacheTime is how long a survey is cached for all viewers.
+// cacheTime is how long a survey, the state collected from all nodes, is cached for all viewers.
 const cacheTime = 2 * time.Second
 
 // Network is the interface that the page needs from its node. Its methods must be safe for
@@ -56,8 +56,9 @@ type Seen struct {
 	Queues       []httpapi.Queue
 }
 
-// New returns the handler for / and /page/. The caller must check the read right. authorize
-// determines whether the page offers actions to the viewer.
+// New returns the handler for / and /page/. The handler does not check that the viewer may read, so
+// the caller must do that. The handler uses authorize only to determine whether the page offers
+// actions to the viewer.
 func New(network Network, authorize httpapi.Authorize) http.Handler {
 	return &handler{network: network, authorize: authorize, lock: make(chan struct{}, 1)}
 }
@@ -70,7 +71,8 @@ type handler struct {
 	last survey
 }
 
-// survey is the network at one moment.
+// survey is the state of all nodes and clusters at one moment, from which the page's rows are
+// built.
 type survey struct {
 	at       time.Time
 	nodes    []Seen

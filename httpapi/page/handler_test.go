@@ -45,8 +45,8 @@ func TestEachFileIsServedWithThePolicy(t *testing.T) {
 	}
 }
 
-// The policy forbids inline scripts and styles, so the assets must not use them. The scripts must not
-// parse text as HTML either.
+// The Content-Security-Policy forbids inline scripts and styles, so the assets must not use them.
+// The scripts must not parse text as HTML either.
 func TestAssetsHaveNoInlineCode(t *testing.T) {
 	t.Parallel()
 	if strings.Contains(policy, "unsafe") || strings.Contains(policy, "*") {
@@ -123,7 +123,8 @@ func TestUnreachableNodes(t *testing.T) {
 	}
 }
 
-// A field of httpapi.Queue reaches the script although this package does not name it.
+// Every field of httpapi.Queue reaches the page's JavaScript, even a field that this package never
+// mentions.
 func TestQueueRowPassesTheWorstQueueThrough(t *testing.T) {
 	t.Parallel()
 	s := newFakeNetwork()

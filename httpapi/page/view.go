@@ -19,7 +19,7 @@ const (
 	statusUnknown spool.Status = "unknown" // the node cannot be queried
 )
 
-// Condition is a [spool.Condition] with the JSON names that the script reads.
+// Condition is a [spool.Condition] with the JSON names that the page's JavaScript reads.
 type Condition struct {
 	Status spool.Status `json:"status"`
 	Reason string       `json:"reason"`
@@ -27,7 +27,7 @@ type Condition struct {
 	Since  time.Time    `json:"since,omitzero"`
 }
 
-// conditionOf converts c. An older node reports no status, which counts as ok.
+// conditionOf converts c. A node that runs 0.2.0 reports no status, which counts as ok.
 func conditionOf(c spool.Condition) Condition {
 	c.Status = cmp.Or(c.Status, spool.StatusOK)
 	return Condition(c)
@@ -91,7 +91,7 @@ type ClusterRow struct {
 	Condition
 }
 
-// PauseRow is one pause on a node.
+// PauseRow is one pause that an operator has set on a node; see [httpapi.Pause].
 type PauseRow struct {
 	NodeID string `json:"node_id"`
 	Node   string `json:"node"`
@@ -138,8 +138,8 @@ func (s survey) pauseRows() []PauseRow {
 	return rows
 }
 
-// paginate returns the page of rows that starts at from. If from is past the end, it returns the last
-// page.
+// paginate returns the page of rows whose first row has the index from. If that index is past the
+// end, it returns the last page.
 func paginate[T any](rows []T, from int) List[T] {
 	from = min(from, max(0, len(rows)-1)/pageRows*pageRows)
 	return List[T]{Rows: append([]T{}, rows[from:min(len(rows), from+pageRows)]...), From: from, Total: len(rows)}
