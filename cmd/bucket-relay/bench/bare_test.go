@@ -33,10 +33,12 @@ const bareVar = "BENCH_TEST_BARE"
 const (
 	// fileAlone syncs only what a local copy syncs. A power failure may deliver the file twice.
 	fileAlone = "file-alone"
-	// inOrder syncs the queue, the file, its name and a row, one after the other.
+	// inOrder syncs the queue, the file, its directory entry and a stand-in for its ledger row, one
+	// after the other.
 	inOrder = "in-order"
-	// atOnce syncs the queue, the file and a row concurrently. Like the real relay, whose spare file
-	// already has a durable name, it does not sync the staged name.
+	// atOnce syncs the queue, the file and the ledger row concurrently. It does not sync the
+	// directory entry of the staged file. The real relay does not either, because it writes a
+	// single file into a spare file that was created and synced in advance.
 	atOnce = "at-once"
 )
 

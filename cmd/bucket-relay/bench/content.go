@@ -19,8 +19,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// earlyBytes is the number of bytes of a large file after which a background sync starts, unless one
-// is running. This keeps the disk busy while the file is being written.
+// earlyBytes is how many bytes of a large file are written between background syncs. A sync is
+// skipped if the previous one is still running. This keeps the disk busy while the file is being
+// written.
 const earlyBytes = 8 << 20
 
 // sourcesText describes, for the report, how create prepares the source files.

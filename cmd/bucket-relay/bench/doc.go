@@ -10,8 +10,8 @@
 //   - the floor, for [Small] and [Medium] only: the limit plus the claims and digests that a
 //     relay's guarantees require. See floor.go.
 //
-// The limit and the relay alternate in going first, because earlier disk activity slows down the
-// next measurement. Each ratio compares two measurements from the same run.
+// Runs alternate between measuring the limit first and the relay first, because earlier disk
+// activity slows down the next measurement. Each ratio compares two measurements from the same run.
 //
 // # Fairness
 //
@@ -19,11 +19,11 @@
 // both measurements. Their content comes from a seeded generator. After the clock has stopped, every
 // copy is verified byte for byte against the generator.
 //
-// The limit's clock starts when the files are in its source directory. The relay's clock starts when
-// both nodes are ready, before the first file is renamed from a staging directory into the outbox.
-// It stops when the staging directory, the outbox and the queue are empty. The relay's time thus
-// includes the producer's renames, which understates its ratio. For [Latency], both clocks stop when
-// a consumer has seen the file.
+// The limit's clock starts when the files are in its source directory. The relay's clock starts
+// when both nodes are ready, before the first file is renamed from a staging directory into the
+// outbox. It stops when the staging directory, the outbox and the queue are empty. The relay's time
+// thus includes the producer's renames, so the ratio makes the relay look slightly slower than it
+// is. For [Latency], both clocks stop when a consumer has seen the file.
 //
 // [Queue] and [Backlog] measure how fast a backlog drains. The outbox is filled before the uploader
 // starts, and the clock starts with the uploader's process. Their rates are compared with the rate

@@ -9,9 +9,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// floor measures the same copy as limit, plus the work that any relay of this kind must do: it claims
-// each file by renaming it into a queue, syncs the queue, and computes a digest for each end. The rest
-// of the relay's time is spent on the producer, the network and the ledger.
+// floor measures the same copy as limit, plus the work that any relay of this kind must do: it
+// claims each file by renaming it into a queue, syncs the queue, and computes the digest twice, as
+// the uploader and the collector do. Any time that the relay takes beyond the floor is spent on the
+// producer, the network and the ledger.
 func (m measurement) floor(ctx context.Context, dir string) error {
 	m.step("floor")
 	path := filepath.Join(dir, "queue")

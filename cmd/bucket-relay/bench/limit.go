@@ -41,7 +41,8 @@ func (m measurement) openCopier(source, target string) (c copier, err error) {
 
 func (c copier) close() { _, _ = c.src.Close(), c.dst.Close() }
 
-// limit copies the workload within dir and records the time taken.
+// limit measures the baseline for the relay: it copies the workload within dir, in this process,
+// and records the time taken.
 func (m measurement) limit(ctx context.Context, dir string) error {
 	m.step("limit")
 	return m.withCopier(ctx, dir, func(c copier, target string) (err error) {
@@ -84,7 +85,8 @@ func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c 
 	return c.check(target)
 }
 
-// inParts divides the files into at most parts ranges and calls do for each range concurrently.
+// inParts divides the files into ranges, at most as many as the constant parts. It calls the given
+// function for all ranges concurrently.
 func (c copier) inParts(ctx context.Context, do func(ctx context.Context, first, end int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	n := min(parts, c.files)
@@ -94,7 +96,8 @@ func (c copier) inParts(ctx context.Context, do func(ctx context.Context, first,
 	return g.Wait()
 }
 
-// copy moves the files first to end-1. It completes each step for all files before it starts the next.
+// copy moves the files whose numbers are in the range [first, end) from c.src to c.dst. It
+// completes each step for all files before it starts the next.
 func (c copier) copy(ctx context.Context, first, end int) error {
 	buf := c.buffer()
 	for i := first; i < end; i++ {

@@ -20,9 +20,10 @@ import (
 // gives its requests ten seconds and then waits for a final sync.
 const nodeTimeout = time.Minute
 
-// start starts a node without the environment variables that could change its configuration, and adds
-// it to the group nodes. The node's warnings go to standard error. When ctx ends, the node gets
-// SIGTERM, and its resource usage is appended to used.
+// start starts a node without the environment variables that could change its configuration, and
+// adds a goroutine that waits for it to the given errgroup. The node's warnings go to standard
+// error. When ctx ends, the node gets SIGTERM, and its resource usage is recorded in the given
+// Usage.
 func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay, name string, used *Usage) error {
 	cmd := exec.CommandContext(ctx, m.cfg.Binary, "start", "--config", filepath.Join(r.dir, name+".yaml"))
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "BUCKET_RELAY_") })

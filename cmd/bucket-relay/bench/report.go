@@ -27,11 +27,12 @@ type Row struct {
 	Error string `json:"error,omitempty"`
 	// Limit is the result of the fastest durable copy in one process. Queue and Backlog have none.
 	Limit Limit `json:"limit,omitzero"`
-	// Floor is the time in seconds of that copy plus a relay's claims and digests, without the network and
-	// the ledger. Only Small and Medium have a floor.
+	// Floor is the time in seconds of the same copy as Limit plus a relay's claims and digests,
+	// without the network and the ledger. Only Small and Medium have a floor.
 	Floor Spread `json:"floor_s,omitempty"`
 	Relay Relay  `json:"relay"`
-	// Against is the baseline of Ratio: "limit" or "small".
+	// Against names the baseline of Ratio: "limit" for this row's Limit, or "small" for the relay's
+	// result in the workload Small.
 	Against Name `json:"against"`
 	// Ratio is the relay's speed relative to the limit: 1 is equally fast, and 0.5 takes twice as long.
 	// For Latency it compares the median times of single files. For Queue and Backlog it compares the rate

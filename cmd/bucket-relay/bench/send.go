@@ -19,7 +19,8 @@ func (w Workload) timeout() time.Duration {
 	return time.Minute + time.Duration(w.Files)*(w.Every+eachFile+time.Duration(w.FileBytes)*time.Second/bytesASecond)
 }
 
-// send feeds the files to the relay and records the time from begin until they are in the inbox.
+// send feeds the files to the relay and records the time until they are in the inbox. The clock
+// starts at the time begin.
 func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error {
 	limit := m.w.timeout()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w: not all files arrived within %v", ErrStalled, limit))
