@@ -35,7 +35,8 @@ func NewLine(w io.Writer) *Line {
 }
 
 // Show replaces the line's text, unless it was updated too recently. On a terminal the text follows
-// a progress bar that is filled to share, from 0 to 1. A negative share omits the bar.
+// a progress bar whose filled fraction is the argument share, from 0 to 1. A negative value omits
+// the bar.
 func (l *Line) Show(share float64, text func() string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
