@@ -121,7 +121,8 @@ func (w *writer) write(ctx context.Context) error {
 	return nil
 }
 
-// knownSettings lists the settings that each legacy program reads. "heatbeat" is their spelling.
+// knownSettings lists the settings that each legacy program reads. Those programs misspell
+// heartbeat as "heatbeat".
 var knownSettings = map[string][]string{
 	"uploader":  {"spool", "max_conn", "cron_time", "filter", "nexthop", "log", "network.server", "network.heatbeat"},
 	"collector": {"id", "address", "port", "spool", "log", "network.server", "network.cluster", "network.heatbeat"},

@@ -55,7 +55,8 @@ type answers struct {
 	Code    []string   `json:"code"`    // source of filter and nexthop
 }
 
-// runProbe runs a configuration in Node.js and decodes the probe's response into to.
+// runProbe loads a configuration in Node.js, together with the scripts in probe/ that examine it.
+// It decodes their JSON response into the last argument.
 func runProbe(ctx context.Context, req request, to any) error {
 	node, err := exec.LookPath("node")
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// maxLegacyRune is the highest code point that a legacy uploader can send in a name. Above it, there
-// is no behavior to preserve, and JavaScript and Go fold case differently.
+// maxLegacyRune is the highest code point that a legacy uploader can send in a name. Names with
+// higher code points never worked, so a translation need not treat them alike. It could not do so
+// anyway, because JavaScript and Go fold their case differently.
 const maxLegacyRune = 0xFF
 
 // These match the next term of an expression, outside and inside a character class.

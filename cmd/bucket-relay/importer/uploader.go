@@ -11,7 +11,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// uploader writes one uploader. If there are several, its tests name the outbox.
+// uploader writes the settings of one uploader and its entries in the tests section. several is
+// true if the configuration has more than one uploader, and each test must then name its outbox.
 func (w *writer) uploader(ctx context.Context, p program, several bool) error {
 	w.line("  - spool: %s", quote(p.Spool))
 	const maxConn = 1000

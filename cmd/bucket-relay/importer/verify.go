@@ -72,8 +72,9 @@ func spoolNames(dir string) []string {
 
 var quoted = regexp.MustCompile(`'[^'\n]+'|"[^"\n]+"`)
 
-// stringLiterals returns string literals from a program. Used as file names, they reveal any
-// comparison that the probe did not notice.
+// stringLiterals returns string literals from a program. verify tries them as file names. If the
+// program compares the name with a literal in a way that the probe did not notice, the functions
+// and the rules then disagree.
 func stringLiterals(file string) []string {
 	code, err := os.ReadFile(file)
 	if err != nil {
@@ -86,8 +87,8 @@ func stringLiterals(file string) []string {
 	return found
 }
 
-// generateNames builds test names from texts and from strings that the tree's expressions match. It
-// uses each string by itself, with small variations, and in pairs.
+// generateNames builds test names from the given strings and from strings that the tree's
+// expressions match. It uses each string by itself, with small variations, and in pairs.
 func generateNames(d *decision, texts []string) []string {
 	var parts []string
 	d.each(func(d *decision) {
