@@ -49,8 +49,9 @@ const (
 	holeBytes = 1 << 10
 )
 
-// measureBesideBlackHole compares two outboxes. One also has files for the collector that swallow
-// breaks, and the other has as many files without a route.
+// measureBesideBlackHole compares the throughput of two outboxes. The function swallow makes one
+// collector unreachable. The first outbox also has files for that collector, and the second has the
+// same number of files that match no rule.
 func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbox)) {
 	w := newWorld(t)
 	beside, alone := w.outbox("beside", "a"), w.outbox("alone", "b")
@@ -100,7 +101,7 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		}
 	}
 	held := claimedOf(beside, "sick")
-	for _, name := range beside.waiting() { // files beyond the window are not claimed
+	for _, name := range beside.waiting() { // the uploader may have left some files unclaimed
 		if strings.HasPrefix(name, "sick.") {
 			held++
 		}

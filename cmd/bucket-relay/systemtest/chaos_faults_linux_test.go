@@ -12,14 +12,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The longest outages, counted in files per cluster. See chaosPace.
+// Upper limits for the length of an outage. They count the files that are produced for each cluster
+// during the outage, at one file per chaosPace.
 const (
 	shortOutage = 25
 	longOutage  = 100 // can exceed the time after which members and clients count as failed
 )
 
-// allFaults returns the faults of a run in random order.
-// The site gets its first token and has it widened as other faults require.
+// allFaults returns the faults of a run in random order. The site is the client node that collects.
+// Its token is either wide, for all clusters, or narrow, without the restricted cluster. Faults
+// that need a token, or a wide token, issue it themselves, so any order is valid.
 func (c *chaos) allFaults() []func() {
 	faults := []func(){c.killNodes, c.partition, c.replaceMember, c.narrowToken, c.replaceSite}
 	if isFull() {
@@ -43,7 +45,8 @@ func (c *chaos) killNodes() {
 	c.maybeCrash()
 }
 
-// maybeCrash disturbs every second operation on average: it kills a node and restarts it at once.
+// maybeCrash adds a crash to the fault in progress, with a probability of one half: it kills a
+// random node, other than the given nodes, and restarts it at once.
 func (c *chaos) maybeCrash(except ...*node) {
 	if c.rng.IntN(2) == 0 {
 		return
@@ -58,8 +61,8 @@ func (c *chaos) maybeCrash(except ...*node) {
 // replaceMember replaces a member that collects.
 func (c *chaos) replaceMember() { c.replace(c.members[1+c.rng.IntN(2)]) }
 
-// replaceSite replaces the client that collects. With the narrow token, the new node could
-// not take over all collectors.
+// replaceSite replaces the client that collects. It first widens the client's token, because with
+// the narrow token the new node could not take over the collector of the restricted cluster.
 func (c *chaos) replaceSite() {
 	c.widenToken()
 	c.replace(c.site)
@@ -100,7 +103,9 @@ func (c *chaos) startWipedSite() {
 				if removed[id] || !strings.Contains(status.Reason, id) || !strings.Contains(status.Reason, "belongs to") {
 					continue
 				}
-				// A request that timed out may have handed the collector over, and a second one would remove it.
+				// Check the owner first. An earlier DELETE that timed out may already have handed
+				// the collector to the new node, and a second DELETE would then remove it from the
+				// table.
 				code, table := c.members[0].httpDo(http.MethodGet, "/v1/clusters?consistent", "")
 				if code != http.StatusOK || ownerIn(table, cluster, id) == status.NodeID {
 					continue
@@ -160,8 +165,8 @@ func (c *chaos) closeNetwork() {
 	c.awaitRecovery()
 }
 
-// narrowToken takes the right for the restricted cluster from the site. The restriction
-// lasts through the following faults, until widenToken.
+// narrowToken gives the site a token that does not allow collecting for the restricted cluster. The
+// restriction lasts through the following faults, until widenToken.
 func (c *chaos) narrowToken() {
 	c.closeNetwork()
 	c.widenToken()

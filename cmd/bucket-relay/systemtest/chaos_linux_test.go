@@ -160,22 +160,24 @@ func (c *chaos) logf(format string, args ...any) {
 	c.t.Logf("%s file %4d: %s", time.Now().Format("15:04:05.000"), c.oracle.made(), fmt.Sprintf(format, args...))
 }
 
-// hold lets between 5 and most files per cluster enter the outboxes.
+// hold keeps the current fault in place for a random time. It waits until at least 5 more files per
+// cluster have been produced, and at most the given number.
 func (c *chaos) hold(most int) {
 	c.t.Helper()
 	until := c.oracle.made() + 5 + c.rng.IntN(most-4)
 	nodetest.Within(c.t, waitLimit, "more files", func() (bool, string) { return c.oracle.made() >= until, "" })
 }
 
-// pick returns between one and most random nodes, none of them among except.
+// pick returns at least one random node and at most the given number. It never returns the nodes in
+// except.
 func (c *chaos) pick(most int, except ...*node) []*node {
 	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(except, n) })
 	c.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes[:1+c.rng.IntN(most)]
 }
 
-// pause is the partition that needs no privileges. A stopped process keeps its connections
-// open but does not respond.
+// pause simulates a partition without needing root, by suspending nodes with SIGSTOP. A suspended
+// process keeps its connections open but does not respond.
 func (c *chaos) pause() {
 	nodes := c.pick(2)
 	c.logf("pause %s", nodeNames(nodes))

@@ -29,7 +29,8 @@ type oracle struct {
 	forbiddenFrom int           // the first file that was produced after that
 }
 
-// watchedInbox is a configured inbox. It has one reader for each disk that it has been on.
+// watchedInbox is a configured inbox. A fault can replace its directory with an empty one, like a
+// new disk, so it has one reader for each directory.
 type watchedInbox struct {
 	*inbox
 	node    *node

@@ -77,7 +77,9 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 	for _, s := range byFault {
 		awaitFiles(t, s.allFiles, s.allHealthy)
 	}
-	// A collector's own rejection sends the file to the other one. A proxy's 503 leaves it in doubt.
+	// A 507 proves that the collector did not publish the file, so in mode one the file goes to the
+	// healthy collector. A 503 may come from a proxy and proves nothing, so those files keep
+	// waiting.
 	awaitFiles(t, byFault["responds-507"].oneFiles, byFault["responds-507"].oneHealthy)
 	for name, s := range byFault {
 		awaitReason(t, up, s.solo.id)

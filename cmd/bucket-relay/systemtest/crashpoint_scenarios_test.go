@@ -31,7 +31,8 @@ var oneByOne = scenario{
 	},
 }
 
-// letInboxesIdle sleeps until an inbox counts as idle. That state cannot be observed from outside.
+// letInboxesIdle sleeps until an inbox counts as idle, so that the next file takes the inbox's fast
+// path for single files. It has to sleep, because that state cannot be observed from outside.
 func letInboxesIdle() { <-time.After(10 * time.Millisecond) }
 
 // pair creates one outbox, one inbox and a node for each. The options apply to the outbox.
@@ -105,9 +106,11 @@ var archiving = scenario{
 }
 
 // rebinding uses a cluster of mode one. Files move to the second collector while the first is down,
-// and go to both once it is back. No request may be in flight when the first collector is killed.
-// Otherwise a file that it published without a receipt would correctly go to the second collector
-// after failover_after, as a possible duplicate.
+// and go to both once it is back.
+//
+// No request may be in flight when the first collector is killed. The collector might have
+// published that file without sending the receipt. After failover_after, the uploader would
+// correctly send the file to the second collector, and the test would see a duplicate.
 var rebinding = scenario{
 	build: func(r *crashRun) {
 		r.cluster("json", "mode: one", "failover_after: 1s")
@@ -181,7 +184,8 @@ var rewriting = scenario{
 	},
 }
 
-// A collector with the option limited permanently rejects a file of tooLarge bytes.
+// The constant limited is a collector setting that limits the file size. A collector with that
+// setting permanently rejects a file of tooLarge bytes.
 const (
 	tooLarge = 2000
 	limited  = "max_file_size: 1000"

@@ -65,8 +65,8 @@ var crashCases = map[string]crashCase{
 }
 
 // The test kills the process at each crash point and restarts it. No file may be lost, published
-// twice or visible while incomplete. The crash happens either at the first crossing or at a later
-// one; a full-length run tries both.
+// twice or visible while incomplete. The crash happens either the first time that the process
+// reaches the point or at a later time; a full-length run tries both.
 func TestEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
@@ -171,7 +171,8 @@ type scenario struct {
 	build func(*crashRun)
 	// prepare runs once, when both nodes are ready; nil does nothing.
 	prepare func(*crashRun)
-	// wave crosses the point at least once. It returns early if the owner dies.
+	// wave sends one round of files, which makes the owner reach the crash point at least once. It
+	// returns early if the owner dies.
 	wave func(*crashRun)
 	// finish resolves the remaining files after the restart and one more wave. It may be nil.
 	finish func(*crashRun)

@@ -12,8 +12,8 @@
 //     It writes the configuration files of its nodes.
 //   - harness_network_test.go adds members and client nodes, each on its own loopback address.
 //   - A producer (harness_producer_test.go) writes sample files whose names determine their content.
-//   - A reader (harness_reader_test.go) consumes an inbox and checks that no file was lost,
-//     duplicated or truncated.
+//   - A reader (harness_reader_test.go) is the consumer of an inbox. It checks that no file was
+//     lost, duplicated or truncated.
 //   - The other harness files provide steady traffic, faulty proxies and, for root, disks whose power
 //     can be cut and hosts in network namespaces.
 //
@@ -55,6 +55,8 @@
 //     then skipped, unless raceTests lists them.
 //
 // # Adding a crash point
+//
+// A crash point is a named place in the code at which a test can make the process die.
 //
 //  1. Declare a CrashPoint constant in spool/disk/crash.go. Call disk.Crash with it directly after
 //     the step. The call does nothing unless the binary is built with the tag crashpoints.

@@ -18,7 +18,7 @@ type flow struct {
 	once     sync.Once
 }
 
-// startFlow drops one file every pace.
+// startFlow starts a flow. pace is the time between two files.
 func startFlow(t testing.TB, out *outbox, seed uint64, pace time.Duration) *flow {
 	t.Helper()
 	s := newSamples(seed)

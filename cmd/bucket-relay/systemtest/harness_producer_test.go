@@ -115,7 +115,7 @@ func (p *producer) rename(name string, body []byte) {
 }
 
 // begin writes the first half of the next n samples directly into the outbox and keeps the files
-// open. finish writes the rest and closes them.
+// open. The returned function writes the rest and closes them.
 func (p *producer) begin(n int) (finish func()) {
 	p.t.Helper()
 	type unfinished struct {

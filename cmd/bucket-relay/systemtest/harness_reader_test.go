@@ -232,7 +232,8 @@ func (r *reader) await(limit time.Duration, n int) {
 // label names the inboxes in failure messages.
 func (r *reader) label() string { return filepath.Base(r.dirs[0]) }
 
-// missing lists the samples from 0 to n-1 that were never seen. some limits the length of the list.
+// missing lists the samples from 0 to n-1 that were never seen. The second argument is the maximum
+// length of the list.
 func (r *reader) missing(n, some int) (ids []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -255,7 +256,8 @@ func (r *reader) check(n int) {
 	r.checkIDs(ids...)
 }
 
-// checkIDs is check for the ids that identify gives.
+// checkIDs is like check, but expects exactly the given IDs, as returned by the reader's identify
+// function.
 func (r *reader) checkIDs(ids ...string) {
 	r.t.Helper()
 	r.stop()

@@ -74,8 +74,8 @@ type cluster struct {
 	members []*member
 }
 
-// member is one collector in the table. Uploaders connect to port, where a test may put a proxy or
-// a fake collector.
+// member is one collector in the static table, not a gossip member. Uploaders connect to port,
+// where a test may put a proxy or a fake collector.
 type member struct {
 	id      string
 	address string
@@ -377,7 +377,9 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
-// staged lists the inbox's stage files, except the spare file and the file that holds its row.
+// staged lists the inbox's stage files, except the two that an idle inbox keeps: the spare file,
+// which is created in advance for the next single file, and probe.new, which holds that file's
+// ledger row.
 func (in *inbox) staged() []string {
 	in.t.Helper()
 	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool {

@@ -81,7 +81,8 @@ func pause(t testing.TB, d time.Duration) {
 	}
 }
 
-// idleSpan covers two runs of the ten-second schedule. CPU time has a resolution of 10 ms.
+// idleSpan is how long the cost is measured. It covers two of the outbox scans that are scheduled
+// every ten seconds, and is long enough for CPU time, which has a resolution of 10 ms.
 const idleSpan = 25 * time.Second
 
 // skipUnlessFull skips a test that needs the machine to itself. In a full-length run, these tests

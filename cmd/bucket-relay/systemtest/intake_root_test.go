@@ -10,7 +10,9 @@ import (
 	"testing"
 )
 
-// TestOutboxOnFUSEDoesNotTrustLeases writes behind the mount, as another host of a share does.
+// The outbox is a FUSE mount, and the test keeps a file open in the underlying directory, as
+// another host does on a network share. File leases, by which an outbox normally detects writers,
+// cannot see that writer, so the outbox must not rely on them.
 func TestOutboxOnFUSEDoesNotTrustLeases(t *testing.T) {
 	t.Parallel()
 	needRoot(t)

@@ -138,7 +138,7 @@ func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
 }
 
 // terminate makes a collector remove itself. It does so halfway between two heartbeats, because the
-// program has no id while a heartbeat is in flight.
+// program forgets its id while a heartbeat is in flight, and needs the id to remove itself.
 func (h *legacyHost) terminate(p *process) {
 	h.t.Helper()
 	nodetest.Within(h.t, waitLimit, "the middle of a second", func() (bool, string) {

@@ -77,8 +77,8 @@ type registerResponse struct {
 	Port int    `json:"port"`
 }
 
-// newRegisteredCollector registers a collector, serves at the assigned port, and sends a heartbeat
-// every pace.
+// newRegisteredCollector registers a collector, serves at the assigned port, and sends heartbeats
+// at the interval pace.
 func newRegisteredCollector(t testing.TB, server, ip string, query url.Values, pace time.Duration) *registeredCollector {
 	t.Helper()
 	g := &registeredCollector{

@@ -187,7 +187,7 @@ func TestLegacyCollectorReceives(t *testing.T) {
 	up.kill()
 	up.restart()
 	up.awaitReady()
-	o.setBroken(nil) // any earlier, the collector could accept a file from the killed node and then its retry
+	o.setBroken(nil) // not earlier, or a file could arrive both from the killed node and as a retry
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	r.check(s.made())

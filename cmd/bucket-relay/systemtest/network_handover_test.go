@@ -42,7 +42,9 @@ func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins 
 	}
 }
 
-// An older leader deletes the collectors of a replaced node. A current sender hides that gap.
+// A leader that runs 0.2.0 deletes the collectors of a replaced node, so they are missing from the
+// table until the new node registers them. A sender of the current version must keep using its
+// previous table during that gap, or files would skip those collectors.
 func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -64,8 +66,9 @@ func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 	check(near, in)
 }
 
-// A client node with a token cannot prove its old identity after a wipe. The operator's
-// `collectors rm` hands the collector to it.
+// A client node with a token cannot prove its old identity after a wipe. Its registration is
+// rejected until the operator runs `collectors rm`, which hands the collector to the waiting node
+// instead of deleting it.
 func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -89,7 +92,7 @@ func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
 		return st.Status == "stuck" && strings.Contains(st.Remedy, "collectors rm far"), st.Reason + st.Remedy
 	})
 	successor := far.status().NodeID
-	far.kill() // so that it cannot close a gap by registering again
+	far.kill() // so that it cannot hide a deletion by registering the collector again
 	home.mustChange("collectors", "rm", "far")
 	if text, err := home.cli("clusters", "--json"); err != nil || !strings.Contains(text, successor) {
 		t.Fatalf("the collector was not handed to %s: %v\n%s", successor, err, text)

@@ -8,7 +8,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The test follows the remedy that the nodes give.
+// Three nodes each form their own network, and are then configured to form one together. They must
+// report that they are stuck. The test then follows the remedy in their status: it wipes all nodes
+// but one.
 func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

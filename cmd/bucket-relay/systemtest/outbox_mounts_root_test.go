@@ -64,7 +64,9 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 	})
 }
 
-// The test follows the remedy: it unmounts the disk until the hidden file is sent.
+// A disk is mounted over an outbox that still has a file, which hides the file. The node must
+// report that. The test then follows the reported remedy and unmounts the disk, so that the file is
+// sent.
 func TestFilesHiddenByAMountAreReported(t *testing.T) {
 	needRoot(t)
 	w := newWorld(t)

@@ -24,7 +24,8 @@ type powerCutCase struct {
 	finish func(*powerCutRun)
 }
 
-// Waves: lone relays a single file, small relays a batch, and mixed adds a file that needs several writes.
+// A wave is one round of files, which is repeated until a node reaches the crash point. lone relays
+// a single file, small relays a batch, and mixed adds a file that needs several writes.
 var (
 	lone  = func(r *powerCutRun) { letInboxesIdle(); r.produce(1, -1) }
 	small = func(r *powerCutRun) { r.produce(12, -1) }

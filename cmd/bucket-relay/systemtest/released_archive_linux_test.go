@@ -111,7 +111,7 @@ func makeReleased(t *testing.T, rel release) {
 	r.out.nexthop = "[ " + releasedRules + ", " + oldRule + " ]"
 	newFaultProxy(t, r.ins["o1"], func(f *faultProxy, w http.ResponseWriter, r *http.Request) {
 		if f.hits.Load() == 1 {
-			f.proxy.ServeHTTP(w, r) // so that batches follow
+			f.proxy.ServeHTTP(w, r) // the first request must succeed, so that the uploader sends batches
 			return
 		}
 		faults["lost-response"](f, w, r)
@@ -205,9 +205,10 @@ func retry(t *testing.T, n *node, name string) {
 	}
 }
 
-// makeCutRetry leaves a dead letter that is being retried for two collectors of the node
-// strict, which it stops. The first release dies after one of the two claims. The second
-// release has no crash point there and is killed after the retry.
+// makeCutRetry leaves an interrupted retry of a dead letter on disk. Two collectors of the node
+// strict reject the file. That node is then stopped, so that the retried file cannot be delivered.
+// Release 0.2.0 dies at a crash point after it has claimed the file for one of the two collectors.
+// Release 0.3.0 has no crash point there and is killed after the retry.
 func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 	n := r.node("cut", r.cut)
 	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")

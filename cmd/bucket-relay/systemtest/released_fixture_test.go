@@ -39,8 +39,9 @@ type releasedRelay struct {
 }
 
 // releasedClusters lists the collectors by cluster. When the archive was written, a2, o2, k1 and k2
-// were down, the responses of o1 were lost, and h2, h3 and n1 rejected large files. A file for both
-// "all" and "pair" still waits for a2 after one of the pair has it.
+// were down, the responses of o1 were lost, and h2, h3 and n1 rejected large files. The files named
+// both-* go to the clusters "all" and "pair". They have been delivered to "pair" and still wait for
+// a2.
 var releasedClusters = []struct {
 	name    string
 	mode    []string
@@ -167,7 +168,7 @@ func (w *world) store(out *outbox, names ...string) {
 func unpackReleased(t testing.TB, rel release, dir string) {
 	t.Helper()
 	if runtime.GOOS == "windows" || runtime.GOOS != "linux" && rel != firstRelease {
-		t.Skip("the archive was written on Linux") // later releases need os.Link to link a symbolic link itself
+		t.Skip("the archive was written on Linux") // from 0.3.0 on, unpacking needs hard links to symbolic links
 	}
 	f, err := os.Open(rel.archive())
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The test retries a file that was published by a release without scoped idempotency keys. After
-// the upgrade, each idempotency key belongs to its token.
+// In 0.3.0, all senders share one set of idempotency keys. In the current version, each token has
+// its own set. A file that 0.3.0 published must still be recognized when it is retried after the
+// upgrade.
 func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

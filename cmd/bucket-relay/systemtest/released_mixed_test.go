@@ -59,8 +59,9 @@ func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 
 			files := map[string][]string{}
 			// On a busy machine a collector may briefly count as down, and its routing keys move to
-			// the next collector. One round without a split routing key is therefore enough.
-			// Versions that choose collectors differently would split keys in every round.
+			// the next collector. The files of one routing key are then split over two collectors.
+			// The test therefore repeats until one round has no split. If the versions chose
+			// collectors differently, every round would have one.
 			nodetest.Within(t, waitLimit, "each routing key to stay at one collector", func() (bool, string) {
 				round := len(files["key"])
 				for i, n := range nodes {
@@ -206,8 +207,9 @@ func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 	})
 }
 
-// Single files are relayed between versions. An uploader may withhold the last chunk of a single
-// file, so no collector may publish a file without that chunk.
+// Single files are relayed between versions. The uploader of 0.3.0 may hold back the terminating
+// chunk of a single file's request; the current uploader does not. A collector of any version must
+// not publish a file whose terminating chunk never arrives.
 func TestReleasedNodesAndSingleFiles(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)

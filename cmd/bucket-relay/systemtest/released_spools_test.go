@@ -78,8 +78,8 @@ type recipient struct {
 	later []string // delivered only after an operator acts
 }
 
-// unrouted is the number of stored files that wait for a rule. Their rule was removed after
-// they were claimed, and the first release did not store where such files were going.
+// unrouted is the number of stored files that wait for a rule. Their rule was removed after they
+// were claimed, and 0.2.0 did not store where such files were going.
 func (r *releasedRelay) unrouted() int {
 	if r.release == firstRelease {
 		return len(storedNames("old-"))
@@ -197,8 +197,8 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 	})
 }
 
-// With one request at a time, the releases sent claimed files before unclaimed files. The current
-// version must keep that order.
+// With one request at a time, 0.2.0 and 0.3.0 sent claimed files before unclaimed files. The
+// current version must keep that order.
 func TestReleasedClaimsComeFirst(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
@@ -434,8 +434,13 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 	})
 }
 
-// The test downgrades after a kill and then upgrades again. The release removes the spare file
-// without knowing about its row, so the row must not count afterwards.
+// An inbox writes a single small file into its spare file, and writes the file's ledger row ahead
+// to a second file. At startup, such a row without the spare file means that the file was
+// published.
+//
+// The test kills the collector before it publishes the file, runs 0.2.0, and upgrades again.
+// Release 0.2.0 removes the spare file without knowing about the row. The current version must not
+// conclude from this that the file was published.
 func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
 	t.Parallel()
 	released, w := releasedBinary(t), newWorld(t)

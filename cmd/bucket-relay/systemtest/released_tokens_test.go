@@ -9,9 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// A node of the first release would stop at a token's log entry, so no token can be created until
-// that node is upgraded. A released node that joins later only follows the table and stays outside
-// raft.
+// A node that runs 0.2.0 would stop at a token's log entry, so no token can be created until that
+// node is upgraded. A 0.2.0 node that joins later only follows the table and stays outside raft.
 func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

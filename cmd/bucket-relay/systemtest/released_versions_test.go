@@ -11,14 +11,14 @@ type release string
 
 // The supported releases. .ci/released builds the same list.
 const (
-	firstRelease  release = "385ab2a" // no network key or tokens; claims are in .relay/claimed
-	secondRelease release = "26495c1"
+	firstRelease  release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
+	secondRelease release = "26495c1" // 0.3.0
 )
 
 var releases = []release{firstRelease, secondRelease}
 
 // binary returns the path of the release's binary, and skips the test if there is none.
-// BUCKET_RELAY_RELEASED names the first release. The others are in the same directory.
+// BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.
 func (r release) binary(t testing.TB) string {
 	t.Helper()
 	first := os.Getenv("BUCKET_RELAY_RELEASED")
@@ -34,7 +34,7 @@ func (r release) binary(t testing.TB) string {
 // archive returns the path of the data that the release stored.
 func (r release) archive() string { return filepath.Join("testdata", "released", string(r)+".tar.gz") }
 
-// releasedBinary returns the binary of the first release, for tests of a peer that lacks a feature.
+// releasedBinary returns the binary of 0.2.0, for tests of a peer that lacks a feature.
 func releasedBinary(t testing.TB) string {
 	t.Helper()
 	return firstRelease.binary(t)

@@ -198,15 +198,18 @@ func TestClonedOutbox(t *testing.T) {
 	r.await(waitLimit, s.made())
 	out.awaitEmpty(waitLimit)
 	clone.awaitEmpty(waitLimit)
-	// The slower outbox may move files to dead/, because the faster one had already settled their IDs.
+	// Both outboxes hold the same claims. If the faster outbox has already reported an ID as
+	// finished, the collector rejects it as settled, and the slower outbox makes its copy a dead
+	// letter.
 	checkDeadSettled(t, up, out)
 	checkDeadSettled(t, twin, clone)
 	r.check(s.made())
 }
 
-// A clone of a running outbox shares an epoch in which the uploader still assigns IDs. The clone's
-// watermark makes the collector treat those IDs as settled. The affected files become dead letters,
-// so none is lost or duplicated.
+// A file's ID consists of the outbox's epoch and a sequence number. A copy of a running outbox has
+// the epoch in which the original uploader is still assigning IDs. The copy's watermark tells the
+// collector that this epoch is finished, so the collector rejects the original's new files as
+// already settled. Those files become dead letters, so none is lost or duplicated.
 func TestOutboxClonedWhileItRuns(t *testing.T) {
 	t.Parallel()
 	w, up, down, out, in := newPair(t)

@@ -57,8 +57,8 @@ func startClosedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*i
 	return key, nodes, out, ins
 }
 
-// A client node sends and receives in a closed network while members fail, and receives with all
-// members down.
+// A closed network has a network key and rejects clients without a token. A client node sends and
+// receives in such a network while members fail, and receives with all members down.
 func TestClientNodeInAClosedNetwork(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -118,8 +118,8 @@ func sendPlaintext(t *testing.T, address string) []byte {
 	return response
 }
 
-// While files flow, a network gets a network key, is closed, and rotates the network key. The nodes
-// start as the first release if its binary is available.
+// While files flow, a network gets a network key, starts to reject unencrypted connections, and
+// rotates the network key. The nodes start as 0.2.0 if that binary is available.
 func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -9,7 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The wide token stays valid, so the sender still has connections that the old certificate proved.
+// A client node replaces its token for the clusters a and b with a token for a only, and must then
+// get no more files of b. The old token is not revoked, so the sender still has open connections on
+// which the client authenticated with it.
 func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -127,7 +127,8 @@ func TestLegacyUploaderSendsPaths(t *testing.T) {
 	}
 }
 
-// The first release would reject paths permanently, so the files must wait for its upgrade.
+// A collector that runs 0.2.0 would reject paths permanently, so the files must wait for its
+// upgrade.
 func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pace is the time between two writes of a slow writer. It is longer than the
-// test's settle time of 50 ms, so only the check for writers protects an open file.
+// pace is the time between two writes of a slow writer. It is longer than the test's settle time of
+// 50 ms, so the file looks unchanged for long enough, and only the check for open writers keeps the
+// outbox from claiming it.
 const pace = 70 * time.Millisecond
 
 // writer writes body to the outbox under name. tmpDir is on the same file system.
