@@ -102,6 +102,7 @@ var (
 
 	metricDelivered      = counter("queue_delivered_files_total", "Files of a queue that its collector has acknowledged.", "outbox", "queue")
 	metricDeliveredBytes = counter("queue_delivered_bytes_total", "Bytes of the files that the collector of a queue has acknowledged.", "outbox", "queue")
+	metricWireBytes      = counter("queue_wire_bytes_total", "Bytes exchanged with the collector of a queue in both directions, after compression and including TLS.", "outbox", "queue")
 
 	metricReceiving  = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
 	metricPartial    = gauge("inbox_partial_files", "Interrupted uploads to an inbox that can be resumed.", "inbox", "collector")
@@ -230,6 +231,7 @@ func (s scrape) outbox(sp Spool) {
 		s.emit(metricTargetOK, boolValue(t.State == TargetOK), sp.Name, t.Collector)
 		s.emit(metricDelivered, float64(t.Delivered), sp.Name, QueueName(t.Cluster, t.Collector))
 		s.emit(metricDeliveredBytes, float64(t.DeliveredBytes), sp.Name, QueueName(t.Cluster, t.Collector))
+		s.emit(metricWireBytes, float64(t.WireBytes), sp.Name, QueueName(t.Cluster, t.Collector))
 	}
 }
 

@@ -1299,6 +1299,7 @@ components:
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         delivered: { type: integer, format: int64, description: 'Counts the files that the collector has acknowledged to this outbox since the node started.' }
         delivered_bytes: { type: integer, format: int64, description: 'total size of those files' }
+        wire_bytes: { type: integer, format: int64, description: 'Counts the bytes that the outbox has exchanged with the collector''s current address, in both directions. It is measured after compression, and includes retries, HTTP and TLS, but not TCP and IP.' }
         limit: { type: integer, description: 'The number of requests that may be in flight to the collector. It adapts automatically between 1 and max_conn.' }
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
     Token:

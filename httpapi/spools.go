@@ -80,6 +80,10 @@ type Target struct {
 	// node started.
 	Delivered      uint64 `json:"delivered,omitempty"`
 	DeliveredBytes uint64 `json:"delivered_bytes,omitempty"` // total size of those files
+	// WireBytes counts the bytes that the outbox has exchanged with the collector's current address,
+	// in both directions. It is measured after compression, and includes retries, HTTP and TLS, but
+	// not TCP and IP.
+	WireBytes uint64 `json:"wire_bytes,omitempty"`
 	// Limit is the number of requests that may be in flight to the collector. It adapts
 	// automatically between 1 and max_conn.
 	Limit int `json:"limit,omitempty"`
