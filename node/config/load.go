@@ -139,6 +139,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 		c.readFile(r)
 	}
 	r.problems = append(r.problems, c.override(env, flags)...)
+	c.defaultHeartbeat()
 	r.problems = append(r.problems, c.loadKeys()...)
 	r.problems = append(r.problems, c.loadToken()...)
 	r.problems = append(r.problems, c.loadCertificate()...)

@@ -28,7 +28,8 @@ type Network struct {
 	// https://host:port if the node has a token.
 	Servers []string
 	// Heartbeat is the interval at which a client repeats its registrations, at least 1s. A
-	// collector that misses three heartbeats is absent. The default is 10s.
+	// collector that misses three heartbeats is absent. The default is 10s, or
+	// tokenHeartbeat with a token.
 	Heartbeat time.Duration
 	// Static is the absolute path of a file that lists all clusters and collectors, or empty. A
 	// node with a static file uses neither raft, gossip nor servers.
@@ -69,6 +70,17 @@ func (f fileReader) network(n ast.Node, path string) {
 		field{"max_voters", f.integer(&net.MaxVoters)},
 		field{"dead_after", f.duration(&net.DeadAfter)},
 	)
+}
+
+// tokenHeartbeat is the default heartbeat of a client node with a token. Such a node is often at a
+// remote site, and with this interval it stays below 1 MB a day while it is idle.
+const tokenHeartbeat = time.Minute
+
+// defaultHeartbeat sets the heartbeat of a node with a token, unless the file sets one.
+func (c *Config) defaultHeartbeat() {
+	if _, set := c.source.positions["network.heartbeat"]; !set && c.Security.TokenFile != "" {
+		c.Network.Heartbeat = tokenHeartbeat
+	}
 }
 
 // NetworkKind is the way a node takes part in a network.

@@ -78,3 +78,17 @@ func TestMemberIgnoresTokenFileVariable(t *testing.T) {
 		t.Errorf("%q, %v", c.Security.TokenFile, err)
 	}
 }
+
+func TestTokenLengthensTheDefaultHeartbeat(t *testing.T) {
+	dir := configDir(t)
+	writeToken(t, dir, time.Now().Add(time.Hour))
+	for network, want := range map[string]time.Duration{
+		"servers: [https://n1:10088], token_file: token":                 time.Minute,
+		"servers: [https://n1:10088], token_file: token, heartbeat: 10s": 10 * time.Second,
+		"servers: [http://n1:10088]":                                     10 * time.Second,
+	} {
+		if got := mustLoad(t, dir, "network: { "+network+" }\n").Network.Heartbeat; got != want {
+			t.Errorf("%s: the heartbeat is %v, want %v", network, got, want)
+		}
+	}
+}
