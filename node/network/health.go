@@ -35,10 +35,7 @@ func (m *member) members() httpapi.Members {
 		by[n.ID] = &httpapi.Member{NodeID: n.ID, Name: n.Name, HTTP: n.HTTP, State: string(membership.StateFailed), Role: httpapi.RoleFollower}
 	}
 	for _, g := range m.pool.Members() {
-		by[g.NodeID] = &httpapi.Member{
-			NodeID: g.NodeID, Name: g.Name, Address: g.Address, HTTP: g.HTTP(), Raft: g.Raft(), State: string(g.State),
-			Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Generation, Keys: keyNames(g.Keys), Reason: g.Reason,
-		}
+		by[g.NodeID] = gossipMember(g)
 	}
 	m.raftRoles(by)
 	for id, reason := range m.peer.Reasons() {
@@ -57,6 +54,14 @@ func (m *member) members() httpapi.Members {
 		out.Refused = append(out.Refused, httpapi.Refusal{Name: r.Name, NodeID: r.NodeID, Address: r.Address, Reason: r.Reason, At: r.At})
 	}
 	return out
+}
+
+// gossipMember returns what gossip knows about a member.
+func gossipMember(g membership.Member) *httpapi.Member {
+	return &httpapi.Member{
+		NodeID: g.NodeID, Name: g.Name, Address: g.Address, HTTP: g.HTTP(), Raft: g.Raft(), State: string(g.State),
+		Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Generation, Keys: keyNames(g.Keys), Reason: g.Reason,
+	}
 }
 
 // keyNames splits the packed network key ids of a member's gossip metadata.
@@ -163,7 +168,7 @@ func (m *member) health(raft consensus.Health) httpapi.Health {
 		out.Nodes = append(out.Nodes, h)
 	}
 	if out.Voters > 1 && out.Voters%2 == 0 {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%d voters tolerate no more failures than %d; add a node", out.Voters, out.Voters-1))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("%d voters tolerate only as many failures as %d voters do; add a node", out.Voters, out.Voters-1))
 	}
 	if out.FailureTolerance == 0 && out.Voters > 1 {
 		out.Warnings = append(out.Warnings, "if one more voter fails, the network cannot accept changes; files would still be delivered")

@@ -9,6 +9,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+const (
+	// keepOpenInterval keeps the connection to an older member open, which closes it after a minute.
+	keepOpenInterval = 50 * time.Second
+	// handshakeCost is the size of a new TLS connection, in heartbeats. With a longer interval, it is
+	// cheaper to let the connection close.
+	handshakeCost = 5
+)
+
 // heartbeats lets the long poll of a client node carry the heartbeats of its collectors, which costs
 // a few bytes instead of a second connection and a request for each collector. A registrar sends a
 // heartbeat itself whenever the poll does not, for example because the server is too old. Safe for
@@ -51,11 +59,11 @@ func (h *heartbeats) remove(id fsm.CollectorID) {
 func (h *heartbeats) untilOverdue(id fsm.CollectorID) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	limit := h.announcedLocked()
+	limit := h.interval
 	if h.carried {
-		limit += limit / 2 // the next poll starts a little after the interval
-	} else {
-		limit = h.interval
+		limit = h.announcedLocked() * 3 / 2 // the next poll starts a little after the interval
+	} else if limit < handshakeCost*keepOpenInterval {
+		limit = min(limit, keepOpenInterval)
 	}
 	return limit - time.Since(h.by[id].sent)
 }

@@ -60,6 +60,9 @@ func TestPollsCarryHeartbeats(t *testing.T) {
 		wantRegistrations("after a rejected heartbeat", 2)
 		time.Sleep(90 * time.Second)
 		wantRegistrations("without polls", 3)
+		poll("")
+		time.Sleep(90*time.Second + keepOpenInterval)
+		wantRegistrations("with an older member", 5)
 	})
 }
 
