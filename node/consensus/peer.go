@@ -127,13 +127,13 @@ func (p *Peer) Successor(id string) string { return p.loop.Successor(id) }
 
 // Failed returns a channel that delivers the fatal error for which the node must stop: the state
 // machine encountered an unknown command, the disk failed (ErrDisk), or raft is stuck (ErrStuck).
-// The peer no longer participates in raft after such an error.
+// The caller must then close the peer; only a disk failure stops raft by itself.
 func (p *Peer) Failed() <-chan error { return p.failed }
 
 func (p *Peer) fail(err error) {
 	select {
 	case p.failed <- err:
-		p.log.Error("raft stopped after a fatal error", "err", err)
+		p.log.Error("fatal raft error; the node stops", "err", err)
 	default: // keep the first error
 	}
 }

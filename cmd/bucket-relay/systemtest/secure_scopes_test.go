@@ -53,7 +53,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 
 	file := filepath.Join(w.dir, "by-hand")
 	w.writeFile(file, "by hand")
-	if text, err := home.cli("send", "--to", "b", "--timeout", "1s", file); err == nil || !strings.Contains(text, "lacks collect:b") {
+	if text, err := home.cli("send", "--to", "b", "--timeout", "1s", file); err == nil || !strings.Contains(text, "lacks the scope collect:b") {
 		t.Errorf("send: %v\n%s", err, text)
 	}
 

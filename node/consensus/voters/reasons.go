@@ -32,7 +32,7 @@ func (s *situation) reason(id string) string {
 	case s.replaced(id):
 		return "dead; replaced by a new node with the same name"
 	case s.deadFor(id) > 0 && server.Voter:
-		return fmt.Sprintf("dead; will be replaced by a spare voter after %s", swapAfter)
+		return fmt.Sprintf("dead; a spare voter, if there is one, replaces it after %s", swapAfter)
 	case s.deadFor(id) > 0:
 		return fmt.Sprintf("dead; will be removed after %s", s.policy.DeadAfter)
 	case !s.alive(id) || server.Voter:
@@ -54,7 +54,7 @@ func (s *situation) outsideReason(m Member) string {
 	if slices.Contains(s.standbys, m.ID) {
 		return "about to be added as a spare voter"
 	}
-	return fmt.Sprintf("follows the table without raft: there are already %d voters and spare voters", s.policy.MaxVoters)
+	return fmt.Sprintf("follows the table without raft: voters and spare voters already add up to %d", s.policy.MaxVoters)
 }
 
 func (s *situation) nonvoterReason(m Member) string {
