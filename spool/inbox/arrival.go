@@ -75,7 +75,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	r, state, err := in.findScoped(k, a.Key)
 	if r.key != k && state != rowSettled && !r.matches(a) {
-		state = rowNone // another sender used this idempotency key before scopes existed
+		state = rowNone // a row without a scope, from another sender's file; see findScoped
 	}
 	switch {
 	case err != nil:
@@ -84,7 +84,7 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return &spool.SettledError{ID: a.Key}
 	case state != rowNone && !r.matches(a):
 		return fmt.Errorf("%w: %s", spool.ErrDigestConflict, k)
-	case state != rowNone: // PREPARED also means published, because the previous owner has finished
+	case state != rowNone: // PREPARED also means published, because the earlier upload has ended
 		in.counts.duplicates.Add(1)
 		return &spool.DeliveredError{Receipt: r.receipt(true)}
 	case in.cfg.OnConflict == ConflictSuffix:
@@ -104,8 +104,10 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	return nil
 }
 
-// findScoped is find for an idempotency key that may have a scope. It falls back to a row that a
-// release without scopes wrote, so that a retry across an upgrade is still recognized.
+// findScoped is like find for an idempotency key that may have a scope (see spool.ScopedKey). bare
+// is the same idempotency key without its scope. Versions up to 0.3.0 stored rows without scopes.
+// If k has no row, findScoped falls back to such a row, so that a retry across an upgrade is still
+// recognized.
 func (in *Inbox) findScoped(k itemKey, bare string) (row, rowState, error) {
 	r, state, err := in.find(k)
 	if state != rowNone || err != nil || k.kind != keyForeign || k == foreignKey(bare) {
@@ -136,8 +138,9 @@ func (in *Inbox) find(k itemKey) (row, rowState, error) {
 // its receipt, or that it is settled. Errors: ErrUnknown, ErrUnderWay, ErrKey, ErrUnavailable,
 // ErrIO, ErrClosed.
 //
-// Progress also starts the commit of pending watermarks. A sender delivers its final watermarks
-// with a progress request, and no file may follow to carry them into the ledger.
+// Progress also starts the commit of pending watermarks. They are normally committed with the next
+// file, but a sender that shuts down delivers its final watermarks with a progress request, and
+// there may be no next file.
 func (in *Inbox) Progress(key string) (spool.Progress, error) {
 	if err := in.index.enter(); err != nil {
 		return spool.Progress{}, err

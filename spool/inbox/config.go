@@ -41,11 +41,13 @@ type Config struct {
 	Group string
 	// MaxFileBytes is the largest accepted file; 0 means no limit.
 	MaxFileBytes int64
-	// ReserveBytes is the space to keep free on the file system. 0 means 1 % of its size, at most
-	// 256 MiB. A negative value disables the reserve and the spare file.
+	// ReserveBytes is the space to keep free on the file system, so that the ledger can still be
+	// written. Uploads that would use it are rejected. 0 means 1 % of its size, at most 256 MiB. A
+	// negative value disables the reserve and the spare file.
 	ReserveBytes int64
-	// Published, if not nil, is called with durably published files and owns the slice. It blocks
-	// the next group until it returns. After a crash, a file may be reported again.
+	// Published, if not nil, is called with the files that were durably published, and may keep the
+	// slice. No further files are published until it returns. After a crash, a file may be reported
+	// again.
 	Published func([]Publication)
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor

@@ -22,7 +22,8 @@ const (
 	stageDir  = "stage"
 	deadDir   = "dead"
 	probeName = "probe" // a file of the self-test; no stage file has this name
-	// probeMoved is the target of the test rename. Every release removes it as a plain upload.
+	// probeMoved is the name to which the self-test renames its file. It looks like the stage file
+	// of an upload without an idempotency key, so every release removes it at startup.
 	probeMoved = plainPrefix + "00000000000000000000000000000000"
 
 	reasonSuffix = ".reason.json"
@@ -87,8 +88,8 @@ func CheckFileSystem(path string) error {
 }
 
 // openStage opens or creates stage/ and reports whether it existed. stage/ is created after the
-// ledger, so stage/ without a ledger means that a ledger was lost. On return, everything is durable
-// except the entry of .relay itself, which recover syncs.
+// ledger, so stage/ without a ledger means that a ledger was lost. On return, all entries of .relay
+// are durable. The entry for .relay in the inbox directory is synced later, by recover.
 func (d *dirs) openStage() (was bool, err error) {
 	d.stage, err = d.relay.Sub(stageDir, false)
 	if was = err == nil; errors.Is(err, fs.ErrNotExist) {
@@ -116,9 +117,10 @@ func checkNotWorldWritable(d disk.Dir) error {
 	return nil
 }
 
-// checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. The kernel
-// compares mounts before it looks up names. Renaming a nonexistent name therefore detects even a
-// bind mount, and the reader never sees a test file.
+// checkSameFileSystem verifies that a file can be renamed from stage/ to the inbox. It renames a
+// file that does not exist, so that the consumer never sees a test file. The kernel compares the
+// mounts before it looks up the name. The error is therefore "not found" within one mount, and
+// EXDEV across mounts, even for a bind mount.
 func (d *dirs) checkSameFileSystem() error {
 	none := ".relay-" + randomHex(8)
 	err := d.stage.RenameNew(none, d.root, none)
@@ -176,9 +178,9 @@ func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
 // set its tag, whatever the final mode is.
 func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 
-// checkInPlace returns an error if the paths no longer lead to the open directories, where the reader
-// would not find published files. The error is disk.ErrReplaced if usable directories have taken
-// their place.
+// checkInPlace returns an error if the paths no longer lead to the open directories. The consumer
+// would not find files that are published in a directory that has moved. The error is
+// disk.ErrReplaced if usable directories have taken their place.
 func (d *dirs) checkInPlace() error {
 	err := disk.AtPath(d.openDir, d.root, d.wasLink)
 	switch {
@@ -227,8 +229,9 @@ type deadReason struct {
 	At     time.Time `json:"at"`
 }
 
-// setAside moves an unexpected or unusable entry of from to dead/. It writes the reason file first,
-// so that every entry in dead/ has one.
+// setAside moves an unexpected or unusable entry from the given directory to dead/. Such an entry
+// is not a dead letter: the dead commands neither list nor retry it. It writes the reason file
+// first, so that every entry in dead/ has one.
 func (d *dirs) setAside(from disk.Dir, name, reason string) error {
 	to := randomHex(4) + "." + name
 	if most := spool.MaxNameBytes - len(disk.NewPrefix) - len(reasonSuffix); len(to) > most {
@@ -282,7 +285,8 @@ func randomHex(bytes int) string {
 }
 
 // spaceShortage describes why a file of n bytes does not fit in addition to the reserve. It returns
-// "" if the file fits, or if the free space is unknown and the write has to find out.
+// "" if the file fits. It also returns "" if the free space is unknown, in which case a full disk
+// shows up as a failed write.
 func spaceShortage(d disk.Dir, reserve, n int64) string {
 	sp, err := d.Space()
 	if err != nil {

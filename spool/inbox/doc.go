@@ -7,14 +7,24 @@
 // file. recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. The package does not depend on the network or on clusters.
 //
-// In this package, an item key is the id or idempotency key that identifies an upload. It is
-// "foreign" if it is not an outbox's id, and "plain" if the sender supplied none. A part is the
-// kept content of an interrupted upload.
+// # Terms
+//
+// The consumer is the program that takes files from the inbox. The ledger is the database that
+// records published items, with one row for each. A stage file is a file in stage/, which holds the
+// content of an upload until it is published. A part is the stage file of an interrupted upload,
+// kept so that the sender can resume.
+//
+// An item key identifies an upload. It is the id that an outbox gave the item, or "foreign" if the
+// sender chose another idempotency key, or "plain" if the sender supplied none.
+//
+// A group is a set of items that are published together and share one ledger transaction. The spare
+// is an empty stage file that is created in advance for the next single small file. The reserve is
+// the free disk space that uploads may not use; see [Config.ReserveBytes].
 //
 // # On disk
 //
 //	<inbox>/
-//	  <name>                       published: complete, durable, owned by the reader
+//	  <name>                       published: complete, durable, owned by the consumer
 //	  <directory>/<name>           the same, with Subdirectories
 //	  .relay/
 //	    lock                       flock held by the process that has the inbox open
@@ -29,23 +39,24 @@
 //	      probe.new                the write-ahead row of the file in the spare
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
-//	      <random>.<name>.reason.json  why it was set aside
+//	      <random>.<name>.reason.json  why it was moved here
 //
-// An item is published in the following steps. All waiting items share S4 to S7. For a large
-// batch, S3 and S4 are one sync of the whole file system.
+// An item is published in the following steps. Comments refer to them as S1 to S9. The items of a
+// group share S4 to S7. For a large batch, S3 and S4 are one sync of the whole file system.
 //
 //	S1 create stage/<id>           S5 commit a PREPARED row
 //	S2 write, check the digest     S6 rename stage/<id> to <inbox>/<name>
 //	S3 sync the file               S7 sync <inbox>
 //	S4 sync stage/                 S8 return the receipt
-//	                               S9 DELIVERED, with a later group's commit
+//	                               S9 mark the row DELIVERED, in a later commit
 //
-// For a single small file in an idle inbox, S1 and S4 are done in advance. S5 writes the row
-// ahead while S3 runs, and the commit follows S7; see spare.go.
+// A single small file in an idle inbox is written into the spare, for which S1 and S4 were done in
+// advance. Instead of S5, its row is written to a separate file (the write-ahead row) while S3
+// runs. The row is committed to the ledger after S7; see spare.go.
 //
 // Recovery needs only ledger.db and stage/. If a PREPARED item has a stage file, recovery repeats
 // S6 and S7. Otherwise the item was published, because only S6 removes a prepared file. Recovery
-// does not look for the file in the inbox, because the reader may already have removed it.
+// does not look for the file in the inbox, because the consumer may already have removed it.
 //
 // # Format of ledger.db
 //
@@ -61,7 +72,7 @@
 //
 //	meta       version → 01
 //	           id      → uuid (16), the same as in ledger-id
-//	           times   → last file published (8), reader last kept up (8) or 0
+//	           times   → last file published (8), consumer last kept up (8) or 0
 //	prepared   k       → row        after S5, before S9
 //	delivered  k       → row        until settled or expired
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
@@ -70,7 +81,7 @@
 //	row  01 | size (8) | sha-256 (32) | expiry time or 0 (8)
 //	     | length (2) name | length (2) published name; empty if the same
 //	     | length (2) idempotency key as received; empty for 'i'
-//	     | 01, only for 'f'; absent in rows of releases without scopes | checksum (4)
+//	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier | checksum (4)
 //
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.
@@ -78,9 +89,11 @@
 //
 // # Format of the write-ahead row
 //
-// The file has 4,096 bytes. It counts as a PREPARED row if the spare is gone and it names the
-// ledger and that ledger's last transaction. The checksum covers all preceding bytes. Version 01
-// has the same layout, but its stage file was named after the item key.
+// The file stage/probe.new has 4,096 bytes. Its row counts as a PREPARED row if the spare is gone,
+// and if the UUID and the transaction id are those of the ledger and its last transaction. The
+// checksum covers all preceding bytes. The first byte is the format version. Format 01, which only
+// builds between 0.2.0 and 0.3.0 wrote, has the same layout but used an ordinary stage file instead
+// of the spare.
 //
 //	02 | uuid of the ledger (16) | bbolt's transaction id (8) | k (33)
 //	| length (2) row | zeros | checksum (4)

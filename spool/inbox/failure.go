@@ -12,7 +12,8 @@ import (
 
 // syncFailed records a failed sync of a file or of stage/. The affected content is dropped, so one
 // failure costs at most one item or group. Two failures within syncFailureWindow indicate a failing
-// disk and stop the inbox. A full disk, which delayed allocation also reports here, does not count.
+// disk and stop the inbox. A file system with delayed allocation also reports a full disk as a
+// failed sync, and that does not count.
 func (p *publisher) syncFailed(err error) {
 	if disk.IsFull(err) {
 		return
@@ -102,8 +103,10 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	return published, nil
 }
 
-// reopenLedger opens the ledger after a failure. It starts a new one only if the operator has
-// removed ledger-id after an earlier attempt asked for that. The caller holds publisher.workMu.
+// reopenLedger opens the ledger after a failure. Removing ledger-id is the operator's way to
+// request a new ledger, but a clean-up job may remove that file too. reopenLedger therefore starts
+// a new ledger only if an earlier call found the old one lost or corrupt, and recorded that in
+// in.ledgerUnusable. The caller holds publisher.workMu.
 func (in *Inbox) reopenLedger() error {
 	made, err := in.openLedger(!in.ledgerUnusable)
 	if made {
@@ -119,9 +122,10 @@ func (in *Inbox) reopenLedger() error {
 	return err
 }
 
-// resolveInDoubt resolves a group whose progress is unknown. None of its files may be removed. If
-// recovery succeeds at once, every item gets a definite result. Otherwise every item gets
-// ErrInDoubt.
+// resolveInDoubt handles an error after which it is unknown which items of a group are published.
+// Their stage files must not be removed, because recovery decides by them. resolveInDoubt runs
+// recovery at once. If that succeeds, every item gets a receipt or a rejection. Otherwise every
+// item gets ErrInDoubt.
 func (p *publisher) resolveInDoubt(group []*staging, cause error) {
 	p.fail(cause)
 	published, err := p.reopen()

@@ -88,8 +88,8 @@ func TestSuccessorImportsDeliveriesAfterStageIsRemoved(t *testing.T) {
 	wantDelivered(t, mustFollow(t, in), testID(1), "a", "one")
 }
 
-// Follow removes the stage files without a row from the former directory, which the operator may
-// restore later.
+// Follow removes partial uploads from the former directory. It must keep the stage file of an item
+// in doubt, because the operator may restore that directory later.
 func TestFileInDoubtIsPublishedOnceInARestoredInbox(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode func(*Config)) {
 		for n := 1; ; n++ {
@@ -149,9 +149,9 @@ func TestResumedFileInDoubtIsNotRemovedToFreeSpace(t *testing.T) {
 	})
 }
 
-// A commit whose sync failed is visible to readers but lost in a power cut. Here that commit
-// deletes the row of a file that could not be renamed. If the row came back after the stage file
-// was removed, the file would count as published.
+// A commit whose sync failed is visible to later transactions but lost in a power cut. Here that
+// commit deletes the row of a file that could not be renamed. If the row came back after the stage
+// file was removed, the file would count as published.
 func TestRecoveryDoesNotTrustAnUnsyncedCommit(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	ledger := filepath.Join(dir, relayDir, ledgerFile)

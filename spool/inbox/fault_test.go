@@ -52,7 +52,7 @@ type scenario struct {
 	t         *testing.T
 	dir       string
 	items     []*sentItem
-	hasReader bool // a reader removes each file after its receipt
+	hasReader bool // a consumer removes each file after its receipt
 	mode      func(*Config)
 }
 
@@ -224,8 +224,8 @@ func (sc *scenario) sendAll(in *Inbox, items ...*sentItem) {
 	}
 }
 
-// check compares the inbox with the results that the senders received. If again is set, every item
-// with an idempotency key must have a receipt.
+// check compares the inbox with the results that the senders received. If the parameter again is
+// true, the items have been resent, and every item with an idempotency key must have a receipt.
 func (sc *scenario) check(when string, again bool) {
 	sc.t.Helper()
 	count := map[string]int{}
@@ -404,7 +404,7 @@ func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
 }
 
 // runFault runs the scenario on a disk with an injected fault, cuts the power, and checks the
-// recovery. rng is passed to Restore. If rng is not nil, it also decides whether a reader removes
+// recovery. rng is passed to Restore. If rng is not nil, it also decides whether a consumer removes
 // the files.
 func runFault(t *testing.T, mode func(*Config), fd *disktest.Disk, rng *rand.Rand, when string) {
 	t.Helper()

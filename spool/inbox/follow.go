@@ -12,11 +12,11 @@ import (
 
 // Follow checks the inbox's path and disk, and returns the inbox to use from now on.
 //
-// If the directories are unchanged, it returns the receiver. It also does so if nothing is at the
+// If the directories are unchanged, it returns the same Inbox. It also does so if nothing is at the
 // path. The inbox then rejects files until the directory is back, and Stats gives the reason.
 //
-// If another directory is at the path, or directories in .relay were removed, Follow closes the
-// receiver and opens a new inbox. The new inbox imports the record of deliveries, so nothing is
+// If another directory is at the path, or directories in .relay were removed, Follow closes this
+// Inbox and opens a new one. The new inbox imports the record of deliveries, so nothing is
 // published twice. After an error, no inbox accepts files; call Follow again.
 //
 // The caller must close the inbox that Follow returned last.
@@ -44,7 +44,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		in.setCause(cause)
 		return in, err
 	}
-	if in.phase == stopped { // otherwise the directory is unchanged
+	if in.phase == stopped { // otherwise openNext released it, because the inbox directory is the same
 		in.logUnreadFiles()
 		if err := in.dropParts(); err != nil {
 			in.log.Debug("cannot remove partial uploads from the former inbox directory", "err", err)
@@ -64,8 +64,8 @@ func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
 	return open(ctx, in.cfg, in)
 }
 
-// restoreLedgerID restores a missing ledger-id. After an error the next call retries, because the
-// ledger may be in the middle of being reopened.
+// restoreLedgerID restores a missing ledger-id. An error is only logged, because the ledger may be
+// in the middle of being reopened, and the next Follow tries again.
 func (in *Inbox) restoreLedgerID() {
 	if in.index.unavailableErr() != nil {
 		return

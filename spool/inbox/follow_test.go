@@ -193,8 +193,8 @@ func (d otherDeviceDir) Self() (disk.Stat, error) {
 	return st, err
 }
 
-// The directory below a mount is not used as the inbox. The next mount would hide its files from
-// the reader.
+// After an unmount, the bare mount point is not used as the inbox. The next mount would hide its
+// files from the consumer.
 func TestFollowIgnoresABareMountPoint(t *testing.T) {
 	mounted := true
 	var dir string

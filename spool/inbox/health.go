@@ -34,7 +34,7 @@ type uploadFailure struct {
 	key       itemKey
 	at        time.Time
 	published int64 // the number of published files at that time
-	repeated  bool  // the previous failure was still current
+	repeated  bool  // currentFailure returned an earlier failure at that time
 }
 
 // Unavailable returns a placeholder for an inbox that could not be opened. It rejects every upload
@@ -99,8 +99,9 @@ func (in *Inbox) setCause(cause error) bool {
 	return in.index.setReason(cause.Error())
 }
 
-// currentFailure returns the last upload failure unless it is outdated. A published file proves
-// that the disk works, but not that the permissions for another file are right.
+// currentFailure returns the last upload failure, or nil if it is outdated. A failure is outdated
+// after failureAge, or once another file has been published, which proves that the disk works. The
+// second rule does not apply to a permission error, which may affect only one subdirectory.
 func (in *Inbox) currentFailure() *uploadFailure {
 	f := in.health.failure.Load()
 	if f == nil || in.cfg.seams.now().Sub(f.at) > failureAge {

@@ -41,7 +41,7 @@ type phase int
 
 const (
 	running phase = iota
-	stopped       // accepts no files; the ledger and directories stay open for a successor
+	stopped       // accepts no files; the ledger and directories stay open for the Inbox that replaces it
 	closed        // all resources are released
 )
 
@@ -124,7 +124,9 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
 		in.warnLedgerReset()
 	}
-	if former != nil && !hadStage { // without stage/, recovery would delete the rows of these files
+	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
+	// former inbox has published, so mark those as DELIVERED first.
+	if former != nil && !hadStage {
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
 			return err
 		}
@@ -158,7 +160,7 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 	l.commit = func(write func() error) error {
 		return in.cfg.Monitor.Run(func() error { return in.cfg.seams.commit(write) })
 	}
-	in.ledger.Store(l) // also if confirmLedger fails: a successor of this inbox copies its rows
+	in.ledger.Store(l) // even if confirmLedger fails, so that Follow can still import the rows
 	return made, in.confirmLedger()
 }
 
@@ -183,7 +185,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 	return nil
 }
 
-// setAside moves an entry of from to dead/, and counts and logs it.
+// setAside moves an entry from the given directory to dead/, and counts and logs it.
 func (in *Inbox) setAside(from disk.Dir, name, reason string) error {
 	if err := in.dirs.setAside(from, name, reason); err != nil {
 		return err

@@ -71,7 +71,7 @@ func mustPut(t testing.TB, in *Inbox, key, name, text string) spool.Receipt {
 	return r
 }
 
-// files lists what a reader of the inbox sees, as name=content, sorted.
+// files lists what a consumer of the inbox sees, as name=content, sorted.
 func files(t testing.TB, dir string) string {
 	t.Helper()
 	des, err := os.ReadDir(dir)
@@ -176,7 +176,7 @@ func TestDuplicateGetsTheFirstReceipt(t *testing.T) {
 	checkDuplicate(in)
 	mustPut(t, in, testID(3), "b", "moves the row to DELIVERED")
 	checkDuplicate(in)
-	if err := os.Remove(filepath.Join(dir, "a~2")); err != nil { // the reader removes the file
+	if err := os.Remove(filepath.Join(dir, "a~2")); err != nil { // the consumer removes the file
 		t.Fatal(err)
 	}
 	mustClose(t, in)

@@ -9,7 +9,7 @@ import (
 )
 
 // index is the in-memory state of an inbox's items. It can be rebuilt from the ledger and stage/.
-// It is safe for concurrent use. Only close blocks.
+// It is safe for concurrent use. No method except close blocks.
 type index struct {
 	calls sync.WaitGroup // calls between enter and leave
 
@@ -20,8 +20,8 @@ type index struct {
 	// an item key touches its stage file, and recovery skips the file.
 	inFlight map[itemKey]struct{}
 	parts    map[itemKey]part
-	// leftovers are stage files that could not be removed. Their sync may have failed, so recovery
-	// does not keep them.
+	// leftovers holds the items whose stage files should have been removed, but the removal failed.
+	// The sync of such a file may have failed too, so recovery must not keep it for a resume.
 	leftovers map[itemKey]struct{}
 	// epochs holds the known epochs: those with rows or a watermark in the ledger, and those with a
 	// stage file.
@@ -119,8 +119,9 @@ func (x *index) unavailableErr() error {
 	return fmt.Errorf("%w: %s", spool.ErrUnavailable, x.reason)
 }
 
-// recordBegin records that an item has a new, empty stage file. Its epoch becomes known, because a
-// watermark may have to drop the file before any file of the epoch is published.
+// recordBegin records that an item has a new, empty stage file. It also makes the item's epoch
+// known, because watermarks of unknown epochs are ignored. If the upload is abandoned, a watermark
+// must be able to drop its stage file even if no file of the epoch was ever published.
 func (x *index) recordBegin(k itemKey) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -167,8 +168,9 @@ func (x *index) isLeftover(k itemKey) bool {
 	return ok
 }
 
-// acquireIdleParts acquires and returns the item keys of the parts that have no owner. Unless all
-// is set, it returns only settled items. The caller must release each item key.
+// acquireIdleParts acquires and returns the item keys of the parts that have no owner. If the
+// parameter all is false, it returns only those of settled items. The caller must release each item
+// key.
 func (x *index) acquireIdleParts(all bool) []itemKey {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -183,7 +185,8 @@ func (x *index) acquireIdleParts(all bool) []itemKey {
 }
 
 // isSettled reports whether the sender has settled an item, even if the watermark is not committed
-// yet. That is sufficient to drop a part, which carries no guarantee.
+// yet. An uncommitted watermark is reason enough to drop a part, because the inbox never promises
+// to keep one.
 func (x *index) isSettled(k itemKey) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -226,9 +229,10 @@ func (x *index) hasWatermarks() bool {
 	return len(x.watermarks) > 0
 }
 
-// takeWatermarks removes and returns the pending watermarks. It discards a watermark that arrived
-// while a higher one was being committed. That commit must already be recorded in the index, or the
-// lower watermark would replace the higher one.
+// takeWatermarks removes and returns the pending watermarks. It discards those that are not above
+// the committed watermark, which happens if one arrives while a higher one is being committed. The
+// caller must have passed the previous commit to recordCommit. Otherwise the lower watermark would
+// be returned and would replace the higher one.
 func (x *index) takeWatermarks() map[epochKey]uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -238,8 +242,9 @@ func (x *index) takeWatermarks() map[epochKey]uint64 {
 	return marks
 }
 
-// recordPrepare removes the group's files from parts so that they are not cleaned up. From now on
-// they may have rows, even if the commit fails.
+// recordPrepare is called before a group's rows are committed. It removes the group's items from
+// x.parts, so that their stage files cannot be removed as abandoned. From now on the items may have
+// PREPARED rows, even if the commit reports an error.
 func (x *index) recordPrepare(group []*staging) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -42,7 +42,8 @@ type ledger struct {
 	commit func(write func() error) error // wraps each write, for monitoring and tests
 }
 
-// ledgerWrite is one transaction. Its parts are applied in the order of the fields.
+// ledgerWrite holds the changes of one transaction. applyWrite applies prepare, undo, watermarks
+// and delivered in that order, and then drops expired and settled rows.
 type ledgerWrite struct {
 	prepare    []row               // rows to insert or rewrite as PREPARED
 	undo       []itemKey           // PREPARED rows to delete without delivering them
@@ -50,7 +51,7 @@ type ledgerWrite struct {
 	delivered  []row               // S9: from PREPARED to DELIVERED, unless a watermark covers the row
 	sweep      []epochKey          // epochs that may have rows below their watermark
 	now        time.Time           // rows that have expired by this time are dropped
-	times      []byte              // stored in the meta bucket; see unread
+	times      []byte              // stored in the meta bucket; see unread.encodeTimes
 }
 
 func (w *ledgerWrite) empty() bool {
@@ -59,7 +60,7 @@ func (w *ledgerWrite) empty() bool {
 
 // write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.
 // After an error it is unknown whether w was committed, so the caller must reopen the ledger to
-// find out. Another write may happen before that.
+// find out. Other writes may be attempted before the ledger is reopened.
 func (l *ledger) write(w ledgerWrite) (left []epochKey, err error) {
 	err = l.commit(func() error {
 		return l.db.Update(func(tx *bbolt.Tx) error {
@@ -135,7 +136,8 @@ func expiryKey(r row) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.expires.Unix())), r.key.ledgerKey()...)
 }
 
-// expire drops expired rows. A row that was rewritten since has another expiry entry and stays.
+// expire drops expired rows. If an idempotency key was used again after it expired, its new row has
+// a later entry in the expiry bucket, and the old entry does not drop that row.
 func expire(tx *bbolt.Tx, now time.Time) error {
 	index := tx.Bucket(bucketExpiry)
 	var keys [][]byte
@@ -272,9 +274,9 @@ func (l *ledger) prepared() (rows map[itemKey]row, err error) {
 	return rows, err
 }
 
-// epochs returns all epochs that have a watermark or a row. sweep lists the epochs that still have
-// DELIVERED rows at or below their watermark. It seeks from epoch to epoch instead of reading every
-// row.
+// epochs returns all epochs that have a watermark or a row. The result sweep lists the epochs that
+// still have DELIVERED rows at or below their watermark. The method seeks from epoch to epoch
+// instead of reading every row.
 func (l *ledger) epochs() (all map[epochKey]epoch, sweep []epochKey, err error) {
 	all = map[epochKey]epoch{}
 	err = l.db.View(func(tx *bbolt.Tx) error {
@@ -338,8 +340,10 @@ func eachEpoch(rows *bbolt.Bucket, visit func(first, last spool.ID)) error {
 // close waits for reads in flight and closes the file.
 func (l *ledger) close() error { return l.db.Close() }
 
-// importFrom atomically imports the deliveries of another ledger. It also imports published, which
-// may not be DELIVERED there yet. Other PREPARED rows have no receipt, so their senders will retry.
+// importFrom atomically imports the watermarks and DELIVERED rows of another ledger. The parameter
+// published holds the rows of files that were published but may still be PREPARED in that ledger.
+// They are imported as DELIVERED too. The other PREPARED rows are skipped: their senders have no
+// receipt and will retry.
 func (l *ledger) importFrom(from *ledger, published []row) (err error) {
 	defer faultsAsPanics()()
 	defer func() {

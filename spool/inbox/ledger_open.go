@@ -38,7 +38,8 @@ var (
 const ledgerRemedy = "remove %s/" + ledgerIDFile + " to start a new ledger: files that were delivered before may then be published again"
 
 // prepareLedger verifies the ledger in the directory .relay. If there is none and mustExist is
-// false, it creates one and reports made. For fellBack see currentMeta.
+// false, it creates one and returns made as true. fellBack is true if the last transaction may be
+// lost; see currentMeta.
 //
 // The id is stored twice, in ledger.db and in ledger-id. That distinguishes a first start from a
 // ledger that is missing or belongs to another inbox.
@@ -86,7 +87,7 @@ func ledgerError(kind error, relay disk.Dir, what string) error {
 
 // makeLedger handles a missing ledger-id and reports whether it created a ledger. An empty
 // ledger.db remains from an interrupted creation and is reused. Any other ledger.db means that the
-// operator removed ledger-id to start a new ledger, so it is set aside.
+// operator removed ledger-id to start a new ledger, so the old one is moved to dead/.
 func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, reason string) error) (made bool, err error) {
 	st, err := relay.Stat(ledgerFile)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -52,8 +52,9 @@ func readMeta(f io.ReaderAt, offset uint64) (boltMeta, bool) {
 	return m, native.Uint32(b) == boltMagic && native.Uint64(b[56:]) == sum.Sum64() && m.pageBytes >= minPageBytes
 }
 
-// currentMeta returns the meta page that bbolt will use. fellBack reports that the other meta page
-// is damaged, so the last transaction may be lost.
+// currentMeta returns the meta page that bbolt will use. A database has two, which transactions
+// write alternately, and bbolt uses the newer of the valid ones. fellBack reports that the other
+// meta page is damaged, so the last transaction may be lost.
 func currentMeta(f io.ReaderAt) (m boltMeta, fellBack bool, err error) {
 	if first, ok := readMeta(f, 0); ok {
 		second, ok := readMeta(f, first.pageBytes)
@@ -91,8 +92,8 @@ type pageVerifier struct {
 	seen []bool // by page id; a page has one parent
 }
 
-// verifyTree checks a page and its descendants. Their keys must be at least low and, unless high
-// is nil, less than high.
+// verifyTree checks a page and its descendants. Their keys must lie in the range [low, high). A nil
+// high means that there is no upper bound.
 func (v *pageVerifier) verifyTree(id uint64, low, high []byte) error {
 	page, err := v.read(id)
 	if err != nil {
@@ -128,7 +129,8 @@ func (v *pageVerifier) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
-// verifyPage is verifyTree for a page in memory, which is page id or an inline page within it.
+// verifyPage is like verifyTree for a page that is already in memory. That is either the page with
+// the given id or an inline page stored within it.
 func (v *pageVerifier) verifyPage(id uint64, page, low, high []byte) error {
 	elements, err := parsePage(page)
 	if err != nil {

@@ -33,7 +33,7 @@ func TestRowFormat(t *testing.T) {
 		key: foreign, name: "b", publishedAs: "b", size: 1 << 40, idempotencyKey: "their key",
 		expires: time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC),
 	}
-	released := other // as releases without scopes wrote it
+	released := other // as versions up to 0.3.0 wrote it
 	released.ownerUnknown = true
 	for _, c := range []struct {
 		r     row

@@ -29,7 +29,7 @@ type inboxModel struct {
 	written          map[uint64]string        // bytes of the open stagings
 	kept             map[uint64]string        // bytes kept for a resume
 	delivered        map[uint64]spool.Receipt // until settled
-	files            map[string]string        // what a reader sees
+	files            map[string]string        // what a consumer sees
 	watermark        uint64
 	pendingWatermark uint64 // committed with the next group
 }
@@ -183,7 +183,7 @@ func (m *inboxModel) keepText(seq uint64, text string) {
 	}
 }
 
-// check compares what a reader sees with the model.
+// check compares what a consumer sees with the model.
 func (m *inboxModel) check() {
 	des, err := os.ReadDir(m.dir)
 	if err != nil {
@@ -199,7 +199,7 @@ func (m *inboxModel) check() {
 	}
 }
 
-// TestInboxAgainstModel runs random steps of senders, a reader, kills and power
+// TestInboxAgainstModel runs random steps of senders, a consumer, kills and power
 // cuts against a model. rapid prints the steps and the seed of a failure.
 func TestInboxAgainstModel(t *testing.T) {
 	t.Parallel()

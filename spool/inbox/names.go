@@ -28,8 +28,9 @@ type namePicker struct {
 func newNamePicker(in *Inbox) *namePicker { return &namePicker{in: in, chosen: map[string]bool{}} }
 
 // hasDuplicateNames reports whether two files of a group have the same name. Such a group must
-// check its names first. A file whose conflict is detected only by the rename is numbered after the
-// others, so an older version would get a higher number than a newer one.
+// check its names first. Otherwise a conflict may be detected only by the rename, and that file is
+// numbered after the others. An older version of a file could then get a higher number than a newer
+// one.
 func hasDuplicateNames(group []*staging) bool {
 	seen := make(map[string]struct{}, len(group))
 	for _, s := range group {
@@ -38,9 +39,9 @@ func hasDuplicateNames(group []*staging) bool {
 	return len(seen) < len(group)
 }
 
-// choose sets the name under which a row is published. Most names are free, so unless n.checkFirst
-// is set it leaves the check of a name without directories to the rename. Errors: ErrNameTaken,
-// ErrIO.
+// choose sets the name under which a row is published. Most names are free, so it normally does not
+// look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set or the
+// name has directories. Errors: ErrNameTaken, ErrIO.
 func (n *namePicker) choose(r *row) error {
 	if n.in.cfg.OnConflict == ConflictReplace {
 		r.publishedAs = r.name // a directory of that name makes the rename fail
@@ -167,12 +168,12 @@ func (n *namePicker) isTaken(name string) (bool, error) {
 }
 
 // rename performs S6: it moves each prepared item from stage/ to its name in the inbox. If names
-// are taken, it commits new names for all affected items before it retries, so that the ledger
-// always has the name in the receipt.
+// are taken, it commits new names for all affected items before it retries, so that the name in a
+// receipt is always the name in the ledger.
 //
-// The items in done are in the inbox. The items in failed are definitely unpublished and have
-// rejection set. An error means that the state of some item is unknown. between is called between two
-// renames.
+// It returns the items that are now in the inbox (done) and the items that are definitely not
+// (failed). The latter have their rejection field set. An error means that the state of some item
+// is unknown. The function between is called between any two renames, as a crash point for tests.
 func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
 		var taken []*staging
@@ -251,8 +252,9 @@ func (in *Inbox) renameOne(from string, r row) (unpublished bool, err error) {
 	return true, diskError(err)
 }
 
-// origin is the part of a file's tag that is set under ConflictReplace. It holds the item's id and
-// its original modification time, which a consumer's writes do not change.
+// origin identifies the version of a file. Under ConflictReplace it is stored in the file's tag (an
+// extended attribute). It holds the item's id and its original modification time, which stay the
+// same even if a consumer writes to the file.
 type origin struct {
 	id    spool.ID
 	mtime time.Time

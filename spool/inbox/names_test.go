@@ -82,8 +82,8 @@ func publishBoth(t *testing.T, in *Inbox, a, b spool.Arrival) error {
 	return done[1].Err
 }
 
-// A reader that sorts by number gets the versions of a file in order, even if an earlier version is
-// already in the inbox.
+// A consumer that sorts by number gets the versions of a file in order, even if an earlier version
+// is already in the inbox.
 func TestFilesWithTheSameNameAreNumberedInOrder(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)

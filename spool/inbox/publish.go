@@ -27,7 +27,8 @@ const (
 // sync rejects all of them. The results are in the order of the Stagings.
 func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	out := make([]spool.Result, len(all))
-	// Begin all stagings first, so that a panic cannot leave an item key in flight forever.
+	// Call begin on all stagings first, so that the deferred function ends all of them even after a
+	// panic. Otherwise an item key could stay in flight forever.
 	begun := make([]*staging, len(all)) // nil if the staging had already ended
 	defer func() {
 		for _, s := range begun {
@@ -119,8 +120,8 @@ type publisher struct {
 	// fields below. It is not needed while the inbox is being opened or after it has stopped.
 	workMu      sync.Mutex
 	lastGroup   time.Time  // when the last group ended
-	published   []row      // published rows that await S9; a successor inbox imports them
-	sweeps      []epochKey // epochs with acknowledged rows to drop
+	published   []row      // rows of published files that await S9; Follow imports them too
+	sweeps      []epochKey // epochs that still have settled rows to drop
 	hadConflict bool       // the last group had a name conflict, so the next checks its names first
 }
 
@@ -172,7 +173,7 @@ func (p *publisher) flushWatermarks() {
 	}
 }
 
-// dequeue dequeues the next group.
+// dequeue removes up to maxGroupFiles waiting items and returns them as the next group.
 func (p *publisher) dequeue() []*staging {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,7 +207,7 @@ func (p *publisher) publishLoop() {
 // finalCommit brings the ledger up to date at shutdown. If it fails, recovery reaches the same state.
 func (p *publisher) finalCommit() {
 	if p.spare.state != spareMoving {
-		_ = p.dropSpare() // the next start may run as another user
+		_ = p.dropSpare() // the next process may run as another user, who could not write to it
 	}
 	if p.in.index.unavailableErr() != nil {
 		return // a transaction would invalidate the write-ahead row of a file in doubt
@@ -263,7 +264,7 @@ func (p *publisher) publishGroup(group []*staging) {
 	}
 	group = reportRejected(group)
 	in.index.recordPrepare(group)
-	// S5: from here on the items are published, now or after a restart.
+	// S5: once the rows are committed, recovery would publish the items even after a crash.
 	if err := p.commit(group); err != nil {
 		p.resolveInDoubt(group, err)
 		return
@@ -341,8 +342,9 @@ func (p *publisher) moveGroup(names *namePicker, group []*staging) error {
 	return nil
 }
 
-// acknowledge performs S7 and S8 for items that were renamed at the given time. If ahead is set,
-// done is the file from the spare, whose row is not committed yet.
+// acknowledge performs S7 and S8 for items that were renamed at the given time. The parameter ahead
+// is true if the only item came from the spare. Its row is then only written ahead, and acknowledge
+// commits it between S7 and S8.
 func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error {
 	in := p.in
 	disk.Crash(disk.PointPublished)
@@ -352,7 +354,7 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 		return err
 	}
 	disk.Crash(disk.PointInboxSynced)
-	if ahead { // a receipt must depend only on the ledger
+	if ahead { // a receipt must rest on a committed row, not on the write-ahead row
 		disk.Crash(disk.PointOnlyAhead)
 		if err := p.commit(done); err != nil {
 			p.published = append(p.published, done[0].row)

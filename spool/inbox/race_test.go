@@ -17,8 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// checksummedText returns a text that starts with the checksum of the rest, so a reader can detect
-// a partial file.
+// checksummedText returns a text that starts with the checksum of the rest, so a consumer can
+// detect a partial file.
 func checksummedText(n int) string {
 	body := fmt.Sprintf("%d:", n) + strings.Repeat("x", n%3000)
 	return fmt.Sprintf("%x%s", sha256.Sum256([]byte(body)), body)
@@ -28,8 +28,8 @@ func isWholeText(text []byte) bool {
 	return len(text) > 64 && fmt.Sprintf("%x", sha256.Sum256(text[64:])) == string(text[:64])
 }
 
-// Several senders upload and resume the same items concurrently, while a reader removes each file
-// as soon as it appears. The reader must see each item exactly once, and complete.
+// Several senders upload and resume the same items concurrently, while a consumer removes each file
+// as soon as it appears. The consumer must see each item exactly once, and complete.
 func TestConcurrentSendersAndReader(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir, func(c *Config) { c.seams.resumeFrom = 100 })

@@ -21,15 +21,16 @@ import (
 //     only durable state.
 //  2. If a PREPARED row has a stage file, S6 did not happen. Rename the file.
 //  3. If a PREPARED row has no stage file, the file was published, because only S6 removes a
-//     prepared file. The inbox is not checked, because the reader may have removed the file. If
+//     prepared file. The inbox is not checked, because the consumer may have removed the file. If
 //     stage/ itself was missing, the outcome is unknown and the item is accepted again.
 //  4. Sync the inbox, then mark the rows of steps 2 and 3 as DELIVERED.
-//  5. Keep, remove or set aside the stage files that have no row.
+//  5. Keep the stage files that have no row as parts, remove them, or move them to dead/.
 //
 // A failed rename, for example on a full disk, does not prevent the start. The row is deleted, and
 // the sender, which has received no response, sends the item again.
 //
-// published contains the rows of steps 2 and 3.
+// noStage reports that stage/ was missing at startup. The result contains the rows of steps 2 and
+// 3.
 func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemKey]row, err error) {
 	published, err = in.ledger.Load().prepared()
 	if err != nil {
@@ -98,8 +99,9 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	return published, nil
 }
 
-// classifyStage classifies the entries of stage/. It returns the items to rename and removes them
-// from prepared. It keeps resumable parts, removes other parts, and sets unexpected files aside.
+// classifyStage classifies the entries of stage/. It returns the items to rename. It deletes every
+// item that has a stage file from the map prepared, so that only the rows of published files remain
+// there. It keeps resumable parts, removes other parts, and moves unexpected files to dead/.
 func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w *ledgerWrite) (staged []*staging, err error) {
 	err = disk.Each(in.dirs.stage, func(e disk.Entry) error {
 		if err := ctx.Err(); err != nil {
@@ -190,8 +192,9 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	if st.Used > st.Size+largeFile { // free the preallocated space; a resume allocates it again
 		err = f.Truncate(st.Size)
 	}
-	// The previous process may have died after a failed sync. Linux then keeps the lost bytes in its
-	// cache, and this sync succeeds. After the eviction, a resume computes the digest from the disk.
+	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
+	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
+	// cache makes a resume compute the digest from what is really on the disk.
 	if err := errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, name)); err != nil {
 		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
 		return in.removeStage(k)

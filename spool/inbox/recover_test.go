@@ -182,8 +182,8 @@ func TestFileIsRepublishedAfterALostRename(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
-// Recovery must sync its renames before it marks the rows as DELIVERED, because the next group may
-// drop those rows.
+// Recovery must sync its renames before it marks the rows as DELIVERED, because a watermark in the
+// next group may drop those rows, and recovery could then not repeat a lost rename.
 func TestRecoveredNameIsDurableBeforeItsRowIsDropped(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")

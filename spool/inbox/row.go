@@ -166,13 +166,15 @@ type row struct {
 	digest         spool.Digest
 	expires        time.Time // whole seconds; if zero, only a watermark removes the row
 	idempotencyKey string    // the idempotency key as received, for receipts
-	// ownerUnknown is set for the row of a foreign key that was written before keys had scopes.
-	// Any sender may have used that key.
+	// ownerUnknown is set for the row of a foreign key that version 0.3.0 or earlier wrote. Those
+	// versions did not record the sender (see spool.ScopedKey), so the row may belong to any
+	// sender.
 	ownerUnknown bool
 }
 
-// scopeAware is the byte before the checksum in the row of a foreign key, unless ownerUnknown is
-// set. Older releases ignore it.
+// scopeAware marks the row of a foreign key as written by a version that distinguishes senders. It
+// is the byte before the checksum. Versions up to 0.3.0 neither write nor read it, so a row without
+// it has ownerUnknown set.
 const scopeAware = 1
 
 const rowVersion = 1

@@ -107,7 +107,8 @@ func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 }
 
 // A settled partial upload is removed when space is short, even before its watermark is committed.
-// That commit would need a file that fits.
+// The watermark would be committed with the next file, which does not fit until the partial upload
+// is gone.
 func TestSettledPartialsAreRemovedToFreeSpace(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	in := mustFaultInbox(t, dir, fd)

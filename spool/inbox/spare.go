@@ -15,37 +15,40 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// S3, S4 and S5 take four sequential syncs. A single small file in an idle inbox waits for only
-// one. It is written into the spare, an empty file in stage/ whose name is already durable, while
-// its row is written ahead. The row is committed between S7 and S8.
+// This file implements the fast path for a single small file in an idle inbox. Normally S3, S4 and
+// S5 take four sequential syncs before a file becomes visible. The fast path waits for only one.
+// The content is written into the spare, an empty file in stage/ whose name is already durable. At
+// the same time, the row is written to a separate file (see writeahead.go). The row is committed to
+// the ledger later, between S7 and S8.
 //
-// The write-ahead row means "published, if the spare is gone". While the row can be valid, only the
-// rename into the inbox may remove the spare. No new spare is created before the row is committed.
-// While the spare exists, the row guarantees nothing. The content stays in memory, so the file can
-// switch to the normal path at any time.
+// The write-ahead row means "published, if the spare is gone". Two rules keep that true until the
+// row is committed or removed: only the rename into the inbox may remove the spare, and no new
+// spare may be created. While the spare exists, the row guarantees nothing. The content stays in
+// memory, so the file can switch to the normal path at any time.
 //
 //	Gone ── renewSpare ─▶ Ready ── fillSpare ─▶ Used ── publishSpare ─▶ Moving ── commit ─▶ Gone
 //	                                              └── dropSpare ─▶ Gone    ├── recovery ─▶ Gone
 //	                                                                       └── the rename fails ─▶ Used
 
 const (
-	// spareName has the form of a plain upload's name, so every release removes the file at
-	// startup.
+	// spareName looks like the stage file of an upload without an idempotency key, so every release
+	// removes the file at startup, even version 0.2.0, which has no spare.
 	spareName = plainPrefix + "00000000000000000000000000000001"
 	// spareBytes is the largest file that goes into the spare.
 	spareBytes = 64 << 10
 	// idleAfter is the time from the last group until an inbox counts as idle. A busier inbox does
 	// not benefit from two extra syncs per file.
 	idleAfter = 5 * time.Millisecond
-	// pathCheckValidity is how long the result of checkInPlace stays valid while the spare waits
-	// for its sender. In a group, the syncs between that check and the rename take as long.
+	// pathCheckValidity is how long after fillSpare's call of checkInPlace the spare may be renamed
+	// without another check. This is no riskier than a group, in which the syncs between that check
+	// and the rename take about as long.
 	pathCheckValidity = time.Millisecond
 )
 
 type spareState uint8
 
 const (
-	spareGone   spareState = iota // no write-ahead row is valid; a file of that name is a leftover
+	spareGone   spareState = iota // no write-ahead row is valid; a file named spareName is obsolete
 	spareReady                    // empty, and durable
 	spareUsed                     // may have content and a row; not published
 	spareMoving                   // may be published; only the write-ahead row records that
@@ -54,19 +57,22 @@ const (
 // spare is the state of the spare file.
 type spare struct {
 	state  spareState // guarded by workMu, like the next three
-	wanted bool       // a file has used the spare, or could have
+	wanted bool       // a file has qualified for the spare since the last renewal
 	warned bool       // a failure has been logged
 	filled time.Time  // when the holder filled it
 	// holder is the upload whose content and row are durable in the spare. It is cleared when the
 	// upload ends or a transaction invalidates the row.
 	holder atomic.Pointer[staging]
-	// stale reports that a stage file was removed after the spare was created. A power cut could
-	// restore that file, and recovery would match it to a new row with the same item key.
+	// stale reports that a stage file was removed after the spare was created. The fast path does
+	// not sync stage/, so a power cut could bring that file back. If the spare had meanwhile been
+	// used for the same item key, recovery would match the old file to the new row. A stale spare
+	// is therefore replaced instead of used.
 	stale atomic.Bool
 }
 
-// mayUseSpare reports whether a file qualifies for the spare. Without a reserve the commit may fail
-// for lack of space, and rejecting the file is better than leaving it in doubt.
+// mayUseSpare reports whether a file qualifies for the spare. An inbox that keeps no free space in
+// reserve does not use the spare. Its commit may fail for lack of space, and a file from the spare
+// is already visible by then, so it would be in doubt. The normal path can still reject the file.
 func (s *staging) mayUseSpare() bool {
 	return s.arrival.Alone && s.arrival.Size > 0 && s.arrival.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
 }
@@ -124,8 +130,9 @@ func (p *publisher) syncSpare(s *staging, content []byte, r row) bool {
 	return errors.Join(err, rowErr, moved) == nil
 }
 
-// openSpare opens the spare by name, so that a spare that was removed while the inbox was idle does
-// not get a row.
+// openSpare opens the spare for one upload. The file is not kept open in between, because another
+// program may remove it while the inbox is idle. That must be noticed before a row is written,
+// since a row without a spare means "published".
 func (d *dirs) openSpare() (disk.File, error) {
 	f, err := d.stage.Append(spareName)
 	if err != nil {
@@ -164,8 +171,9 @@ func (p *publisher) spareFailed(err error) {
 	}
 }
 
-// publishSpare performs S6 to S8 for the file in the spare. It reports whether the file has a
-// result. If not, the file is not in the inbox.
+// publishSpare performs S6 to S8 for the file in the spare. It reports whether it has sent the
+// file's result, which may be an error. If it returns false, the file is not in the inbox, and the
+// caller continues on the normal path.
 func (p *publisher) publishSpare(s *staging) bool {
 	p.workMu.Lock()
 	defer p.workMu.Unlock()
@@ -253,9 +261,10 @@ func (p *publisher) makeSpare() error {
 	return nil
 }
 
-// dropSpare durably removes the write-ahead row and then removes the spare. An obsolete row must
-// not remain. The spare has the modification time of its source, so a clean-up job could remove it,
-// and the row would become valid.
+// dropSpare durably removes the write-ahead row and then removes the spare. The order matters,
+// because a row without a spare means "published". Nor is it safe to leave both in place. A filled
+// spare has the modification time of the sender's file, so a clean-up job could remove it as an old
+// file.
 func (p *publisher) dropSpare() error {
 	p.spare.holder.Store(nil)
 	p.spare.state = spareUsed

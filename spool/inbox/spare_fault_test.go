@@ -39,7 +39,7 @@ func (in *spareInbox) sendThree() (acked map[string]bool) {
 	return map[string]bool{"sub/b": errB == nil, "d": errD == nil}
 }
 
-// wantEachOnce removes the published files as a reader would, and uploads all three again. Each
+// wantEachOnce removes the published files as a consumer would, and uploads all three again. Each
 // file must be published exactly once in total.
 func (in *spareInbox) wantEachOnce(when string, acked map[string]bool) {
 	t := in.t
@@ -113,8 +113,9 @@ func TestSpareSurvivesAKillAndAPowerCutDuringRecovery(t *testing.T) {
 	}
 }
 
-// If there is no space for an empty commit, only the removal of the write-ahead file invalidates
-// its row.
+// Recovery normally invalidates the write-ahead row with an empty commit. If there is no space for
+// that, the row stays valid until its file is removed, so that file must be removed before the
+// spare.
 func TestSpareIsRemovedAfterItsRowOnAFullDisk(t *testing.T) {
 	for m := 1; m <= startSteps; m++ {
 		withSpare(t, func(_ *testing.T, in *spareInbox) {
@@ -172,8 +173,8 @@ func TestWriteAheadRowOfARejectedFileIsRemoved(t *testing.T) {
 	}
 }
 
-// Follow removes the partial uploads from the former inbox directory, which the operator may
-// restore later.
+// Follow removes the spare from the former inbox directory. It must remove the write-ahead row
+// first, because the operator may restore that directory later.
 func TestSpareIsRemovedAfterItsRowInAFullReplacedInbox(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(3, "c", "three")

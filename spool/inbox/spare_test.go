@@ -174,7 +174,8 @@ func TestFileFromTheSpareHasNormalAttributes(t *testing.T) {
 	}
 }
 
-// Only root could reopen a read-only stage file for a resume, or set its tag.
+// If the stage file had its final, read-only mode from the start, only root could reopen it for a
+// resume or set its tag.
 func TestStageFileIsWritableDespiteAReadOnlyFileMode(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		keepHalf(t, in.Inbox, arrival(testID(2), "b", longText), longText, 20)
@@ -216,8 +217,8 @@ func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 	}
 }
 
-// Without a sync between the two removals, a power cut could undo only the first. The row would
-// then claim that the file was published.
+// The write-ahead row is removed first, and then the spare. Without a sync in between, a power cut
+// could bring back the row but not the spare. The row would then claim that the file was published.
 func TestWriteAheadRowIsDurablyRemovedBeforeTheSpare(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(2, "b", "two")
@@ -248,7 +249,8 @@ func TestUnavailableInboxNeitherFillsNorPublishesItsSpare(t *testing.T) {
 	}
 }
 
-// The publisher may notice the shutdown before it notices the failure.
+// The publisher may notice the shutdown before it has recovered from the failure. Its final commit
+// must then be skipped, because it would invalidate the write-ahead row.
 func TestCloseKeepsTheWriteAheadRowOfAFileInDoubt(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fd.FailWhen(func(op disktest.Op) error {
@@ -402,7 +404,8 @@ func TestModifiedSpareIsNotUsed(t *testing.T) {
 }
 
 // Recovery matches a stage file to the row with the same item key, even if the file is from an
-// earlier attempt.
+// earlier attempt. An item must therefore not use the spare while such a file exists or could come
+// back after a power cut.
 func TestStageFileOfAnEarlierAttemptIsNotRepublished(t *testing.T) {
 	for _, dropped := range []bool{false, true} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {

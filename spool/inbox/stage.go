@@ -23,16 +23,17 @@ const (
 	// flushBytes is the amount of new data that starts a background sync, unless one is still
 	// running. It is small because the syncs of concurrent small files wait behind it.
 	flushBytes = 1 << 20
-	// maxFlushBytes limits the data written while a background sync runs. That sync covers at most
-	// the same amount, so at most twice this amount is not durable. Including the two 1 MiB chunks
-	// that are being read and written, a broken connection or a kill costs at most 8 MiB.
+	// maxFlushBytes limits the data that is written while a background sync runs. The running sync
+	// itself covers at most the same amount, so at most 6 MiB are written but not durable. The
+	// collector buffers two more chunks of 1 MiB. After a broken connection or a kill, at most 8
+	// MiB must therefore be sent again.
 	//
 	// The sync also starts the writeback. Starting it earlier with sync_file_range(2) would not
 	// help, because the running sync waits for all writeback of the file, including the new range.
 	maxFlushBytes = 3 << 20
 	// directFrom is the size in bytes from which a file bypasses the page cache, so that its next
-	// reader must read from disk; see DESIGN.md. There is no writeback then, so a sync starts only
-	// every maxFlushBytes.
+	// consumer must read from disk; see DESIGN.md. Such a file needs no syncs to start its
+	// writeback, so it is synced only once per maxFlushBytes.
 	directFrom = 1 << 30
 	// concurrentHashBytes is the size in bytes from which a chunk is hashed in a separate goroutine
 	// while it is written. Hashing takes about as long as the write. For a smaller chunk, the
@@ -48,7 +49,7 @@ type staging struct {
 	arrival spool.Arrival
 	row     row // only the item key is set until the content is complete
 
-	f       disk.File // nil after closing, and while the file may use or does use the spare
+	f       disk.File // the stage file; nil after closing, and if none was created because of the spare
 	content []byte    // content of a file in the spare, in case it needs a stage file later
 	hash    hash.Hash
 	n       int64 // bytes in the file
@@ -59,7 +60,7 @@ type staging struct {
 	flush          backgroundSync
 	durable        bool   // all n bytes are synced, and the file is closed
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
-	syncfsFailures uint64 // number of failed syncfs calls before the first byte
+	syncfsFailures uint64 // publisher.syncfsFailures when the upload began; see syncTogether
 
 	err       error             // the first failure; nothing is written or synced after it
 	rejection error             // why the item is definitely not published
@@ -127,7 +128,8 @@ func (s *staging) create() error {
 }
 
 // reserve preallocates the space for a large file, so that a full disk is detected before the
-// transfer.
+// transfer. It is unrelated to Config.ReserveBytes. It also turns on direct I/O if the file is
+// large enough.
 func (s *staging) reserve() error {
 	if s.arrival.Size <= largeFile {
 		return nil
@@ -299,7 +301,7 @@ func (s *staging) hasDigest() bool {
 func (s *staging) setAttributes(f disk.File) error {
 	if tag := s.in.tagOf(s.row.key, s.arrival); tag != "" {
 		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
-			return err // other errors only disable a later node's loop check, and targetIsNewer
+			return err // other errors are ignored: only loop detection and targetIsNewer need the tag
 		}
 	}
 	if s.in.chmod || s.in.gid >= 0 {
@@ -366,7 +368,8 @@ func (s *staging) finish(how func() error) error {
 	return how()
 }
 
-// begin starts the one call that ends the staging.
+// begin must precede the work of Publish, Keep or Drop, which end the staging. Only its first call
+// can succeed. After a nil error the caller must call end.
 func (s *staging) begin() error {
 	if s.ended {
 		return spool.ErrClosed

@@ -33,7 +33,7 @@ func mustFill(t testing.TB, s spool.Staging, text string) {
 
 func resumeSmallFiles(c *Config) { c.seams.resumeFrom = 8 }
 
-// keepHalf uploads the first cut bytes of an item and keeps them for a resume.
+// keepHalf uploads text[:cut] as the first bytes of an item and keeps them for a resume.
 func keepHalf(t testing.TB, in *Inbox, a spool.Arrival, text string, cut int) {
 	t.Helper()
 	s := mustBegin(t, in, a)

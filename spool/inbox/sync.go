@@ -15,8 +15,9 @@ const (
 	// slowSync is the duration above which a syncfs may count as too slow. A busy disk is enough to
 	// explain shorter durations.
 	slowSync = 500 * time.Millisecond
-	// pauseFactor times the duration of a slow syncfs is the pause before the next one. The inbox
-	// and other writers thus delay each other for at most a tenth of the time.
+	// pauseFactor sets the pause after a slow syncfs: the inbox uses no syncfs for this many times
+	// as long as the slow one took. The inbox and other writers thus delay each other for at most a
+	// tenth of the time.
 	pauseFactor = 10
 )
 
@@ -55,9 +56,10 @@ func (p *publisher) sync(group []*staging) {
 // returns false if it did nothing.
 //
 // The kernel reports an error only once and does not identify the file. Therefore only one syncfs
-// runs at a time, and a failure rejects all files that share it. A failure may also affect any file
-// that was being written. p.syncfsFailures counts the failures, and a file that started at a
-// different count gets its own fsync.
+// runs at a time, and a failure rejects all files that share it. A failure may also have lost data
+// of files that were still being written, and a later syncfs would not report that.
+// p.syncfsFailures therefore counts the failures. If it has grown since a file's upload began, that
+// file gets its own fsync, which does report the file's errors.
 func (p *publisher) syncTogether(group []*staging) bool {
 	before := p.syncfsCalls.Load()
 	p.syncfsMu.Lock()

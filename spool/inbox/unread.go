@@ -14,25 +14,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Unread describes how well the reader of an inbox keeps up.
+// Unread describes how well the consumer of an inbox keeps up.
 type Unread struct {
 	// Files is the number of unread files, or -1 if it is unknown. It can be minutes old; see
 	// scanStep. Names that begin with a dot do not count. Oldest is the arrival time of the
 	// oldest file, or zero if there is none. Above 1000 files it comes from a sample.
 	Files  int
 	Oldest time.Time
-	// KeptUp is when a reader was last seen to remove a file within ReaderTime. It is zero if that
-	// never happened, as in an archive or an inbox that is read once a day.
+	// KeptUp is when a consumer was last seen to remove a file within ReaderTime. It is zero if
+	// that never happened, as in an archive or an inbox that is read once a day.
 	KeptUp time.Time
 	// Last is when the last file was published. Before the first file, it is when the ledger was
 	// created.
 	Last time.Time
 }
 
-// ReaderTime is how long files may wait for a reader that keeps up.
+// ReaderTime is how long files may wait for a consumer that keeps up.
 const ReaderTime = time.Hour
 
-// Behind reports whether a reader that used to keep up has fallen behind.
+// Behind reports whether a consumer that used to keep up has fallen behind.
 func (u Unread) Behind(now time.Time) bool {
 	return u.Files > 0 && !u.KeptUp.IsZero() && now.Sub(u.KeptUp) >= ReaderTime && now.Sub(u.Oldest) >= ReaderTime
 }
@@ -42,12 +42,12 @@ const (
 	scanStepTime = 25 * time.Millisecond
 	// scanBatchNames is the number of directory entries read at a time.
 	scanBatchNames = 500
-	// sampleFiles controls sampling. The scan stats each of the first sampleFiles files, every
-	// second file of the next sampleFiles, and so on. A stat costs more than reading a name, and
-	// fills the kernel's caches.
+	// sampleFiles limits the stat calls with which a scan looks for the oldest file. The scan stats
+	// each of the first 1000 files, every second file of the next 1000, every third of the next
+	// 1000, and so on. A stat costs more than reading a name, and fills the kernel's caches.
 	sampleFiles = 1000
 	// quietTime is how long a directory must be unchanged before its modification time is trusted.
-	// A change within one tick of the file system's clock is invisible.
+	// A second change within the same tick of the file system's clock would not change that time.
 	quietTime = 2 * time.Second
 )
 
@@ -76,10 +76,10 @@ func (o *oldestFile) update(name string, st disk.Stat) {
 // inboxScan is one complete scan of an inbox.
 type inboxScan struct {
 	scanResult
-	names          disk.Lister // nil between two rounds
+	names          disk.Lister // nil between two scans
 	first          bool        // there is no earlier result
 	changed        time.Time   // the directory's modification time at the start of the scan
-	quiet          bool        // changed was more than quietTime old at that point
+	quiet          bool        // that modification time was more than quietTime old
 	published      int64       // total of published files at the start of the scan
 	newlyPublished int64       // files published since the start of the previous scan
 }
@@ -107,7 +107,8 @@ func (in *Inbox) scanStep() {
 }
 
 // beginScan starts a scan unless the directory is unchanged. It first checks whether the oldest
-// file of the previous scan still exists.
+// file of the previous scan still exists. If that file was removed within ReaderTime of its
+// arrival, the consumer is keeping up.
 func (in *Inbox) beginScan() error {
 	st, err := in.dirs.root.Self()
 	if err != nil {
@@ -155,7 +156,7 @@ func (in *Inbox) readNames() error {
 			continue
 		}
 		if r.files%(1+r.files/sampleFiles) == 0 {
-			if st, err := in.dirs.root.Stat(e.Name); err == nil { // otherwise the reader has removed it
+			if st, err := in.dirs.root.Stat(e.Name); err == nil { // otherwise the consumer has removed it
 				r.oldest.update(e.Name, st)
 			}
 		}
@@ -166,7 +167,7 @@ func (in *Inbox) readNames() error {
 	}
 	if r.files == 0 {
 		r.oldest = oldestFile{}
-		if r.newlyPublished > 0 { // the reader has removed all new files
+		if r.newlyPublished > 0 { // the consumer has removed all new files
 			in.counts.keptUp.Store(time.Now().Unix())
 		}
 	}
@@ -196,13 +197,13 @@ func (u *unread) report() Unread {
 }
 
 // encodeTimes encodes the times for the ledger: last (8) | keptUp (8). They are stored so that,
-// after a restart, the inbox still detects that its reader has stopped taking files.
+// after a restart, the inbox still detects that its consumer has stopped taking files.
 func (u *unread) encodeTimes() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(u.last.Load())), uint64(u.keptUp.Load()))
 }
 
-// loadTimes loads the times from the ledger unless they are already set. Ledgers of older versions
-// have none.
+// loadTimes loads the times from the ledger unless they are already set. A ledger that version
+// 0.2.0 wrote has none.
 func (u *unread) loadTimes(l *ledger, now time.Time) error {
 	if u.last.Load() != 0 {
 		return nil

@@ -24,7 +24,7 @@ func countFiles(in *Inbox) {
 	}
 }
 
-// A reader that used to keep up and has stopped is reported, even after a restart.
+// A consumer that used to keep up and has stopped is reported, even after a restart.
 func TestStoppedReaderIsReported(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
@@ -56,8 +56,8 @@ func TestStoppedReaderIsReported(t *testing.T) {
 	}
 }
 
-// A file that arrives and is removed between two scans shows that a reader keeps up. A clean-up job
-// that removes old files does not.
+// A file that arrives and is removed between two scans shows that a consumer keeps up. A clean-up
+// job that removes old files does not.
 func TestCleanupJobDoesNotCountAsAReader(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited time.Duration

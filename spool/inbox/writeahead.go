@@ -16,16 +16,20 @@ import (
 )
 
 // The row of the file in the spare is written ahead of its commit, to a separate file, with one
-// sync. That file names the ledger's last transaction, so any later transaction invalidates it.
+// sync. That file also holds the id of the ledger's last transaction. The row is valid only while
+// that id is current, so any later transaction invalidates it.
 
 const (
-	// aheadName is the write-ahead file in stage/. Older releases treat it as a test file and
-	// remove it first. That is required, because they also remove the spare, and the row would then
-	// claim that the file was published. If it really was, they publish it again.
+	// aheadName is the name of the write-ahead file in stage/. The name makes a downgrade safe.
+	// Version 0.2.0 knows nothing of the spare and removes it at startup. If the row survived that,
+	// it would claim after the next upgrade that the file was published. But 0.2.0 uses this name
+	// for its own test file, and so removes the row first. At worst, it publishes that one file a
+	// second time.
 	aheadName = "probe.new"
 	// aheadBytes is the size of the file. Every row fits, so a write changes exactly one block.
 	aheadBytes = 4 << 10
-	// aheadVersion is the format version. Version 1 had no spare and is read the same way.
+	// aheadVersion is the format version. Format 1, which no release wrote, has the same layout and
+	// is still read.
 	aheadVersion = 2
 )
 
@@ -46,22 +50,24 @@ func (in *Inbox) writeAhead(r row) error {
 }
 
 // confirmLedger makes the ledger durable before files are removed based on its content. It commits
-// the write-ahead row if that is valid. It also commits if there is no such row: after a kill or a
-// failed sync the last commit may exist only in memory, and repeating a failed sync does not help.
-// If there is no space for an empty commit, it falls back to a sync.
+// the write-ahead row if that is valid. If there is no such row, it commits an empty transaction.
+// After a kill or a failed sync, the last commit may exist only in the page cache. A new commit is
+// needed because a sync after a failed sync reports success without writing the lost pages. If
+// there is no space for an empty commit, it falls back to a sync.
 func (in *Inbox) confirmLedger() error {
 	l := in.ledger.Load()
 	rows, err := l.rowsAhead(in.dirs.relay)
 	if err != nil {
 		return err
 	}
-	for _, r := range rows { // the rename may not be durable yet, and the ledger does not track the spare
+	for _, r := range rows { // sync the rename first: recovery cannot repeat a rename from the spare
 		in.dirs.root.Doubt(r.publishedAs)
 		if err := in.dirs.root.Sync(); err != nil {
 			return err
 		}
 	}
-	// The write has no time, so no rows expire. Expiring rows would need space.
+	// ledgerWrite.now is left zero, so that no rows expire. Deleting rows needs free space in
+	// bbolt.
 	if _, err = l.write(ledgerWrite{prepare: rows}); disk.IsFull(err) && len(rows) == 0 {
 		return l.db.Sync()
 	}

@@ -42,7 +42,8 @@ func TestFileReadBeforeItsCommitIsNotRepublished(t *testing.T) {
 	})
 }
 
-// Version 1 had no spare, and named the stage file after the item key.
+// Format 1 of the write-ahead file was used without a spare: the content was in an ordinary stage
+// file, named after the item key.
 func TestWriteAheadRowOfVersion1IsRead(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		head, err := in.ledger.Load().aheadHeader()
