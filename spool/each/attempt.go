@@ -47,7 +47,7 @@ type decision int
 
 const (
 	isDone        decision = iota
-	isRejected             // exit code 65: a dead letter at once
+	isRejected             // exit code 65: the file becomes a dead letter at once
 	hasFailed              // uses up an attempt
 	isTempFailure          // exit code 75: uses up no attempt
 	isBlocked              // uses up no attempt; other files would fail too, so all wait
@@ -68,8 +68,8 @@ func classify(e commandResult) decision {
 	return hasFailed
 }
 
-// attempt runs the command for a file and then moves or removes the file. A failure after ctx has
-// ended does not count, because the shutdown may have caused it.
+// attempt runs the command for a file and then moves or removes the file. A failure after r.ctx has
+// ended does not count as an attempt, because the shutdown may have caused it.
 func (r *runner) attempt(t *input) Result {
 	defer r.store.release(t)
 	defer time.AfterFunc(slowCommandTime, func() {
@@ -83,7 +83,10 @@ func (r *runner) attempt(t *input) Result {
 			res.Why += ": " + last
 		}
 	}
-	if e.code < 0 || e.code > 128 { // a signal, which a supervisor may have sent to this process too
+	// A supervisor that stops the service signals the command and the runner at the same time. If a
+	// signal ended the command, wait briefly for the runner's own signal, so that the attempt does
+	// not count.
+	if e.code < 0 || e.code > 128 {
 		sleep(r.ctx, r.cfg.seams.exitTimeout/10)
 	}
 	if v != isDone && v != isRejected && r.ctx.Err() != nil {
@@ -151,8 +154,9 @@ func (r *runner) runWith(t *input, out *output, log *outputLog) commandResult {
 	return e.withWriteError(stdout.failed)
 }
 
-// deliver publishes the output of a successful command. A complete output is never made again, so
-// the remaining steps are repeated until they succeed or are left to the next start.
+// deliver publishes the output of a successful command. Once the output is complete and durable,
+// the command never runs again for this input. The remaining steps are therefore retried until they
+// succeed. If the runner stops first, the next start finishes them.
 func (r *runner) deliver(t *input, out *output) (as string, err error) {
 	some, err := out.complete()
 	if err != nil || !some {
@@ -205,8 +209,9 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	})
 }
 
-// moveInput repeats move until it succeeds. If the command has removed its input, the outcome becomes
-// Gone. It returns false if the input stays in its work directory, where the next open recovers it.
+// moveInput calls the function move until it succeeds. If the command has removed its input, the
+// outcome becomes Gone. It returns false if the input stays in its work directory, where the next
+// open recovers it.
 func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool) {
 	tried := false
 	r.retryUntilDone(func() error {
@@ -230,7 +235,9 @@ func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool
 	return moved
 }
 
-// maxTempFailWaits limits the backoff of a file that uses up no attempts to about 22 minutes.
+// maxTempFailWaits is the number of backoffs after which exit code 75 no longer lengthens the
+// backoff. That code uses up no attempts, so the backoff would otherwise grow forever. The sixth
+// backoff takes about 22 minutes.
 const maxTempFailWaits = 6
 
 // nextTry returns the slot and the backoff for a file's next attempt.
@@ -241,7 +248,7 @@ func (r *runner) nextTry(t *input, v decision) (slot, time.Duration) {
 	case isTempFailure:
 		tries, waits = t.try-1, min(waits, max(t.waits, maxTempFailWaits))
 		pause = r.cfg.seams.backoff(waits)
-	case isBlocked: // all files are blocked, so this one resumes soon after the others
+	case isBlocked: // pauseAll delays all files, so this one needs only the shortest backoff
 		tries, waits = t.try-1, t.waits
 		pause = r.cfg.seams.backoff(1)
 	}

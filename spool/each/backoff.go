@@ -39,8 +39,8 @@ func slotAfter(pause time.Duration, tries, waits int) slot {
 	return slot{due: (due + step - 1) / step * step, tries: tries, waits: waits}
 }
 
-// slotPath returns the location of a file in a slot: its flat name, or for a long path the same
-// directories as during an attempt.
+// slotPath returns the location of a file within a slot. That is normally its spool.FlatName. A
+// path that is too long for that is stored as <hash>/<path>, or unchanged if it has no directories.
 func slotPath(path string) string {
 	if fitsInEntry(path) {
 		return spool.FlatName(path)
@@ -123,8 +123,8 @@ func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	}
 }
 
-// claimDue starts the next attempt of a file that is due. It returns nil if no file is due. Entries
-// that hold no input are passed to sweep.
+// claimDue starts the next attempt of a file that is due. It returns nil if no file is due. It
+// calls the function sweep to clear entries that hold no input.
 func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.Dir, name string) error) (*input, error) {
 	for {
 		if len(l.entries) == 0 {
@@ -154,13 +154,13 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, sweep func(parent disk.
 	}
 }
 
-// resolve returns the location and the inbox path of the input in an entry of the open slot. It
-// sweeps an entry without an input and returns fs.ErrNotExist.
+// resolve returns the location and the inbox path of the input in an entry of the open slot. If the
+// entry holds no input, resolve passes it to the function sweep and returns fs.ErrNotExist.
 func (l *backoffQueue) resolve(e disk.Entry, sweep func(parent disk.Dir, name string) error) (name, path string, err error) {
 	if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
 		return e.Name, path, nil
 	}
-	l.mu.Lock() // move creates the directories before it adds the file
+	l.mu.Lock() // waits for backoffQueue.move, whose new directories are empty at first
 	defer l.mu.Unlock()
 	if e.Type.IsDir() {
 		if path, err = findInput(l.open, e.Name); path != "" || err != nil && !disk.IsNotPermitted(err) {
@@ -214,7 +214,8 @@ func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 	}
 }
 
-// clockWentBack reports whether a slot is due so late that the clock must have been set back since.
+// clockWentBack reports whether a slot is due so far in the future that the clock must have been
+// set back after the slot was created.
 func clockWentBack(s slot, now time.Time) bool {
 	return s.due-now.Unix() > 2*int64(backoffFor(s.waits)/time.Second)
 }

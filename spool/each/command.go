@@ -160,7 +160,7 @@ func (r *runner) execute(cmd *exec.Cmd, stdout, stderr io.Writer) error {
 // the writers of both streams.
 type outputLog struct {
 	mu          sync.Mutex
-	first, last []byte // last holds up to twice keptBytes
+	first, last []byte // the beginning and the end; the latter holds up to twice keptBytes
 	omitted     int64  // bytes omitted between first and last
 	stderrEnd   []byte // the end of the standard error
 }
@@ -212,7 +212,7 @@ func (t *outputLog) lastLine() string {
 	return strings.ToValidUTF8(line[strings.LastIndexByte(line, '\n')+1:], "?")
 }
 
-// streamWriter records one output stream of a command in a tail and forwards it.
+// streamWriter records one output stream of a command in an outputLog and forwards it.
 type streamWriter struct {
 	log      *outputLog
 	to       io.Writer // may be nil

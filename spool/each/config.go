@@ -149,8 +149,8 @@ func (c Config) resolve() (Config, error) {
 // have to close the output.
 const exitTimeout = 5 * time.Second
 
-// backoffFor returns the backoff with the given number. It grows from 16 s to hours, following
-// Sidekiq's schedule.
+// backoffFor returns the length of a file's n-th backoff, where n is the argument and starts at 1.
+// It grows from 16 s to hours, following the retry schedule of the job queue Sidekiq.
 func backoffFor(waits int) time.Duration {
 	return time.Duration(math.Pow(float64(waits), 4)+15) * time.Second
 }

@@ -61,8 +61,9 @@ const (
 	maxReasonBytes = 1 << 16 // exceeds the size of any reason as JSON
 )
 
-// setAside turns an input into a dead letter and stores what its command printed. The reason is
-// durable first. A crash can leave a reason without a file, which removeOrphanedSidecars removes.
+// setAside turns an input into a dead letter and stores what its command printed. The reason file
+// is made durable before the input is moved. A crash can therefore leave a reason without a file,
+// which removeOrphanedSidecars removes.
 func (s *store) setAside(t *input, why Why, printed string) error {
 	why.At = time.Now().UTC()
 	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
@@ -99,8 +100,9 @@ func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
 	return errors.Join(disk.RemoveIfThere(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfThere(dead, sidecarName(id, outputInfix, name)))
 }
 
-// Aside gives access to the dead letters of an inbox. The zero value has none. It keeps nothing open,
-// so it follows a recreated directory. It is safe for concurrent use, also while Run is active.
+// Aside gives access to the dead letters of an inbox. The zero value has no dead letters. An Aside
+// opens the directories anew for each call, so it keeps working if the inbox is recreated. It is
+// safe for concurrent use, also while Run is active.
 type Aside struct {
 	Inbox string // the path of the inbox
 }
@@ -223,7 +225,8 @@ func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool
 	return errors.Join(append(failed, err)...)
 }
 
-// commitRemovals makes a change durable and then removes the reasons.
+// commitRemovals makes it durable that the given dead letters were retried or removed. It then
+// removes their reason and output files.
 func (a Aside) commitRemovals(gone []Dead) error {
 	d, err := a.open()
 	if err != nil {
@@ -265,9 +268,11 @@ func sidecarOwner(entry string) string {
 	return ""
 }
 
-// renameFree moves a file to name without replacing anything, and stores the name that it used in
-// as. If the name is taken, it adds a number. If a non-directory is in the way, the top directory
-// gets the number. If the path is too long for a number, the file loses its directories.
+// renameFree moves the file source to the path name without replacing anything. It stores the path
+// that it finally used in *as, unless that pointer is nil. If the path is taken, it adds a number
+// to the file name. If one of the path's directories exists as something else, it adds the number
+// to the first directory instead. If the numbered path would be too long, it uses the file name
+// without directories.
 func renameFree(from disk.Dir, source string, to *disk.Tree, name string, as *string) error {
 	free := name
 	for n := 2; ; n++ {

@@ -11,6 +11,10 @@
 //
 // The package does not use a node or the network, and does not interpret file contents.
 //
+// The runner is the process that calls Run, and the journal is its directory .relay/each. An input
+// is a file that the runner has taken from the inbox. Leftovers are files that a command has
+// created beside its input.
+//
 // # On disk
 //
 //	<inbox>/.relay/each/
@@ -37,12 +41,13 @@
 //   - In dead/, <name> is <hash>, and the reason holds the path.
 //   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path holds the path.
 //
-// Format version 1 stored a running attempt as try/<n>/<name>. Run moves such files into work
-// directories and raises the version. The readers accept both versions and change neither.
+// Format version 1, which bucket-relay 0.3.0 wrote, stored a running attempt as try/<n>/<name>. Run
+// moves such files into work directories and raises the version. Aside, Watch and Find accept both
+// format versions and never convert the journal.
 //
 // # An attempt
 //
-// The steps in brackets apply only to an output:
+// The steps in brackets apply only if the command's output is published in an outbox:
 //
 //	1 rename the file into try/<n>, sync   [4 sync .part, rename it to .whole, sync]
 //	2 start the command                     5 remove the input [sync]
@@ -50,5 +55,6 @@
 //	                                        7 remove the work directory, or move it to leftovers/
 //
 // At start, Run removes each .part and completes steps 5 to 7 for each .whole. It then kills the
-// surviving processes of the other attempts in try/ and schedules their files again. Those attempts count.
+// surviving processes of the other attempts in try/ and schedules their files again. The
+// interrupted attempts count toward [Config.Tries].
 package each

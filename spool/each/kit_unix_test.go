@@ -103,7 +103,7 @@ func (w *fixture) start() (stop func() error) {
 	go func() {
 		err := Run(ctx, w.t.Context(), w.cfg)
 		// Restart as a supervisor would. The disk may fail, and a process that another test forks
-		// holds the lock briefly too.
+		// inherits the lock until it calls exec.
 		for err != nil && ctx.Err() == nil {
 			err = Run(ctx, w.t.Context(), w.cfg)
 		}

@@ -108,7 +108,7 @@ func (o *output) complete() (bool, error) {
 	if err == nil {
 		err = o.stage.Sync()
 	}
-	if err != nil { // the output is recreated, because a sync after a failed sync proves nothing
+	if err != nil { // the command must run again: a second sync could succeed despite lost data
 		return false, errors.Join(err, disk.RemoveIfThere(o.stage, o.name+partSuffix), disk.RemoveIfThere(o.stage, o.name+wholeSuffix))
 	}
 	return true, nil

@@ -46,8 +46,9 @@ func (p *pipe) Write(b []byte) (int, error) {
 }
 
 // finish waits for the end of the stream after the command has exited. It returns false if another
-// process keeps the pipe open for longer than timeout. Time spent waiting for the destination
-// does not count while the data can still be the command's own.
+// process keeps the pipe open for longer than timeout. Time spent in a write to a slow destination
+// does not count toward the timeout, so that none of the command's output is lost. That exception
+// ends after maxPipeBytes, because any further data must come from another process.
 func (p *pipe) finish(timeout time.Duration) bool {
 	const samples = 50
 	_ = p.w.Close() // nothing was written through this descriptor

@@ -14,7 +14,8 @@ import (
 // errInUse is returned while a process of an attempt holds the lock on the work directory.
 var errInUse = errors.New("the work directory is in use")
 
-// children tracks the running commands, so that the reaper can distinguish them from orphans.
+// children tracks the running commands, so that the reaper (reapLoop) can distinguish them from
+// orphaned processes.
 type children struct {
 	starting sync.RWMutex  // read-locked from fork to registration; the reaper locks it for writing
 	commands sync.Map      // process IDs
@@ -58,7 +59,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.exitTimeout/5) {
 		found := killMarked(r.marker(try, name))
-		lock, err := lockWork(work) // any other error means that the command removed the directory
+		lock, err := lockWork(work) // an error other than errInUse means that the command removed it
 		if lock != nil {
 			_ = lock.Close() // nothing was written
 		}

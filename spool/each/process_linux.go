@@ -40,7 +40,8 @@ func killMarked(variable string) (found bool) {
 	return found
 }
 
-// reapLoop reaps the orphans that the kernel assigns to process 1, until ctx ends.
+// reapLoop reaps orphaned processes until ctx ends. It is needed when this program is process 1, as
+// in a container, because the kernel then makes it the parent of all orphans.
 func (c *children) reapLoop(ctx context.Context) {
 	exited := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
@@ -57,8 +58,9 @@ func (c *children) reapLoop(ctx context.Context) {
 	}
 }
 
-// reapOne reaps one orphan and reports whether there was one. It leaves a command to exec.Cmd.Wait,
-// which needs its exit status. Orphans behind that command are reaped once c.waited signals.
+// reapOne reaps one orphan and reports whether there was one. It does not reap a command, because
+// exec.Cmd.Wait needs the exit status. waitid keeps reporting that command until Wait has reaped
+// it, so other orphans have to wait until c.waited signals.
 func (c *children) reapOne() bool {
 	c.starting.Lock()
 	defer c.starting.Unlock()

@@ -65,7 +65,8 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if !e.Type.IsDir() {
 		return r.reportLeftovers(r.store.sweep(d, e.Name))
 	}
-	// The search for the input comes second: a surviving process could still remove it.
+	// End the attempt's processes before looking for the input, because one of them could still
+	// remove it.
 	if !r.endProcesses(d, n, e.Name) {
 		return fmt.Errorf("a process of an interrupted attempt is still using %s/%s", d.Path(), e.Name)
 	}

@@ -17,12 +17,13 @@ import (
 
 const (
 	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
-	// that had no event.
+	// that the file system watcher did not report.
 	checkInterval = 5 * time.Second
 	// maxPause is the longest pause while all files are blocked.
 	maxPause = time.Minute
-	// staleBlockerPauses is how long an idle runner keeps its blocker after a pause, in units of
-	// the first pause: two minutes. A file that was still blocked would have failed again by then.
+	// staleBlockerPauses determines when a runner without work stops reporting the Blocker of its
+	// last pause. It is a multiple of seams.firstPause, and amounts to two minutes after the pause
+	// ends. If the cause persisted, the retry of a file would have failed by then.
 	staleBlockerPauses = 120
 	// maxFoundFiles is the number of ready files that are buffered in memory. The oldest is processed
 	// first.
@@ -55,8 +56,9 @@ type runner struct {
 }
 
 // Run runs the command for each file of the inbox until ctx ends. It then takes no more files and
-// waits for the running commands. It terminates them when kill ends or after cfg.Grace. An attempt
-// that fails after ctx has ended does not count. As process 1, Run also reaps orphaned processes.
+// waits for the running commands. It terminates them after cfg.Grace, or earlier if the context
+// kill ends. An attempt that fails after ctx has ended does not count. As process 1, Run also reaps
+// orphaned processes.
 //
 // Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
 // the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.Complain.
@@ -184,8 +186,9 @@ func (r *runner) record(res Result) {
 	}
 }
 
-// pauseAll stops taking files for a pause that doubles each time. It reports each cause once.
-// why may quote the command's output, so the node gets only b.
+// pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
+// error may quote the command's output, so it goes only to cfg.Complain. The node sees only the
+// Blocker.
 func (r *runner) pauseAll(why error, b Blocker) {
 	r.status.set(&r.blocker, b)
 	if r.pause == 0 {
@@ -299,8 +302,8 @@ func (r *runner) find() error {
 	return nil
 }
 
-// checkInbox verifies that the inbox is still at its path, requests a scan, and reports rejected
-// files and fallbacks.
+// checkInbox verifies that the inbox is still at its path, requests a scan, and reports the files
+// that the finder skips and the features, such as watching, that are unavailable to it.
 func (r *runner) checkInbox() error {
 	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
 		return err

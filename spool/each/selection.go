@@ -11,8 +11,9 @@ import (
 // do not read the other dead letters.
 type Selection struct {
 	Aside Aside
-	// Select decides by the directory entry. name is "" if the entry may hold a hash instead of
-	// the name. A nil function selects all dead letters.
+	// Select reports whether a dead letter belongs to the subset. It gets only what the directory
+	// entry reveals. The entry of a long path holds a hash instead of the name, so name is "" for
+	// any entry that looks like such a hash. A nil function selects all dead letters.
 	Select func(id spool.ID, name string) bool
 }
 
@@ -21,17 +22,17 @@ func (s Selection) Each(ctx context.Context, visit func(Dead) error) error {
 	return s.Aside.walk(ctx, s, func(_ asideDirs, one Dead) error { return visit(one) })
 }
 
-// Retry returns the selected dead letters that match to the inbox.
+// Retry moves the selected dead letters back to the inbox if match returns true for them.
 func (s Selection) Retry(ctx context.Context, match func(Dead) bool) error {
 	return s.Aside.change(ctx, s, match, func(d asideDirs, one Dead) error {
 		return renameFree(d.dead, one.entry(), d.root, one.Name, nil)
 	})
 }
 
-// Remove deletes the selected dead letters that match.
+// Remove deletes the selected dead letters for which match returns true.
 func (s Selection) Remove(ctx context.Context, match func(Dead) bool) error {
 	return s.Aside.change(ctx, s, match, func(d asideDirs, one Dead) error {
-		return removeTree(d.dead, one.entry()) // format version 1 also set directories aside
+		return removeTree(d.dead, one.entry()) // in format version 1, a dead letter can be a directory
 	})
 }
 

@@ -61,8 +61,9 @@ func (s *status) reset() {
 	_ = s.writeLocked() // no attempt runs yet; set tries again and reports the error
 }
 
-// set stores b in a variable of the caller, which must set it to the zero value when the cause is
-// gone. It writes the file only after a change.
+// set activates, changes or clears one blocker. Each caller owns a Blocker variable and passes its
+// address as current, and set assigns b to it. When the cause is gone, the caller must call set
+// again with the zero Blocker. set writes the status file only after a change.
 func (s *status) set(current *Blocker, b Blocker) {
 	if *current == b {
 		return
@@ -80,7 +81,8 @@ func (s *status) set(current *Blocker, b Blocker) {
 	}
 }
 
-// writeLocked overwrites the status file in place. It needs no sync: the content ends with the process.
+// writeLocked overwrites the status file in place. It needs no sync, because the content is ignored
+// once this process has ended.
 func (s *status) writeLocked() error {
 	text := bytes.Repeat([]byte("\n"), statusBytes)
 	if len(s.active) > 0 {

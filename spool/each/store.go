@@ -31,7 +31,8 @@ const (
 	leftoversDir = "leftovers"
 )
 
-// The id file starts with the format version. Version 2 added work directories and long names.
+// The id file starts with the format version. bucket-relay 0.3.0 wrote format version 1. Format
+// version 2 added work directories and long names.
 const (
 	idMagic   = "bucket-relay each 2 "
 	idMagicV1 = "bucket-relay each 1 "
@@ -61,7 +62,7 @@ type attemptKey struct {
 	path string
 }
 
-// input is an input whose command is running or about to start.
+// input is a file that was taken from the inbox and whose command is running or about to start.
 type input struct {
 	path  string     // the path that the file had in the inbox
 	try   int        // the number of the attempt, starting at 1
@@ -127,8 +128,8 @@ func lock(path string) (f *os.File, err error) {
 	return f, err
 }
 
-// openRelay opens the node's .relay directory. It creates the directory only for the owner of the
-// inbox, because the node could not use another user's directory.
+// openRelay opens the node's .relay directory. It creates a missing one only if this process runs
+// as the owner of the inbox, because the node could not use a directory that another user created.
 func openRelay(root disk.Dir) (disk.Dir, error) {
 	relay, err := root.Sub(relayDir, false)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -166,8 +167,9 @@ func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 	return id, false, fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), idFile, text)
 }
 
-// claimID returns the ID of a locked journal, creating it if necessary. It raises the format version
-// before any work directory exists, because an older program would mistake one for an input.
+// claimID returns the ID of a locked journal, creating it if necessary. It raises the format
+// version before any work directory exists, because bucket-relay 0.3.0 would mistake a work
+// directory for an input. That version refuses a journal with a higher format version.
 func claimID(each disk.Dir) (spool.SpoolID, error) {
 	id, current, err := readID(each)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -218,9 +220,10 @@ func (s *store) attemptDir(n int) (*disk.Tree, error) {
 	return s.tries[n], nil
 }
 
-// claim moves the file name, whose inbox path is path, into a new work directory. The move is durable
-// after a Sync of the result's dir. It returns fs.ErrNotExist if the file is gone, and fs.ErrExist
-// while another file with the same path has an attempt with the same number.
+// claim moves a file into a new work directory. The arguments from and name locate the file now,
+// and path is the path that it had in the inbox. The move is durable after a Sync of the returned
+// input's dir. It returns fs.ErrNotExist if the file is gone, and fs.ErrExist while another file
+// with the same path has an attempt with the same number.
 func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input, error) {
 	d, err := s.attemptDir(try)
 	if err != nil {

@@ -50,7 +50,7 @@ func (w *Watch) Look() (c Counts, err error) {
 		}); err != nil {
 			return c, err
 		}
-		if w.seen = now; time.Since(now.MTime) < time.Second { // another change may get the same time
+		if w.seen = now; time.Since(now.MTime) < time.Second { // a further change might not alter MTime
 			w.seen = disk.Stat{}
 		}
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // workName returns the name of the work directory for the file with the given inbox path. The name
-// is a hash of the path, which distinguishes the input from files that a command creates beside it.
+// is a hash of the path. Recovery can thus tell the input from files that a command created beside
+// it: only the input's path has that hash.
 func workName(path string) string {
 	sum := sha256.Sum256([]byte(path))
 	return hex.EncodeToString(sum[:16])
@@ -142,8 +143,9 @@ func (t *input) removeInputDurably() error {
 	return t.dir.Sync()
 }
 
-// discard removes the work directory of an input that is stored elsewhere now. The command can
-// create its other files again. A directory that cannot be removed is kept, as by sweep.
+// discard removes a work directory after its input has been moved elsewhere. Any leftovers are
+// deleted too, because the command can create them again from the input. If the directory cannot be
+// removed, discard passes it to sweep and returns sweep's result.
 func (s *store) discard(t *input) (kept string, err error) {
 	name := workName(t.path)
 	if err := removeTree(t.dir, name); err == nil {
@@ -180,7 +182,8 @@ func isWorkName(name string) bool {
 	return err == nil && len(sum) == 16
 }
 
-// moveToLeftovers moves an entry to a new directory in leftovers/. A work directory becomes that directory.
+// moveToLeftovers moves an entry to a new directory in leftovers/. If the entry is a work
+// directory, it is itself renamed to leftovers/<time>.
 func (s *store) moveToLeftovers(parent disk.Dir, name string, isWork bool) (kept string, err error) {
 	dir, err := durableSub(s.each, leftoversDir) // opened each time: the operator may remove it
 	if err != nil {

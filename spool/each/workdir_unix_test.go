@@ -120,7 +120,7 @@ func TestCrashKeepsTheOnlyCopy(t *testing.T) {
 	}
 }
 
-// longPath has the maximum length, and so has its base name.
+// longPath has the maximum length of a path, and its base name has the maximum length of a name.
 var longPath = strings.Repeat(strings.Repeat("%", 191)+"/", 4)[:767] + "x/" + strings.Repeat("語", 85)
 
 // Each name passes through a backoff, a dead letter, a retry and the outbox. The path in {} ends
@@ -195,7 +195,7 @@ func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 	})
 }
 
-// Release 26495c1 wrote testdata/v1 and was killed with SIGKILL. It has two running attempts, two
+// Version 0.3.0 wrote testdata/v1 and was killed with SIGKILL. It has two running attempts, two
 // files in backoff, two dead letters, a complete output, and leftovers of a command in try/1.
 func TestFormatVersion1Opens(t *testing.T) {
 	w := newFixture(t, "cat")
