@@ -11,9 +11,10 @@ import (
 
 // Arrival describes an item before its content is received.
 type Arrival struct {
-	// Key is the idempotency key: an item's id, or any 1–128 printable ASCII characters. The latter
-	// are remembered for 24 hours after the item is published. If Key is empty, every arrival is a
-	// new item. Key may have a scope; see [ScopedKey].
+	// Key is the idempotency key. It is either the [ID] that an outbox gave the item, or any other
+	// text of 1–128 printable ASCII characters. An inbox remembers an ID until the item is settled,
+	// and any other key for 24 hours after the item is published. If Key is empty, every arrival is
+	// a new item. Key may be prefixed with the identity of the sender; see [ScopedKey].
 	Key string
 	// Name is the name to publish under. It must pass CheckName, or CheckPath if the inbox accepts
 	// subdirectories.
@@ -24,7 +25,8 @@ type Arrival struct {
 	Digest *Digest
 	// MTime is the modification time of the published file. Zero means the current time.
 	MTime time.Time
-	// Hops is stored in an extended attribute of the file, if the file system supports that.
+	// Hops lists the ids of the nodes that the file has passed through, separated by commas. It is
+	// stored in an extended attribute of the file, if the file system supports that.
 	Hops string
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].
@@ -52,13 +54,14 @@ type Staging interface {
 	// Publish makes the file visible under its name. It returns the receipt once the content, the
 	// name and the ledger row are on stable storage.
 	//
-	// Publish waits for its group even if the sender has disconnected, so a client that closes the
-	// connection early has still delivered its file.
+	// The inbox publishes concurrent files together, and Publish waits for that to finish. It
+	// cannot be canceled, so the file is published even if the sender has closed the connection.
 	//
 	// After ErrShort, ErrFull and ErrUnavailable, the received bytes are kept as by Keep. After
-	// ErrDigest, ErrTooLarge, ErrNameTaken and ErrIO, they are dropped. *OffsetError replaces
-	// ErrDigest for a resumed upload, where the kept bytes may be the cause; the sender restarts at
-	// 0. See also [ErrInDoubt].
+	// ErrDigest, ErrTooLarge, ErrNameTaken and ErrIO, they are dropped. If a resumed upload has the
+	// wrong digest, the bytes kept from the earlier upload may be at fault. The error is then an
+	// *OffsetError instead of ErrDigest, and the sender restarts at offset 0. See also
+	// [ErrInDoubt].
 	Publish() (Receipt, error)
 	// Keep keeps the received bytes for a Resume if there are enough of them and the item is not
 	// settled. Otherwise it drops them. A nil error means that any kept bytes are on stable
@@ -85,11 +88,12 @@ type Receipt struct {
 	// Size is in bytes.
 	Size   int64  `json:"size"`
 	SHA256 Digest `json:"sha256,omitzero"`
-	// Collector identifies the collector, and Durability states its guarantee. The inbox leaves
-	// both empty.
+	// Collector identifies the collector, and Durability states what the collector guarantees about
+	// the stored file. The inbox leaves both empty for its caller to fill in.
 	Collector  string `json:"collector"`
 	Durability string `json:"durability"`
-	// Settled reports that the sender has already settled the item. Only its id is still known.
+	// Settled reports that the sender had already declared the item settled. The inbox has
+	// therefore dropped its record of the item, and knows only the id.
 	Settled bool `json:"settled,omitempty"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.
 	Duplicate bool `json:"-"`
@@ -105,7 +109,8 @@ type Progress struct {
 	Offset, Size int64
 	// Receipt is set when the item was published.
 	Receipt *Receipt
-	// Settled is set when the item is settled and only a watermark remains.
+	// Settled is set when a watermark ([Mark]) covers the item, so that the inbox no longer has its
+	// receipt.
 	Settled bool
 }
 

@@ -10,7 +10,10 @@
 //	spool/disk    file system access for both
 //	spool/bucket  writes entries into an outbox, one file per time slice
 //
-// An id consists of the UUID of the outbox, the random 64-bit epoch of one run, and a sequence
-// number (seq) that increases within the epoch. Its text form is
+// An item is a file together with its id and metadata. The id consists of the UUID of the outbox,
+// an epoch and a sequence number (seq). The epoch is a random 64-bit number that is chosen each
+// time the outbox is opened, and seq increases within the epoch. The text form of an id is
 // <uuid>.<epoch, 16 hex digits>.<seq, hex>.
+//
+// An item is settled when its sender has finished with it and will never send it again.
 package spool

@@ -7,7 +7,8 @@ import (
 
 // Errors of names and ids.
 var (
-	// ErrName is returned when a file name fails CheckName. It is final.
+	// ErrName is returned when a file name fails CheckName. It is final, which means that a retry
+	// would fail in the same way.
 	ErrName = errors.New("bad name")
 	// ErrNameEncoding is the ErrName of a name that is not valid UTF-8.
 	ErrNameEncoding = fmt.Errorf("%w: not valid UTF-8", ErrName)
@@ -49,7 +50,7 @@ var (
 	// directory under ConflictReplace. It is final.
 	ErrNameTaken = errors.New("name is taken")
 	// ErrNewer is returned under ConflictReplace when the existing file is a newer version from the
-	// same outbox. It is final, and wraps ErrNameTaken.
+	// same outbox. It is final and wraps ErrNameTaken.
 	ErrNewer = fmt.Errorf("%w by a newer file from the same outbox", ErrNameTaken)
 	// ErrShort is returned when fewer bytes arrived than were announced. They are kept as by Keep.
 	ErrShort = errors.New("body is shorter than announced")
@@ -61,8 +62,9 @@ var (
 	// reason. The inbox tries to recover automatically.
 	ErrUnavailable = errors.New("inbox is unavailable")
 	// ErrInDoubt is returned when a disk error leaves it unknown whether the item is published. It
-	// may still be published, even after a restart. The caller must not report a rejection. The
-	// sender retries with the same inbox.
+	// may still be published, even after a restart. The caller must not report a rejection, because
+	// the sender might then deliver a second copy to another collector. The sender must retry with
+	// the same inbox.
 	ErrInDoubt = errors.New("cannot determine whether the file was published")
 	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")

@@ -54,8 +54,8 @@ func ParseSpoolID(s string) (SpoolID, error) {
 }
 
 // ID permanently identifies one claim, and therefore one item. It consists of the outbox, the
-// random epoch chosen when that outbox was opened, and a sequence number that starts at 1 in each
-// epoch.
+// random epoch chosen when that outbox was opened, and a sequence number that increases within the
+// epoch and is never 0. The outbox derives the sequence number from the time of the claim.
 //
 // The text form is <spool uuid>.<epoch, 16 hex digits>.<seq, hex>.
 type ID struct {
@@ -107,7 +107,8 @@ func CutFileName(s string) (epoch, seq uint64, name string, ok bool) {
 }
 
 var (
-	// No path component begins with a dot, so "%." cannot be mistaken for an encoded slash.
+	// A slash is encoded as "%", and a percent sign as "%.". The two cannot be confused: no path
+	// component begins with a dot, so an encoded slash is never followed by one.
 	slashToPercent = strings.NewReplacer("%", "%.", "/", "%")
 	percentToSlash = strings.NewReplacer("%.", "%", "%", "/")
 )

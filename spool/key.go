@@ -5,12 +5,13 @@ import "strings"
 // scopeSeparator cannot occur in an idempotency key, which is printable ASCII.
 const scopeSeparator = "\x00"
 
-// ScopedKey returns the form of an idempotency key that an inbox keeps apart from the equal keys of
-// other scopes. The scope names the sender, for example by the id of its token. The key is returned
-// unchanged if either argument is empty.
+// ScopedKey combines an idempotency key with a scope, so that an inbox can distinguish equal keys
+// from different senders. The scope is any text that identifies the sender, for example the id of
+// its token. It is unrelated to the permissions of a token, which are also called scopes. The
+// idempotency key is returned unchanged if either argument is empty.
 //
-// An inbox ignores the scope of an item's [ID]. Ids are unique by themselves, and an uploader must
-// be recognized after its token was replaced.
+// If the idempotency key is an item's [ID], an inbox ignores the scope. Ids are already unique, and
+// a retry must be recognized even if the uploader's token was replaced in between.
 func ScopedKey(scope, key string) string {
 	if scope == "" || key == "" {
 		return key

@@ -65,9 +65,10 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// IsBasicName reports whether every release accepts a name or path that passes CheckPath.
-// Older releases reject direction marks and names of more than 200 bytes. For them, a
-// percent sign in a path counts as two bytes.
+// IsBasicName reports whether a name or path that passes CheckPath is "basic": versions 0.2.0 and
+// 0.3.0 accept its length and characters too. Those versions reject direction marks and names of
+// more than 200 bytes. In a path with directories, a percent sign counts as two bytes toward that
+// limit.
 func IsBasicName(path string) bool {
 	return basicSize(path) <= maxBasicBytes && !strings.ContainsFunc(path, isDirectionMark)
 }
@@ -106,9 +107,10 @@ const maxEndingBytes = 32
 // short suffix before all extensions, so that patterns still match: a.tar.gz becomes
 // a~2.tar.gz. In a path, only the last component changes.
 //
-// The stem is shortened as needed to keep the result within the limits of CheckPath, and
-// to keep a basic name basic. If the directories leave no space for the suffix, the result
-// fails CheckPath. Callers that pass a path must check it.
+// The part before the extensions is shortened as needed to keep the result within the limits of
+// CheckPath. If name satisfies [IsBasicName], it is shortened so that the result does too. If the
+// directories leave no space for the suffix, the result fails CheckPath. Callers that pass a path
+// must check it.
 func SuffixedName(name, suffix string) string {
 	dir, base := path.Split(name)
 	at := endingsAt(base)
