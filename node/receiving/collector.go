@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// role receives files for one cluster. It consists of an inbox and its HTTP endpoint.
+// role is one running collector: an inbox and its HTTP endpoint.
 //
 // A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
 // its files.
@@ -65,8 +65,8 @@ func (r *role) endpoint() transfer.Inbox {
 	return r.inbox.Load()
 }
 
-// stalledInbox rejects new uploads while the disk hangs. Each would block a thread, and its sender
-// would wait for a timeout before it tries another collector.
+// stalledInbox rejects new uploads while the disk hangs. Otherwise each upload would block a
+// thread, and its sender would wait for a timeout before it tries another collector.
 type stalledInbox struct{ *inbox.Inbox }
 
 var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, volume.ErrStalled)

@@ -31,7 +31,8 @@ func (l *eachWatcher) refresh() {
 	l.status.Store(&EachStatus{counts, err})
 }
 
-// issues returns the issues of `bucket-relay each` in the inbox at path. The inbox still receives files.
+// issues returns the issues of `bucket-relay each` in the inbox at path. None of them stops the
+// inbox from receiving files.
 func (s EachStatus) issues(subject health.Subject, path string) (all []health.Issue) {
 	add := func(cause string, files int, reason, remedy string) {
 		all = append(all, subject.Issue(cause, spool.Stuck(reason, remedy)).Affecting(files, time.Time{}))

@@ -78,7 +78,8 @@ func TestHungInboxDoesNotDelayTheChecksOfOthers(t *testing.T) {
 	})
 }
 
-// The records of an older version may give two inboxes the same id. The configuration then decides.
+// Before version 0.3.0, a node could record the same collector id for two inboxes. The inbox whose
+// configuration names that id must keep it, so it is opened first.
 func TestCollectorsWithAnIDComeFirst(t *testing.T) {
 	all := []config.Collector{{Spool: "/a"}, {Spool: "/b", ID: "x"}, {Spool: "/c"}}
 	got := NamedFirst(all)

@@ -13,8 +13,8 @@ import (
 
 // checkLedger rejects an inbox that belongs to another collector of this node. The collectors of a
 // cluster receive the same files under the same ids, so a collector with another's ledger would
-// acknowledge files that it never received. A collector without a known ledger may have been
-// renamed, and is accepted.
+// acknowledge files that it never received. The exception is a collector for which no ledger is
+// recorded. It may be the recorded owner under a new id, so it is accepted.
 func (in *Inboxes) checkLedger(c config.Collector) error {
 	id, err := inbox.LedgerIDAt(c.Spool)
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
-// CloseRemoved closes the inboxes that were removed or changed. It returns the remaining inboxes, the
-// collectors that no longer have an inbox, and descriptions of the failures.
+// CloseRemoved closes the inboxes that were removed or changed. was and next are the old and the
+// new configuration. It returns the inboxes that stay open, the ids of the collectors that no
+// longer have an inbox, and descriptions of the failures.
 func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []string) {
 	for _, c := range was {
 		if slices.Contains(next, c) {
@@ -30,8 +31,8 @@ func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collecto
 	return stay, orphans, failed
 }
 
-// OpenAdded opens the new and changed inboxes. It returns them appended to current, and descriptions of
-// the failures.
+// OpenAdded opens the new and changed inboxes. Those are the entries of next that are missing from
+// current. It returns current with the opened inboxes appended, and descriptions of the failures.
 func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collector) (_ []config.Collector, failed []string) {
 	for _, c := range next {
 		if slices.ContainsFunc(current, func(one config.Collector) bool { return one.Spool == c.Spool }) {

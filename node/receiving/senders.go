@@ -20,7 +20,8 @@ type senders struct {
 	at map[string]string
 }
 
-// recording wraps allow and records the address of each authorized sender.
+// recording wraps an authorization function so that it also records the address of each authorized
+// sender.
 func (s *senders) recording(allow httpapi.Authorize) httpapi.Authorize {
 	return func(r *http.Request, right httpapi.Right, cluster string) error {
 		err := allow.Check(r, right, cluster)

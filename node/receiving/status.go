@@ -110,8 +110,9 @@ func (r *role) blockers() (all []health.Issue) {
 	return all
 }
 
-// readerIssue describes an inbox whose reader used to keep up, but has taken no file for an hour.
-// The status is waiting, because the reader may be a scheduled job. The alert RelayInboxNotRead relies on it.
+// readerIssue describes an inbox whose consumer used to keep up, but has left files unread for an
+// hour. The status is waiting instead of stuck, because the consumer may be a scheduled job. The
+// alert RelayInboxNotRead fires on that status.
 func readerIssue(subject health.Subject, path string, u inbox.Unread, now time.Time) health.Issue {
 	since := u.Oldest.UTC().Format("2006-01-02 15:04 UTC")
 	reason := fmt.Sprintf("%d files are unread, the oldest since %s", u.Files, since)
