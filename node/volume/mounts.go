@@ -15,7 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// mountTime is how long after the start a file system may still be about to be mounted.
+// mountTime is how long after the start an unmounted file system has the status waiting, because
+// the machine may still be booting. After that the status is stuck.
 const mountTime = 2 * time.Minute
 
 var errNotMounted = errors.New("is not mounted")
@@ -41,7 +42,8 @@ func OpenMounts(dataDir string) (*Mounts, error) {
 	return &Mounts{file: file, saved: saved, opened: map[string]datadir.Directory{}}, nil
 }
 
-// Record remembers that the directory at path is open. For id see datadir.Directory.
+// Record remembers that the directory at path is open. id is the id of the outbox or of the inbox's
+// ledger, and is empty for an archive.
 func (m *Mounts) Record(path, id string) {
 	mount, err := datadir.MountOf(path)
 	if err != nil {
@@ -88,7 +90,8 @@ func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error
 	return m.check(path)
 }
 
-// CheckArchive is CheckSpool for an archive, which has no id. An archive with files is accepted.
+// CheckArchive is like CheckSpool for an archive, which has no id. An archive that contains files
+// is accepted, because a bare mount point would be empty.
 func (m *Mounts) CheckArchive(path string) error {
 	if dir, err := os.Open(path); err == nil {
 		names, _ := dir.Readdirnames(1) // an unreadable archive counts as empty
@@ -107,7 +110,9 @@ func (m *Mounts) check(path string) error {
 	if now, err := datadir.MountOf(was); now == was || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	// A file system that is now mounted deeper, or that a link now leads to, replaces the old one.
+	// The recorded mount point is no longer one. That is a problem only if path has fallen back to
+	// a file system above it. Any other file system, mounted further down or reached through a
+	// symbolic link, is a deliberate replacement.
 	if now, err := datadir.MountOf(path); err == nil && !slices.Contains(parentsOf(was), now) {
 		return nil
 	}

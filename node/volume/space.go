@@ -9,7 +9,7 @@ import (
 // Space is a sample of a disk's free space. The zero value means that the space is unknown.
 type Space struct {
 	FreeBytes, SizeBytes, ReserveBytes int64
-	// Shortage describes the resource that is below its reserve, or is "" if none is.
+	// Shortage says whether free bytes or free inodes are running out. It is "" if neither is.
 	Shortage string
 }
 

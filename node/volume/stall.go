@@ -33,7 +33,7 @@ type Task struct {
 }
 
 // Run calls fn in a new goroutine and reports whether it returned within timeout. If the previous
-// function has timed out and is still running, run returns false without calling fn.
+// function has timed out and is still running, Run returns false without calling fn.
 func (t *Task) Run(timeout time.Duration, fn func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,7 +86,8 @@ func UnlessStalled(m *disk.Monitor, fn func() error) error {
 	return err
 }
 
-// CloseAll closes outboxes or inboxes concurrently, so that they share the drain timeout.
+// CloseAll closes outboxes or inboxes concurrently, so that each of them has until ctx ends to
+// finish its requests.
 func CloseAll[R interface{ Close(context.Context) error }](ctx context.Context, roles []R) error {
 	errs := make([]error, len(roles))
 	var wg sync.WaitGroup
