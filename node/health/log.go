@@ -12,8 +12,9 @@ import (
 const (
 	// pollInterval is the interval between status checks.
 	pollInterval = 5 * time.Second
-	// debounce is how long an issue must be present, or absent, before the change is logged. A
-	// starting node may not have the table yet, and a failing file is retried repeatedly.
+	// debounce is how long an issue must be present, or absent, before the change is logged. This
+	// hides brief issues, such as a starting node that has no table yet. It also hides brief gaps:
+	// the issue of a failing file disappears during each retry.
 	debounce = 10 * time.Second
 	// repeatInterval is the interval at which a lasting issue is logged again.
 	repeatInterval = time.Hour

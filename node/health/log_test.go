@@ -65,7 +65,8 @@ func TestLogIgnoresBriefIssues(t *testing.T) {
 	}
 }
 
-// A failing file has no issue during each of its retries.
+// The issue of a failing file disappears during each retry. Those gaps must not be logged as the
+// end of the issue.
 func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 	t.Parallel()
 	got := logOf(t, 50*time.Minute, func(since time.Duration) []Issue {
