@@ -67,9 +67,10 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 	return step
 }
 
-// overrides reports whether a step makes an event of the given kind redundant or false. An existing
-// dead letter has its own step, and shows that a recorded retry or removal failed. After a crash, an
-// inbox may record the same file twice.
+// overrides reports whether an existing step makes a history event of the given kind redundant or
+// false. There are two cases. After a crash, an inbox may record that it received the same file
+// twice. And a dead letter that still exists has a step of its own. That step repeats the event
+// that created the dead letter, and proves that any recorded retry or removal failed.
 func overrides(step httpapi.Step, kind history.Kind) bool {
 	if kind == history.Received {
 		return step.Step == httpapi.StepReceived
@@ -96,7 +97,7 @@ func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
 	}
 	s.Add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,
-		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // omit the output: a trace needs only the read scope
+		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // only an admin may see a command's output
 		Remedy: fmt.Sprintf(remedy, d.ID),
 	})
 }

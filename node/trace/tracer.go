@@ -44,7 +44,8 @@ type Tracer struct{ cfg Config }
 func New(cfg Config) *Tracer { return &Tracer{cfg} }
 
 // Trace returns the steps of the files with the given name or id. If name is empty, it returns the
-// latest events of all files. The first node of the result is this node, with any error.
+// latest events of all files. The first entry of the result's Nodes describes this node, and
+// includes any error of the search.
 func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
