@@ -14,7 +14,8 @@ import (
 
 // Network knows the other nodes and the table.
 type Network interface {
-	// Others returns the other nodes, and whether each of them can respond for all.
+	// Others returns the other nodes. oneIsEnough is true on a client node, which knows only its
+	// servers: any one of them can query all nodes on its behalf.
 	Others() (others []network.Other, oneIsEnough bool)
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
 }
@@ -38,7 +39,8 @@ type Config struct {
 	Network      Network
 	Reporter     Reporter
 	Tracer       Tracer
-	// AuthorizeForward decides whether the change that the request of ctx asks for may be forwarded.
+	// AuthorizeForward returns an error if a request that changes something may not be forwarded to
+	// the named node. ctx is the context of that request.
 	AuthorizeForward func(ctx context.Context, node string) error
 }
 

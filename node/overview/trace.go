@@ -66,8 +66,9 @@ func namePeers(t httpapi.Trace) {
 	}
 }
 
-// involvedNodes returns the nodes of a trace. It omits a node that cannot be queried and is known only
-// by a collector that no step mentions. A static network lists such a node for every collector.
+// involvedNodes returns the nodes of a trace. A static table names no nodes, so each of its
+// collectors yields a placeholder, "node of <collector>", that cannot be queried. A placeholder is
+// omitted unless a step mentions its collector.
 func involvedNodes(t httpapi.Trace) []httpapi.TracedNode {
 	if len(t.Steps) == 0 {
 		return t.Nodes // the file may be on any of them
