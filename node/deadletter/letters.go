@@ -18,14 +18,15 @@ type Store struct {
 	Name string // of the outbox, or of the inbox's collector
 	// Each visits the dead letters in any order, and stops at the first error.
 	Each func(context.Context, func(spool.ID, httpapi.DeadFile) error) error
-	// Retry and Remove change the dead letters for which their argument returns true.
+	// Retry and Remove call the given function for each dead letter, and retry or remove those for
+	// which it returns true.
 	Retry, Remove func(context.Context, func(httpapi.DeadFile) bool) error
 }
 
 // Source is a set of outboxes or inboxes.
 type Source interface {
-	// DeadLetters returns one Store for each of them. A Store reads only the dead letters whose
-	// directory entries pass selects.
+	// DeadLetters returns one Store for each outbox or inbox. A Store reads only the dead letters
+	// for whose directory entries the given selector returns true.
 	DeadLetters(selects outbox.DeadSelector) []Store
 }
 
@@ -51,8 +52,8 @@ func (l *Letters) Remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.Dea
 	return l.change(ctx, f, history.Removed, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Remove(ctx, match) })
 }
 
-// change calls apply for the dead letters that match a filter, in one call per spool, and
-// returns the result for each.
+// change retries or removes the dead letters that match a filter. It calls the function apply once
+// for each outbox or inbox, and returns the result for each dead letter.
 func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
 	var done httpapi.DeadChanged
 	picks, flush := recording(l.cfg.History, kind, f.Matcher())
@@ -108,8 +109,9 @@ func (l *Letters) stores(spoolName string, selects outbox.DeadSelector) (stores 
 	return slices.DeleteFunc(stores, func(s Store) bool { return spoolName != "" && spoolName != s.Name })
 }
 
-// selectorOf returns the part of a filter that needs only the directory entry. An entry without
-// a name or a queue passes the corresponding test.
+// selectorOf returns a cheap pre-filter, which applies those conditions of a filter that can be
+// checked on the directory entry alone. If an entry does not reveal the name or the queue, the
+// condition on that field counts as met.
 func selectorOf(f httpapi.DeadFilter) outbox.DeadSelector {
 	if f.IDs != nil {
 		ids := map[spool.ID]bool{}
@@ -129,8 +131,9 @@ func selectorOf(f httpapi.DeadFilter) outbox.DeadSelector {
 	}
 }
 
-// recording wraps picks so that it records a history event for each selected dead letter, before the
-// change is made. The caller must call end to flush the last events.
+// recording wraps the predicate picks. The wrapper also records a history event for each dead
+// letter that it selects, which happens before that dead letter is retried or removed. The caller
+// must call the second returned function to flush the last events.
 func recording(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile) bool) (_ func(httpapi.DeadFile) bool, end func()) {
 	var events []history.Event
 	flush := func() {

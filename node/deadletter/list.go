@@ -100,8 +100,9 @@ func (p *pageBuilder) list() httpapi.DeadList {
 	p.entries = firstEntries(p.entries, p.limit+1)
 	list, size := httpapi.DeadList{Total: p.total}, min(len(p.entries), p.limit)
 	if size > 0 && size < len(p.entries) {
-		// A file that is dead in several queues has one id. The next page would skip the rest of
-		// these entries, so they all move to the next page if that leaves any on this one.
+		// A file that is a dead letter in several queues has several entries with the same id. The
+		// next page starts after an id, so a page break among those entries would skip some. They
+		// all move to the next page, unless that would leave this page empty.
 		next := p.entries[size].id
 		size = cmp.Or(slices.IndexFunc(p.entries, func(e entry) bool { return e.id == next }), size)
 		list.More, list.Next = true, p.entries[size-1].id.String()
