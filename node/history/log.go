@@ -15,8 +15,8 @@ const (
 	maxBatches = 1 << 12
 	// gatherTime is how long the writer waits for more events after the first.
 	gatherTime = 100 * time.Millisecond
-	// retryInterval is how long the writer waits after a failure before it retries recording the missed
-	// count.
+	// retryInterval is how long the writer waits after a failed write before it tries again to
+	// record the number of dropped events.
 	retryInterval = 10 * time.Second
 	// chunk is the approximate size of each write, in bytes.
 	chunk = 64 << 10
@@ -174,8 +174,9 @@ func (l *Log) write(batch []Event) {
 	l.lines = lines
 }
 
-// put writes lines, which hold the given number of new events and a record of old dropped ones. If
-// the write fails, both are counted as missed. Only the first of consecutive failures is logged.
+// put writes encoded lines to the segments. events is the number of new events among them. old is
+// the number of events that were dropped earlier, which one of the lines records. If the write
+// fails, both numbers are added to l.missed. Only the first of consecutive failures is logged.
 func (l *Log) put(lines []byte, old, events int64) {
 	err := l.files.write(lines)
 	switch had := l.fault.Load() != nil; {

@@ -207,7 +207,7 @@ func (s *segments) total() (n int64) {
 	return n
 }
 
-// trim removes the oldest segments until extra more bytes fit within limit.
+// trim removes the oldest segments until their total size plus extra is at most limit.
 func (s *segments) trim(extra, limit int64) error {
 	total := extra + s.total()
 	s.mu.Lock()
