@@ -34,7 +34,8 @@ const (
 	//
 	//	{"version":1,"directories":{"/srv/disk/in":{"mount":"/srv/disk","id":"7c9e6679-…"}}}
 	DirectoriesFile = "directories.json"
-	// FormersFile is the Index of former outbox directories that are not empty:
+	// FormersFile is the Index of former outboxes: directories that were moved away from an
+	// outbox's path and still hold files.
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}
 	FormersFile = "former-outboxes.json"

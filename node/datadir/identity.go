@@ -37,9 +37,9 @@ var ErrDamaged = errors.New("no node id")
 // OpenIdentity reads or creates the node's identity and increments its generation.
 //
 // The new generation is durable on return, unless the disk is so full that it rejects even an
-// in-place write, as btrfs can. An existing node then starts anyway, because running it frees
-// space. An unparsable file results in ErrDamaged, because generating a new id would create a
-// different node.
+// in-place write, as btrfs can. A node that already has an id then starts anyway, because it frees
+// space by delivering files. An unparsable file results in ErrDamaged, because generating a new id
+// would create a different node.
 func OpenIdentity(dir, name string) (*Keeper, error) {
 	path := filepath.Join(dir, IdentityFile)
 	id, err := ReadIdentity(path)

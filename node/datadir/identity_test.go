@@ -60,7 +60,8 @@ func TestForgetMakesANewNode(t *testing.T) {
 	}
 }
 
-// The network may already have removed the old id.
+// A node that was killed while leaving cannot keep its id, because the network may already have
+// removed that id.
 func TestNodeKilledWhileLeavingGetsANewIdentity(t *testing.T) {
 	dir := t.TempDir()
 	k := mustOpen(t, dir, "a")
