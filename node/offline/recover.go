@@ -17,7 +17,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-// ErrOthersAnswer is returned by Recover when another server of the network is still running. If the
+// ErrOthersAnswer is returned by Recover when another server of the network is still running. In
+// this package, a server is a member that takes part in raft: a voter or a spare voter. If the
 // running servers are a majority, no recovery is needed. Otherwise stop them first, because they
 // must not continue with their old state.
 var ErrOthersAnswer = errors.New("other nodes of the network are still running")

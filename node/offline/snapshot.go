@@ -26,7 +26,8 @@ type SnapshotCluster struct {
 	Collectors    []SnapshotCollector `json:"collectors"`               // sorted by id, never null
 }
 
-// SnapshotCollector is one collector of a snapshot.
+// SnapshotCollector is one collector of a snapshot. A collector is external if no member runs it,
+// because it belongs to a client node or to bucket-relay for Node.js.
 type SnapshotCollector struct {
 	ID       string     `json:"id"`
 	Node     string     `json:"node,omitempty"` // id of the node that runs it
@@ -36,7 +37,7 @@ type SnapshotCollector struct {
 	LastBeat *time.Time `json:"last_heartbeat,omitempty"` // last heartbeat of an external collector
 }
 
-// SnapshotNode is the catalogue entry of a node in a snapshot.
+// SnapshotNode is a snapshot's record of one node.
 type SnapshotNode struct {
 	NodeID string `json:"node_id"`
 	Name   string `json:"name"`

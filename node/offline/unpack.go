@@ -20,11 +20,11 @@ type Unpacked struct {
 	Dead    int `json:"dead,omitempty"`    // dead letters that remain
 }
 
-// UnpackOutbox moves every queued file back into the outbox directory, for versions and tools that
-// do not support queues. No node may have the outbox open. After an error or cancellation, the work
-// may be partly done, and the caller should call it again.
+// UnpackOutbox moves every queued file back into the outbox directory, for programs that do not
+// know the queue directories, such as version 0.2.0. No node may have the outbox open. After an
+// error or cancellation, the work may be partly done, and the caller should call it again.
 func UnpackOutbox(ctx context.Context, dir string) (Unpacked, error) {
-	// Unpack would turn any directory into an outbox, even an inbox.
+	// Check first that dir is an outbox. outbox.Unpack would make any directory one, even an inbox.
 	_, err := os.Stat(filepath.Join(dir, ".relay", "spool-id"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Unpacked{}, fmt.Errorf("%s is not an outbox: it has no .relay/spool-id", dir)
