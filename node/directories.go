@@ -9,8 +9,8 @@ import (
 const (
 	// checkInterval is the interval between checks of the node's directories.
 	checkInterval = 5 * time.Second
-	// movedInterval is the interval after a watched outbox was moved. It doubles with each check, up to
-	// checkInterval.
+	// movedInterval is the delay until the next check after the file system has reported that an
+	// outbox was moved. The delay doubles with each check, up to checkInterval.
 	movedInterval = 10 * time.Millisecond
 )
 
@@ -47,7 +47,7 @@ func (n *Node) saveMounts() {
 	for _, c := range cfg.Uploaders {
 		paths = append(paths, c.Spool, c.Archive)
 	}
-	if len(paths) == 0 { // also after a failed start, which must not erase the records
+	if len(paths) == 0 { // also true after a failed start, when saving would erase the records
 		return
 	}
 	if err := n.mounts.Save(paths); err != nil { // the next call retries

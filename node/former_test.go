@@ -16,8 +16,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
-// The outbox is rotated like a log, more often than sending.MaxFormer. Each directory keeps an
-// undeliverable file. The node reports all directories and delivers their files after a restart.
+// The outbox directory is renamed and recreated, as in log rotation, more than sending.MaxFormer
+// times. Each directory keeps an undeliverable file. The node reports all directories and delivers
+// their files after a restart.
 func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

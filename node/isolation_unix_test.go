@@ -124,7 +124,8 @@ func TestKnownDirectoryThatIsMissingAtTheStartIsAwaited(t *testing.T) {
 	}
 }
 
-// The test records an ordinary directory as the mount point, which is what an unmounted one looks like.
+// The test cannot unmount anything. Instead it edits the node's records to say that an ordinary
+// directory was a mount point, which looks the same as an unmounted file system.
 func TestEmptyMountPointIsNotUsed(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"a-in", "a-out"} {

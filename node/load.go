@@ -35,8 +35,9 @@ func ObstaclesFor(ctx context.Context, c config.Config, as *config.Account) conf
 	return c.ObstaclesFor(ctx, as, func() bool { return inUse(filepath.Join(c.DataDir, datadir.LockFile)) })
 }
 
-// inUse reports whether a node holds or may hold the lock of a data directory. A lock file that this
-// user cannot open most likely belongs to a service.
+// inUse reports whether a node holds or may hold the lock of a data directory. A lock file that
+// this user cannot open counts as in use, because it most likely belongs to a node that runs as a
+// system service.
 func inUse(lock string) bool {
 	if _, err := os.Lstat(lock); errors.Is(err, fs.ErrNotExist) {
 		return false

@@ -117,7 +117,7 @@ func (n *Node) startLoops() {
 	n.loops.Go(n.outboxes.PauseLoop)
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })
-	if n.access.Guard() != nil { // only such a node has credentials that expire
+	if n.access.Guard() != nil { // only a node in a secured network has credentials that expire
 		n.loops.Go(func() { n.state.WarningLoop(n.life) })
 	}
 	if n.cfg.Kind() != config.KindStatic {
@@ -162,8 +162,8 @@ func (n *Node) Table() fsm.Table {
 // The node first reports not ready, so that no new clients arrive. It ends its loops and the long
 // polls, which would delay the admin API's shutdown. It stops registration, which could open
 // collectors. It stops the uploaders before the collectors, because their last requests may go to
-// this node. It then closes the network, while other nodes still respond. The admin API closes last,
-// so that it can report on the shutdown. Finally the lock is released.
+// this node. It then disconnects from the network, where a member announces that it is stopping.
+// The admin API closes last, so that it can report on the shutdown. Finally the lock is released.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) closeAll() error {

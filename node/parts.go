@@ -30,7 +30,8 @@ import (
 )
 
 // openParts creates and locks the data directory and increments the start count. It then constructs
-// each part with the state that an earlier run saved. The outboxes come last; see closeAll.
+// each part with the state that an earlier run saved. The outboxes come last, because closeAll
+// takes a non-nil n.outboxes to mean that all these parts exist.
 func (n *Node) openParts() (err error) {
 	dir := n.cfg.DataDir
 	if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -114,7 +115,7 @@ func (n *Node) accessConfig() access.Config {
 	c := n.cfg
 	names := append([]string{c.Name, c.Advertise}, c.HTTPNames...)
 	if host, _, err := net.SplitHostPort(c.HTTP); err == nil {
-		names = append(names, host) // no interface lists all of 127.0.0.0/8
+		names = append(names, host) // an address such as 127.0.0.2 works although no interface lists it
 	}
 	return access.Config{
 		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
@@ -139,7 +140,8 @@ func (n *Node) nodeNames() map[string]string {
 // host adapts a Node to network.Host.
 type host struct{ *Node }
 
-// OpenCollector implements network.Host. An inbox that another process has locked fails only the start.
+// OpenCollector implements network.Host. If another process has locked the inbox, that is an error
+// only while the node starts. Later the node keeps retrying instead.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
 	return h.inboxes.Open(ctx, c, former, h.state.Phase() == report.Starting)
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The count must also be right for a file that another collector already has.
+// The number of files that a dry run reports must also be right for a file that another collector
+// already has.
 func TestDryRunPredictsAQueueChange(t *testing.T) {
 	dir := t.TempDir()
 	relayConfig(t, dir, "[ { match: '', cluster: c } ]")

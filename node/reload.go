@@ -62,8 +62,8 @@ func (n *Node) reloadFile() (httpapi.Reloaded, error) {
 	return httpapi.Reloaded{}, httpapi.Mistaken(messages...)
 }
 
-// Reload applies the settings of next that can change at run time. It returns the changes that need
-// a restart.
+// Reload applies those settings of the given configuration that can change at run time. It returns
+// the changes that need a restart.
 func (n *Node) Reload(next config.Config) (restart []string) {
 	done, _ := n.apply(next) // fails only if the node is stopping
 	return done.Restart

@@ -168,7 +168,8 @@ func TestReloadReportsSpoolsThatCannotBeOpened(t *testing.T) {
 	awaitFile(t, n, filepath.Join(dir, "sent", "a"), "1")
 }
 
-// The remedy names the setting.
+// An inbox rejects a file that would use the free space that it keeps in reserve. The remedy names
+// the setting `reserve`.
 func TestInboxRejectsFilesThatNeedItsReserve(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -20,7 +20,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// closedNode opens a node of a static network with a network key.
+// closedNode opens a node of a static network that is closed to strangers: it has a network key and
+// requires authentication.
 func closedNode(t *testing.T, change func(*config.Config)) (*Node, *nodetest.Log) {
 	t.Helper()
 	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
@@ -39,7 +40,8 @@ func closedNode(t *testing.T, change func(*config.Config)) (*Node, *nodetest.Log
 	return n, log
 }
 
-// sign makes a token with the node's key, for an hour from a time on.
+// sign returns a token that is signed with the node's network key and is valid for one hour from
+// the given time.
 func (n *Node) sign(from time.Time, scopes ...string) string {
 	return n.access.Guard().Ring().Sign(&keyring.Token{Scopes: scopes, Made: from, Expires: from.Add(time.Hour)}, keyring.KeyID{})
 }
@@ -135,8 +137,9 @@ func TestTokensOfAStaticNetwork(t *testing.T) {
 	}
 }
 
-// While the network key is rolled out, every client has every right. A token would stay valid after
-// the network is closed.
+// While the network key is rolled out, a node runs with `insecure` and lets unauthenticated clients
+// do everything else. It must not issue tokens to them, because a token would stay valid after
+// `insecure` is turned off.
 func TestThreatInsecureNodeIssuesTokensOnlyToAuthenticatedCallers(t *testing.T) {
 	t.Parallel()
 	n, _ := closedNode(t, func(c *config.Config) { c.Insecure = true })
