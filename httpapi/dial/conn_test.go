@@ -64,3 +64,42 @@ func TestLongWriteTimesOutAfterItsLastProgress(t *testing.T) {
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+
+func TestStallRetiresSilentConnections(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := new(paths)
+		stalled, _ := piped(t, p, time.Millisecond)
+		silent, _ := piped(t, p, time.Millisecond)
+		live, peer := piped(t, p, time.Millisecond)
+		<-time.After(time.Minute)
+		go func() {
+			<-time.After(time.Second)
+			go func() { _, _ = peer.Write([]byte("x")) }()
+			_, _ = live.Read(make([]byte, 1))
+		}()
+		_, _ = stalled.Write([]byte("x"))
+		later, _ := piped(t, p, time.Millisecond)
+		if !silent.Retired() || live.Retired() || later.Retired() {
+			t.Errorf("retired: silent %v, live %v, later %v; want only the silent connection", silent.Retired(), live.Retired(), later.Retired())
+		}
+	})
+}
+
+// Without kernel support, a write that has returned may still be in the socket buffer.
+func TestUnobservedDataGetsTimeToArrive(t *testing.T) {
+	t.Parallel()
+	for roundTrip, want := range map[time.Duration]time.Duration{
+		time.Millisecond:      time.Second,
+		50 * time.Millisecond: 31*time.Second + 50*time.Millisecond,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, far := piped(t, new(paths), roundTrip)
+			go func() { _, _ = io.Copy(io.Discard, far) }()
+			_, err := c.Write(make([]byte, 30*assumedRate))
+			if got := c.Remaining(time.Second, time.Now()); err != nil || got.Round(time.Millisecond) != want {
+				t.Errorf("round trip %v: %v remaining, %v; want %v", roundTrip, got, err, want)
+			}
+		})
+	}
+}

@@ -3,12 +3,18 @@
 package systemtest
 
 import (
+	"bytes"
 	"fmt"
+	"io"
+	"net"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
@@ -69,7 +75,8 @@ func TestSendCrossesTheWorstLink(t *testing.T) {
 	file := wan.Incompressible(1, 20<<10)
 	path := filepath.Join(w.mkdir("send"), file.Name)
 	w.writeFile(path, string(file.Data))
-	send := w.command(w.site, "send", "--addr", "https://"+wan.CentreAddress+":10088", "--token-file", w.tokenFile, "--to", "up", path)
+	send := w.command(w.site, "send", "--addr", "https://"+wan.CentreAddress+":10088", "--to", "up", path)
+	send.Env = append(send.Env, "BUCKET_RELAY_TOKEN_FILE="+w.tokenFile)
 	if out, err := send.CombinedOutput(); err != nil {
 		t.Fatalf("send: %v\n%s", err, out)
 	}
@@ -150,7 +157,10 @@ func TestRebindingRetiresAllIdleConnections(t *testing.T) {
 	start := time.Now()
 	file := wan.Incompressible(9, 1000)
 	counts := w.deliver(out, in, file)
-	t.Logf("the file arrived %v after the rebinding; %+v", time.Since(start), counts)
+	t.Logf("the file arrived %v after the rebinding", time.Since(start))
+	if counts.Up.Bytes > 20<<10 { // one handshake and the retransmissions on one connection take 12 KB
+		t.Errorf("the site sent %d bytes, so it tried several dead connections", counts.Up.Bytes)
+	}
 }
 
 // A full-length run is silent for 20 s of every 60. Other runs shorten both phases. In either case
@@ -186,4 +196,102 @@ func TestFlappingLinkDrainsItsBacklog(t *testing.T) {
 	}()
 	w.await(in, files...)
 	w.checkUpBytes(1.5, files...)
+}
+
+// Eight uploads keep over a second of data in the link's buffer, and the SYN waits behind it.
+func TestConnectSurvivesOurOwnQueue(t *testing.T) {
+	t.Parallel()
+	link := openLink(t, wan.Profile{BitsPerSecond: 256e3, RoundTrip: 12 * time.Millisecond, Buffer: 4 * time.Second})
+	ln, err := link.Centre.Listen(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer func() { _ = ln.Close() }()
+	address := fmt.Sprintf("%s:%d", wan.CentreAddress, ln.Addr().(*net.TCPAddr).Port)
+	connect := func(timeout time.Duration) (conn net.Conn, err error) {
+		err = link.Site.Do(func() (err error) {
+			conn, err = dial.Dialer{Timeout: timeout, Stall: time.Minute}.Dial(t.Context(), address)
+			return err
+		})
+		return conn, err
+	}
+	var uploads []net.Conn
+	for range 8 {
+		site, err := connect(time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		centre, err := ln.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _, _ = site.Close(), centre.Close() }()
+		wg.Go(func() { _, _ = io.Copy(io.Discard, centre) })
+		uploads = append(uploads, site)
+	}
+	for _, conn := range uploads {
+		wg.Go(func() { _, _ = conn.Write(make([]byte, 1<<20)) })
+	}
+	nodetest.Within(t, waitLimit, "a full buffer", func() (bool, string) {
+		counts := link.Counts()
+		return counts.Up.Bytes > 160<<10, fmt.Sprintf("%+v", counts)
+	})
+	conn, err := connect(500 * time.Millisecond)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("the handshake took %v", dial.Of(conn).Measure().RoundTrip)
+	_ = conn.Close()
+}
+
+// The resolver waits a second for the first name server, which is twice the connect timeout.
+func TestDeliverySurvivesASilentNameServer(t *testing.T) {
+	t.Parallel()
+	w, host := newWorld(t), openLink(t, wan.Profile{}).Site
+	serveNames(t, host, "127.0.0.3:53")
+	resolver := filepath.Join(w.dir, "resolv.conf")
+	w.writeFile(resolver, "nameserver 10.77.0.9\nnameserver 127.0.0.3\noptions timeout:1\n")
+	table := filepath.Join(w.dir, "names.yaml")
+	w.writeFile(table, "clusters: { c: [ { id: c, address: depot.test, port: 10100 } ] }\n")
+	out, in, config := w.mkdir("out"), w.mkdir("in"), filepath.Join(w.dir, "node.yaml")
+	w.writeFile(config, fmt.Sprintf("name: n\ndata_dir: %q\nhttp: 127.0.0.1:10088\ninsecure: true\nnetwork: { static: %q }\n", w.mkdir("data"), table)+
+		fmt.Sprintf("collectors: [ { spool: %q, cluster: c, id: c, address: 127.0.0.1, port: 10100 } ]\n", in)+
+		fmt.Sprintf("uploaders: [ { spool: %q, nexthop: [ { match: '', cluster: c } ] } ]\n", out))
+	w.writeFile(filepath.Join(out, "a"), "content")
+	command := slices.Concat(host.Prefix(), []string{
+		"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, resolver, relayBinary(t), "start", "--config", config,
+	})
+	startProcess(t, filepath.Join(w.dir, "n.log"), command[0], nil, command[1:]...)
+	nodetest.Within(t, waitLimit, "the file", func() (bool, string) {
+		names, err := listNames(in)
+		return slices.Contains(names, "a"), fmt.Sprint(names, err)
+	})
+}
+
+// serveNames runs a name server on host that resolves every name to 127.0.0.1.
+func serveNames(t *testing.T, host *wan.Host, address string) {
+	var conn net.PacketConn
+	if err := host.Do(func() (err error) { conn, err = net.ListenPacket("udp", address); return err }); err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	t.Cleanup(func() { _ = conn.Close(); wg.Wait() })
+	wg.Go(func() {
+		const header, typeA = 12, 1 // RFC 1035, 4.1
+		for query := make([]byte, 512); ; {
+			_, from, err := conn.ReadFrom(query)
+			if err != nil {
+				return
+			}
+			question := query[header : header+bytes.IndexByte(query[header:], 0)+5]
+			response := slices.Concat(query[:2], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, question)
+			if question[len(question)-3] == typeA {
+				response[7] = 1 // one answer
+				response = append(response, 0xc0, header, 0, typeA, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1)
+			}
+			_, _ = conn.WriteTo(response, from)
+		}
+	})
 }
