@@ -179,6 +179,9 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	}
 	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: c.timeouts.response(o.Size), access: c.access, peer: c.peers.get(to.Address)}
 	x.mayResume, x.noReplay = offset == 0, target != ""
+	if paced, ok := o.Body.(link.PacedBody); ok {
+		x.maxRead = paced.MaxRead()
+	}
 	var hashed *hashedFile
 	if o.Unchanged != nil {
 		hashed = newHashedFile(x.body, o)

@@ -49,6 +49,7 @@ type exchange struct {
 	timeout time.Duration // response timeout, counted from the arrival of the request
 	access  httpapi.Access
 	peer    *peer
+	maxRead int // the most bytes to read from body at a time; 0 for no limit
 	// mayResume reports that the collector may reject the body in favor of a partial upload.
 	mayResume bool
 	// noReplay forbids the transport to send the request twice. The Node.js collector crashes if
@@ -196,6 +197,9 @@ func (x *exchange) Read(p []byte) (int, error) {
 		}
 	}
 	x.exposed.Store(true)
+	if x.maxRead > 0 {
+		p = p[:min(len(p), x.maxRead)]
+	}
 	n, err := readFull(x.body, p)
 	if x.left.Add(-int64(n)) > 0 && errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF // otherwise a truncated file would look complete

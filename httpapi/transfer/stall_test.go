@@ -5,17 +5,18 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The collector's own timeout is a minute, so only the takeover can end the first request.
+// The collector's own timeout is an hour, so only the takeover can end the first request.
 func TestRetryTakesOverAStalledUpload(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, nil)
+	s := serveCollector(t, in, func(c *Collector) { c.window = time.Hour })
 	wiretest.Dial(t, s.addr).Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
 	nodetest.Eventually(t, "the upload begins", func() (bool, string) { return len(in.endings()) == 1, "" })
 	nodetest.Eventually(t, "the received bytes are kept", func() (bool, string) {
@@ -27,9 +28,9 @@ func TestRetryTakesOverAStalledUpload(t *testing.T) {
 func TestRetryTakesOverAStalledBatch(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, nil)
-	wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /a\r\nIdempotency-Key: k\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
-		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
+	s := serveCollector(t, in, func(c *Collector) { c.window = time.Hour })
+	wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /a\r\nIdempotency-Key: k\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\n"+strings.Repeat("x", 2*maxPartHeader),
+		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000000")
 	nodetest.Eventually(t, "both parts begin", func() (bool, string) { return len(in.endings()) == 2, "" })
 	nodetest.Eventually(t, "the complete part is published", func() (bool, string) {
 		status, _, _ := s.do(http.MethodHead, "/a", nil, headerKey, "k")
@@ -43,8 +44,8 @@ func TestBatchArrivesWhileStalledSendersHoldAllSlots(t *testing.T) {
 	c.slots = make(chan struct{}, 2)
 	s := serveHandler(t, c)
 	for range cap(c.slots) {
-		wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /stalled\r\n\r\n"+strings.Repeat("x", 100),
-			"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
+		wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /stalled\r\n\r\n"+strings.Repeat("x", 2*maxPartHeader),
+			"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000000")
 	}
 	nodetest.Eventually(t, "all slots are held", func() (bool, string) { return len(c.slots) == cap(c.slots), "" })
 	for i, r := range s.postParts(parts(20)...) {

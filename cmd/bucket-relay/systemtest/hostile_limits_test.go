@@ -86,7 +86,7 @@ func slowHeaders(t *testing.T, in *inbox) {
 	wg.Wait()
 }
 
-// slowBody sends less than the minimum rate, which is 16 KiB/s over 10 s.
+// slowBody sends less than the minimum rate, which is 256 bytes in 10 s.
 func slowBody(t *testing.T, in *inbox) {
 	conn := dialPort(t, in.port)
 	defer func() { _ = conn.Close() }()
