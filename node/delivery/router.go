@@ -3,6 +3,7 @@ package delivery
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -188,6 +189,12 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 		}
 	}
 	return r.Table.Clusters[q.cluster], ids
+}
+
+// IsUnknownCluster reports whether a file stays in the outbox because the table lacks its cluster.
+func IsUnknownCluster(reason string) bool {
+	name, ok := strings.CutPrefix(strings.TrimSuffix(reason, " is unknown"), "cluster ")
+	return ok && reason == reasonUnknownCluster(fsm.ClusterName(name))
 }
 
 func reasonUnknownCluster(c fsm.ClusterName) string { return "cluster " + string(c) + " is unknown" }

@@ -158,6 +158,17 @@ func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Co
 	return c
 }
 
+// explainMissingTable corrects the condition of files whose cluster is unknown only because the node
+// has no table yet. cause is empty if it has one.
+func explainMissingTable(all []Unclaimed, cause string) {
+	for i := range all {
+		if c := &all[i].Condition; cause != "" && delivery.IsUnknownCluster(c.Reason) {
+			c.Status, c.Reason = spool.StatusWaiting, cause+", so "+c.Reason
+			c.Remedy = "the files are sent once a server responds; if this lasts, check the link and network.servers"
+		}
+	}
+}
+
 // writingTime is how long a file may rest unfinished before it counts as waiting.
 const writingTime = time.Minute
 

@@ -32,6 +32,8 @@ type Network interface {
 	ID() string
 	// Table returns the table, and a channel that is closed when it changes.
 	Table() (fsm.Table, <-chan struct{})
+	// AwaitingTable returns why a client node has never received a table, or "".
+	AwaitingTable() string
 	// Down returns the collectors that uploaders should choose last.
 	Down() map[fsm.CollectorID]bool
 	// Resumed returns a channel that is closed at the next reload, or when a client node reaches a

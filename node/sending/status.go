@@ -87,6 +87,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Ahead + max(0, s.Stats.Claimed-s.InFlight)
 	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting, false), unclaimed(s.Stats.Rejected, true)
+	explainMissingTable(s.Waiting, o.network.AwaitingTable())
 	if r.rate != nil && r.rate.Delaying() {
 		s.ThrottledTo = int64(r.cfg.Rate)
 	}

@@ -85,3 +85,18 @@ func TestClientNodeFollowsTheTableAfterNATRebinding(t *testing.T) {
 	w.centre.awaitCollector("down")
 	t.Logf("the site registered again after %v", time.Since(began))
 }
+
+func TestSiteThatStartsOfflineSaysThatNoServerHasResponded(t *testing.T) {
+	t.Parallel()
+	w := newWANWorld(t, wan.Broadband())
+	out, in := w.upstream()
+	files := wan.Readings(0, 1)
+	w.drop(out, files...)
+	w.site.start()
+	nodetest.Within(t, waitLimit, "the reason", func() (bool, string) {
+		got, _ := w.command(w.site, "spools").CombinedOutput()
+		return strings.Contains(string(got), "no server has responded yet, so cluster up is unknown") && !strings.Contains(string(got), "add a rule"), string(got)
+	})
+	w.centre.startReady()
+	w.await(in, files...)
+}
