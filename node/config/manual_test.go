@@ -163,8 +163,8 @@ func (row manualRow) checkType(t *testing.T, static bool) {
 func TestManualSamplesAreValid(t *testing.T) {
 	page, _ := manualPage(t)
 	samples := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
-	if len(samples) != 2 {
-		t.Fatalf("got %d samples, want 2", len(samples))
+	if len(samples) != 3 {
+		t.Fatalf("got %d samples, want 3", len(samples))
 	}
 	rules, static := readAs(t, false, samples[0][1]), readAs(t, true, samples[1][1])
 	if problems := slices.Concat(rules.problems, static.problems, RunTests(rules.config)); len(problems) > 0 {

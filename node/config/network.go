@@ -259,7 +259,7 @@ func (c Config) networkWarnings(ps *Problems) {
 	n, k, alone := c.Network, c.checker(ps, "network"), len(c.seedHosts()) == 0
 	if n.BootstrapExpect > 0 && n.BootstrapExpect%2 == 0 {
 		k.problem("bootstrap_expect", "use an odd number",
-			"bootstrap_expect is %d: that many voters tolerate no more failures than %d voters", n.BootstrapExpect, n.BootstrapExpect-1)
+			"bootstrap_expect is %d: %[1]d voters tolerate only as many failures as %d voters do", n.BootstrapExpect, n.BootstrapExpect-1)
 	}
 	if n.BootstrapExpect > 9 {
 		k.problem("bootstrap_expect", "form the network with 3 or 5 nodes and let the others join",

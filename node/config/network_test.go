@@ -123,7 +123,7 @@ func TestNetworkWarnings(t *testing.T) {
 		"": nil,
 		listeners + "network: { join: [n2:10090], bootstrap_expect: 3 }\n":                          nil,
 		"network: { join: ['127.0.0.2:10090'], bootstrap_expect: 3 }\n":                             nil,
-		listeners + "network: { join: [n2:10090], bootstrap_expect: 4 }\n":                          {"bootstrap_expect is 4: that many voters tolerate no more failures than 3"},
+		listeners + "network: { join: [n2:10090], bootstrap_expect: 4 }\n":                          {"bootstrap_expect is 4: 4 voters tolerate only as many failures as 3 voters do"},
 		listeners + "network: { join: [n2:10090], bootstrap_expect: 11 }\n":                         {"bootstrap_expect is 11: every change must wait"},
 		listeners + "network: { bootstrap_expect: 3 }\n":                                            {"join lists no other node"},
 		listeners + "network: { bootstrap_expect: 3, join: ['10.0.0.1:10090'] }\n":                  {"join lists no other node"},

@@ -118,3 +118,16 @@ func TestManualListsTheLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestParseFractionalSize(t *testing.T) {
+	for text, want := range map[string]int64{"1.5MB": 1_500_000, "1.1 KB": 1100, "0.5KiB": 512, "2KB": 2000, "0.0001KB": 1, "0.0KB": 0} {
+		if got, err := parseFractionalSize(text); got != want || err != nil {
+			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"1.5", "1.MB", ".5MB", "1,5MB", "1.5M", "-1.5MB", "1e3KB"} {
+		if got, err := parseFractionalSize(text); err == nil {
+			t.Errorf("%q: %d, want an error", text, got)
+		}
+	}
+}
