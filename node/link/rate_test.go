@@ -61,3 +61,59 @@ func TestLowRateAllowsFewRequests(t *testing.T) {
 		}
 	}
 }
+
+// strictLink is an older collector: it aborts a body that delivers less than 160 KiB in 10 s, and
+// keeps the part of a file of 1 MiB or more.
+type strictLink struct {
+	Link
+	have int64
+}
+
+func (l *strictLink) Send(_ context.Context, offers []Offer) []spool.Result {
+	o, buf := offers[0], make([]byte, 1<<10)
+	if !o.Resume || o.Size < 1<<20 {
+		l.have = 0
+	}
+	for window, start := time.Now(), l.have; l.have < o.Size; {
+		n, _ := o.Body.ReadAt(buf, l.have)
+		if time.Since(window) > 10*time.Second {
+			return []spool.Result{{Err: &Error{Outcome: Transient, Code: codeTooSlow}}}
+		}
+		if l.have += int64(n); l.have-start >= 160<<10 {
+			window, start = time.Now(), l.have
+		}
+	}
+	return make([]spool.Result, 1)
+}
+
+func TestLowRateDeliversToACollectorThatRequiresMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond = 2000
+		l := NewRateLimit(perSecond).Wrap(func(Endpoint) Link { return new(strictLink) })(Endpoint{})
+		for _, size := range []int64{300 << 10, 100 << 10, 5 << 20} {
+			began := time.Now()
+			r := l.Send(t.Context(), []Offer{{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}})
+			if got := float64(size) / time.Since(began).Seconds(); r[0].Err != nil || got > 1.02*perSecond || got < 0.9*perSecond {
+				t.Errorf("%d bytes: %.0f bytes/s, %v", size, got, r[0].Err)
+			}
+		}
+	})
+}
+
+func TestSlowLinkIsNotRetriedForever(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewRateLimit(2000).Wrap(func(Endpoint) Link { return new(strictLink) })(Endpoint{})
+		r := l.Send(t.Context(), []Offer{{Arrival: spool.Arrival{Size: 2 << 20}, Body: slowReader{}}})
+		if !isTooSlow(r[0]) {
+			t.Errorf("got %v, want the collector's rejection", r[0].Err)
+		}
+	})
+}
+
+// slowReader takes a second for each read.
+type slowReader struct{}
+
+func (slowReader) ReadAt(p []byte, _ int64) (int, error) {
+	time.Sleep(time.Second)
+	return len(p), nil
+}

@@ -177,3 +177,22 @@ func joinNames(names []fsm.ClusterName) string {
 	}
 	return strings.Join(parts, ",")
 }
+
+func TestFirstMatchingRuleDecidesThePriority(t *testing.T) {
+	list := []Rule{
+		{Match: regexp.MustCompile(`test`), Clusters: []fsm.ClusterName{"c"}},
+		{Match: regexp.MustCompile(`^alarm`), Clusters: []fsm.ClusterName{"c"}},
+		{Match: regexp.MustCompile(``), Clusters: []fsm.ClusterName{"c"}},
+	}
+	normal, _ := NewRules(list...)
+	list[1].Urgent = true
+	rules, _ := NewRules(list...)
+	if normal.Urgent() != nil || normal.String() == rules.String() {
+		t.Error("rules without a priority must have no Urgent function and a different text")
+	}
+	for name, want := range map[string]bool{"alarm-1": true, "alarm-test": false, "reading": false} {
+		if got := rules.Urgent()(name); got != want || rules.Route(FileFacts{Name: name}).Urgent != want {
+			t.Errorf("%s: urgent is %t, want %t", name, got, want)
+		}
+	}
+}

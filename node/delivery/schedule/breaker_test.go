@@ -69,3 +69,29 @@ func TestOneProbeAtATime(t *testing.T) {
 	x.Breaker.EndBackoff(epoch)
 	want("after the backoff", true)
 }
+
+func TestAttemptsDuringALongOutage(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		failure  Failure
+		outage   time.Duration
+		attempts int           // at most
+		delay    time.Duration // at most
+	}{
+		{"LAN", Failure{Unreachable: true}, 24 * time.Hour, 150_000, maxPoll},
+		{"short silence", Failure{Unreachable: true, Metered: true}, 20 * time.Second, 100, time.Second},
+		{"no connection", Failure{Unreachable: true, Metered: true}, 24 * time.Hour, 2000, time.Minute},
+		{"failed handshake", Failure{Unreachable: true, Connected: true, Metered: true}, 24 * time.Hour, 350, 15 * time.Minute},
+		{"rejected requests", Failure{Metered: true}, 24 * time.Hour, 250, 15 * time.Minute},
+		{"progress between cuts", Failure{Metered: true, Progressed: true}, time.Hour, 30_000, minBackoff},
+	} {
+		b, attempts, longest := &newFixture(1).Breaker, 0, time.Duration(0)
+		for now := epoch; now.Sub(epoch) < c.outage; now = b.Until() {
+			b.Fail(now, c.failure)
+			attempts, longest = attempts+1, max(longest, b.Until().Sub(now))
+		}
+		if attempts > c.attempts || longest > c.delay {
+			t.Errorf("%s: %d attempts up to %s apart, want at most %d and %s", c.name, attempts, longest, c.attempts, c.delay)
+		}
+	}
+}

@@ -20,6 +20,8 @@ const (
 	// budgetPerRequest is the budget that justifies one more connection. A TLS handshake costs about
 	// 6 KiB, and each connection is compressed separately.
 	budgetPerRequest = 64 << 10
+	// budgetPerExtraRequest replaces it beyond baseRequests. More connections help only on a lossy link.
+	budgetPerExtraRequest = 192 << 10
 
 	// budgetLifetime is the idle time after which the link counts as unknown again. A vehicle may
 	// have moved from LTE to 2G in the meantime.
@@ -99,7 +101,10 @@ func (b *budget) expire(now time.Time) {
 }
 
 // requests returns how many concurrent requests the budget justifies.
-func (b *budget) requests() int { return 1 + int(b.work/budgetPerRequest) }
+func (b *budget) requests() int {
+	base := min(b.work, (baseRequests-1)*budgetPerRequest)
+	return 1 + int(base/budgetPerRequest+(b.work-base)/budgetPerExtraRequest)
+}
 
 // maxSmallSize returns the size of the largest file that fits into a batch. It is a power of two, so
 // that it seldom changes.

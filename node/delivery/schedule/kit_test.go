@@ -86,4 +86,4 @@ func (x *fixture) refill(withLarge bool) {
 	}
 }
 
-func (r Request[F]) isLarge() bool { return IsLarge(r.Files[0].Size()) }
+func (r Request[F]) isLarge() bool { return r.load.large > 0 }

@@ -1,0 +1,144 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// backlog exceeds the window, so its end is only in the queue's directory or in the pool.
+const backlog = 700
+
+// newSlowFixture returns a fixture whose two collectors each accept about ten files a second.
+func newSlowFixture(t *testing.T, mode fsm.Mode) *fixture {
+	b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
+	b.cfg.Window, b.cfg.Rate, b.net.delay = 256, 1000, time.Second
+	b.r.Urgent = func(name string) bool { return strings.HasPrefix(name, "alarm") }
+	return b
+}
+
+// wantAlarmSoon checks that the alarm arrives at one of the collectors while most files still wait.
+func (b *fixture) wantAlarmSoon(collectors ...string) {
+	b.t.Helper()
+	b.advance(5 * time.Second)
+	var got []string
+	for _, c := range collectors {
+		got = append(got, b.net.received(c)...)
+	}
+	if has := slices.Contains(got, "alarm=content of alarm"); !has || len(got) > backlog/2 {
+		b.t.Errorf("collectors %v have %d files; alarm among them: %t", collectors, len(got), has)
+	}
+}
+
+func TestUrgentFileOvertakesABacklog(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				b := newSlowFixture(t, mode)
+				b.drop(numbered("f", backlog)...)
+				b.start()
+				b.advance(3 * time.Second)
+				b.drop("alarm")
+				b.wantAlarmSoon("a", "b")
+			})
+		})
+		t.Run(string(mode)+" after an outage and a restart", func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				b := newSlowFixture(t, mode)
+				b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeUnreachable) })
+				b.drop(numbered("f", backlog)...)
+				b.start()
+				b.advance(5 * time.Second)
+				b.drop("alarm")
+				b.advance(5 * time.Second)
+				b.stop()
+				b.net.setResponder(nil)
+				b.start()
+				b.wantAlarmSoon("a", "b")
+			})
+		})
+	}
+}
+
+func TestUrgentFileOvertakesAfterAFailover(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newSlowFixture(t, mode)
+			both := b.r
+			b.r.Table = tableOf(cluster("c", mode, "a"))
+			b.unreachable("a")
+			b.drop(numbered("f", backlog)...)
+			b.start()
+			b.advance(5 * time.Second)
+			b.drop("alarm")
+			b.advance(5 * time.Second)
+			b.up.SetRoutes(both)
+			b.wantAlarmSoon("b")
+		})
+	}
+}
+
+// distantLink is a link whose probes take a round trip, and whose requests can be cut.
+type distantLink struct {
+	link.Link
+	probes, cuts *atomic.Int32 // probes so far; requests that are still to be cut after 40 s
+}
+
+func (l distantLink) Probe(ctx context.Context) error {
+	l.probes.Add(1)
+	time.Sleep(100 * time.Millisecond)
+	return l.Link.Probe(ctx)
+}
+
+func (l distantLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	if l.cuts.Add(-1) < 0 {
+		return l.Link.Send(ctx, offers)
+	}
+	time.Sleep(40 * time.Second)
+	return slices.Repeat([]spool.Result{{Err: failWith(link.Unknown, link.CodeStalled)}}, len(offers))
+}
+
+func (b *fixture) startDistant() (probes, cuts *atomic.Int32) {
+	probes, cuts = new(atomic.Int32), new(atomic.Int32)
+	b.cfg.Near = func(string) bool { return false }
+	b.startWith(func(to link.Endpoint) link.Link { return distantLink{b.net.open(to), probes, cuts} })
+	return probes, cuts
+}
+
+func TestDistantCollectorIsProbedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		down := b.unreachable("a")
+		probes, _ := b.startDistant()
+		b.drop("f")
+		b.advance(time.Hour)
+		if n := probes.Load(); n > 300 {
+			t.Errorf("%d probes in an hour, want at most 300", n)
+		}
+		down.Store(false)
+		b.up.EndBackoff()
+		b.advance(time.Second)
+		b.wantHas("a", "f")
+	})
+}
+
+func TestInterruptedUploadContinuesWithoutBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		_, cuts := b.startDistant()
+		cuts.Store(20)
+		b.drop("f")
+		b.advance(20*40*time.Second + 10*time.Second)
+		b.wantHas("a", "f")
+	})
+}

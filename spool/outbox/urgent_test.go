@@ -1,0 +1,78 @@
+package outbox
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+func isAlarm(name string) bool { return strings.HasPrefix(name, "alarm") }
+
+// mustClaim writes n files and claims them.
+func mustClaim(t *testing.T, d outboxDir, o *Outbox, prefix string, n int) {
+	t.Helper()
+	for i := range n {
+		d.write(fmt.Sprint(prefix, i), "x")
+	}
+	o.Rescan()
+	for more := true; more; {
+		var err error
+		if more, err = o.Pick(t.Context(), 50, admitAll); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Urgent files are found behind a backlog that is only on disk. Those that exceed the memory limit
+// follow later, and no watermark passes a waiting file.
+func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
+	limits := Limits{Names: 16, Items: 4, Chunk: 8, Read: 16}
+	small := func(c *Config) { c.Ready, c.Limits = intake.Rename, limits }
+	for _, restart := range []bool{false, true} {
+		d := newOutboxDir(t)
+		o := d.mustOpen(small)
+		o.SetUrgent(isAlarm)
+		mustClaim(t, d, o, "f", 100)
+		mustClaim(t, d, o, "alarm", 20)
+		if restart {
+			mustClose(t, o)
+			o = d.mustOpen(small)
+			o.SetUrgent(isAlarm)
+		}
+		q := mustQueue(t, o, testQueue)
+		first, err := q.Take(t.Context(), 1)
+		want(t, "error", err, nil)
+		q.Return(first...)
+		urgent, err := q.TakeUrgent(t.Context(), 100)
+		if err != nil || len(urgent) != limits.Names || !urgent[0].Urgent || !isAlarm(urgent[0].Name) || q.HasUrgent() {
+			t.Fatalf("restart %t: urgent files %v, %v", restart, itemNames(urgent), err)
+		}
+		mustFinishIn(t, q, urgent...)
+		marks, _ := q.Marks(true)
+		for _, m := range marks {
+			if id := first[0].ID; m.Epoch == id.Epoch && m.Seq >= id.Seq {
+				t.Errorf("watermark %v has passed %s", m, id)
+			}
+		}
+		rest, err := q.Take(t.Context(), 1000)
+		want(t, "error", err, nil)
+		want(t, "other files", len(rest), 120-len(urgent))
+		want(t, "files known", q.Len(), len(rest))
+		mustClose(t, o)
+	}
+}
+
+func TestRetriedDeadLetterIsUrgentAgain(t *testing.T) {
+	d := newOutboxDir(t)
+	o := d.mustOpen(mode(intake.Rename))
+	o.SetUrgent(isAlarm)
+	mustClaim(t, d, o, "alarm", 1)
+	q := mustQueue(t, o, testQueue)
+	_, err := q.SetAside(t.Context(), mustTake(t, o), []Reason{{Code: "test"}})
+	want(t, "error", err, nil)
+	_, err = o.Retry(t.Context(), func(Dead) bool { return true }, admitAll)
+	want(t, "error", err, nil)
+	want(t, "urgent", q.HasUrgent(), true)
+}
