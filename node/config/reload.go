@@ -111,7 +111,7 @@ func (c Config) outboxes() (all []spoolSettings) {
 		all = append(all, spoolSettings{u.Spool, []namedValue{
 			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", patternText(u.Filter)}, {"ignore", patternText(u.Ignore)}, {"final_names", patternText(u.FinalNames)},
 			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
-			{"subdirectories", u.Subdirectories}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window},
+			{"subdirectories", u.Subdirectories}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window}, {"compress", u.Compress},
 		}})
 	}
 	return all

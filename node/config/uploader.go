@@ -65,6 +65,9 @@ type Uploader struct {
 	// Rate limits the total sent to all collectors, in bytes per second. The default, 0, means no
 	// limit. Other values must be at least minRate.
 	Rate int64
+	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
+	// "always".
+	Compress string
 }
 
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.
@@ -90,7 +93,7 @@ const (
 const minKeep = time.Hour
 
 func defaultUploader() Uploader {
-	return Uploader{CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096}
+	return Uploader{CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto"}
 }
 
 func (f fileReader) uploaders(n ast.Node, path string) {
@@ -113,6 +116,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"window", f.integer(&u.Window)},
 			field{"max_age", f.duration(&u.MaxAge)},
 			field{"rate", f.rate(&u.Rate)},
+			field{"compress", f.text(&u.Compress)},
 		)
 		if u.Name == "" {
 			u.Name = u.Spool
@@ -147,6 +151,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
+	k.oneOf("compress", u.Compress, "auto", "never", "always")
 	k.inRange("max_conn", u.MaxConn, 1, 1000)
 	k.inRange("window", u.Window, 1, 1_000_000)
 	if u.Settle <= 0 || u.Settle > time.Hour {

@@ -24,6 +24,7 @@ type QueueStatus struct {
 	// The remaining fields are zero for a pool.
 
 	State       State
+	Address     string    // the collector's host:port; empty if it has never been in the table
 	Routed      bool      // the rules can select the cluster, or their clusters are not known in advance
 	Code        string    // code of the collector's last failure; empty if it is healthy
 	NextAttempt time.Time // end of the backoff in StateBackoff; may have passed
@@ -70,7 +71,7 @@ func (q *queue) status() QueueStatus {
 	defer q.mu.Unlock()
 	c := &q.collector
 	s := QueueStatus{
-		Name: q.name, Cluster: q.cluster, Collector: q.id, State: StateOK, Code: c.failureCode(),
+		Name: q.name, Cluster: q.cluster, Collector: q.id, State: StateOK, Address: c.endpoint.Address, Code: c.failureCode(),
 		InFlight: q.schedule.FilesInFlight(), Limit: q.schedule.Limit(), AtLeastOnce: c.legacy, Totals: q.totals,
 	}
 	s.Totals.Failures = maps.Clone(s.Totals.Failures)

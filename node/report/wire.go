@@ -45,7 +45,7 @@ func targetsOf(s sending.Status) []httpapi.Target {
 	for _, q := range s.Queues {
 		hasFiles := q.Depth.Files > 0 || q.InFlight > 0
 		if q.Collector != "" && (hasFiles || q.Routed && q.State != delivery.StateGone) {
-			targets = append(targets, targetOf(q))
+			targets = append(targets, targetOf(q, s.WireBytes[q.Name]))
 		}
 	}
 	slices.SortFunc(targets, func(a, b httpapi.Target) int {
@@ -54,11 +54,11 @@ func targetsOf(s sending.Status) []httpapi.Target {
 	return targets
 }
 
-func targetOf(q delivery.QueueStatus) httpapi.Target {
+func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 	t := httpapi.Target{
 		Collector: string(q.Collector), Cluster: string(q.Cluster), State: string(q.State),
 		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
-		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
+		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
 	t.SetCondition(q.Condition)
 	switch wait := time.Until(q.NextAttempt); {

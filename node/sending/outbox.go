@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/link"
@@ -54,7 +55,9 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	if err != nil {
 		return nil, fmt.Errorf("uploader %s: %w", c.Name, err)
 	}
-	links := httplink.NewPool(httplink.Config{NodeID: o.nodeID, MaxIdle: c.MaxConn, Access: o.access})
+	links := httplink.NewPool(httplink.Config{
+		NodeID: o.nodeID, MaxIdle: c.MaxConn, Access: o.access, Compress: compress.Mode(c.Compress).WithRate(c.Rate), Logger: log,
+	})
 	var rate *link.RateLimit
 	open, maxConn := link.Opener(links.Open), c.MaxConn
 	if c.Rate > 0 {

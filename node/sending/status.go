@@ -28,7 +28,9 @@ type Status struct {
 	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
 	Queues   []delivery.QueueStatus
 	Totals   delivery.Totals
-	Swept    uint64 // files that were removed from the archive
+	// WireBytes is the traffic with each collector, by the name of its queue.
+	WireBytes map[string]uint64
+	Swept     uint64 // files that were removed from the archive
 	// ThrottledTo is the configured rate in bytes per second while that rate slows deliveries, else 0.
 	ThrottledTo int64
 	Space       volume.Space
@@ -95,7 +97,9 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Space = *space
 	}
 	loopback := o.network.Loopback()
+	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
+		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)
 		s.Queues[i].Condition = queueCondition(q, loopback)
 	}
 
