@@ -22,8 +22,7 @@ uploaders:
       - { match: '\.json$', cluster: every }
       - { match: '\.log$', cluster: [single, keyed] }
       - { match: '\.lost$', cluster: nowhere }
-      - { match: '\.idle$', cluster: drained }
-      - { match: '\.alarm$', cluster: every, priority: high }
+      - { match: '\.idle$', cluster: drained, priority: high }
   - spool: out2
     nexthop: 'size > 10 ? "every" : nil'
 tests:
@@ -47,17 +46,16 @@ func routedConfig(t *testing.T, tests string) Config {
 func TestExplainShowsRuleAndCollectors(t *testing.T) {
 	c := routedConfig(t, "")
 	for name, want := range map[string]string{
-		"a.json":  "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each collector gets a copy",
-		"a.lost":  "a.lost in gateway: routed by rule 3 (match '\\.lost$')\n  nowhere: unknown cluster, so the file waits",
-		"a.idle":  "a.idle in gateway: routed by rule 4 (match '\\.idle$')\n  drained: no collector accepts new files, so the file waits",
-		"a.alarm": "a.alarm in gateway: routed by rule 5 (match '\\.alarm$'), with high priority\n  every (all)",
-		"a.txt":   "a.txt in gateway: not sent: no rule matches the name",
-		"_a.log":  "_a.log in gateway: not sent: the filter '^[^_]' does not match the name",
-		"a.tmp":   "a.tmp in gateway: not sent: the suffix .tmp marks an unfinished upload",
-		"a.PART":  "the suffix .part marks an unfinished upload",
-		"_a.tmp":  "_a.tmp in gateway: not sent: the filter '^[^_]' does not match the name",
-		".a":      "not sent: bad name: begins with a dot",
-		"a/b":     "contains a slash",
+		"a.json": "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each collector gets a copy",
+		"a.lost": "a.lost in gateway: routed by rule 3 (match '\\.lost$')\n  nowhere: unknown cluster, so the file waits",
+		"a.idle": "a.idle in gateway: routed by rule 4 (match '\\.idle$'), with high priority\n  drained: no collector accepts new files, so the file waits",
+		"a.txt":  "a.txt in gateway: not sent: no rule matches the name",
+		"_a.log": "_a.log in gateway: not sent: the filter '^[^_]' does not match the name",
+		"a.tmp":  "a.tmp in gateway: not sent: the suffix .tmp marks an unfinished upload",
+		"a.PART": "the suffix .part marks an unfinished upload",
+		"_a.tmp": "_a.tmp in gateway: not sent: the filter '^[^_]' does not match the name",
+		".a":     "not sent: bad name: begins with a dot",
+		"a/b":    "contains a slash",
 	} {
 		routes := Explain(c, routing.FileFacts{Name: name, Outbox: "gateway"})
 		if len(routes) != 1 || !strings.Contains(routes[0].String(), want) {

@@ -166,8 +166,8 @@ func TestManualSamplesAreValid(t *testing.T) {
 	if len(samples) != 3 {
 		t.Fatalf("got %d samples, want 3", len(samples))
 	}
-	rules, static := readAs(t, false, samples[0][1]), readAs(t, true, samples[1][1])
-	if problems := slices.Concat(rules.problems, static.problems, RunTests(rules.config)); len(problems) > 0 {
+	rules, priority, static := readAs(t, false, samples[0][1]), readAs(t, false, samples[1][1]), readAs(t, true, samples[2][1])
+	if problems := slices.Concat(rules.problems, priority.problems, static.problems, RunTests(rules.config)); len(problems) > 0 {
 		t.Error(problems)
 	}
 }

@@ -13,7 +13,7 @@ type Request[F File] struct {
 	load     inFlight // the request's share of Schedule.inFlight
 	full     bool     // a large file or a full batch
 	era      int      // the limiter's era when the request started
-	limit    int      // Schedule.Limit when the request started
+	batches  int      // batches in flight when the request started, including itself
 	budget   int64    // the budget when the request started
 	borrowed bool     // the files belong to another queue
 }
@@ -127,7 +127,7 @@ func (s *Schedule[F]) sharedLoad(r Request[F], result Result) int64 {
 	if r.load.large > 0 {
 		return own * int64(s.inFlight.large)
 	}
-	return max(own, min(own*int64(min(s.inFlight.small, r.limit)), s.inFlight.work, r.budget))
+	return max(own, min(own*int64(min(s.inFlight.small, r.batches)), s.inFlight.work, r.budget))
 }
 
 // FilesInFlight returns the number of files in unfinished requests.
@@ -135,7 +135,7 @@ func (s *Schedule[F]) FilesInFlight() int { return s.inFlight.files }
 
 // start counts a request for files that are in no list.
 func (s *Schedule[F]) start(files []F, descriptors int) Request[F] {
-	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work, limit: s.Limit()}
+	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work, batches: s.inFlight.small + 1}
 	r.full = r.load.large > 0 || s.batchLimit().reachedBy(len(files), totalSize(files))
 	if s.batching == BatchingUnknown || s.Breaker.Open() {
 		r.era = noEra // a trial request says nothing about throughput
