@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/link/httplink"
 	"github.com/bucket-relay/bucket-relay/node/routing"
@@ -35,6 +36,8 @@ type Config struct {
 	Parallel int
 	// Access holds the credentials to present to collectors.
 	Access httpapi.Access
+	// Compress says when connections are compressed. The default is [compress.Auto].
+	Compress compress.Mode
 }
 
 // Source provides the network's clusters. It is normally an [httpapi.Client] for a running node. It
@@ -105,7 +108,7 @@ func Open(ctx context.Context, cfg Config) (*Sender, error) {
 	if err := s.refreshLocked(ctx); err != nil {
 		return nil, err
 	}
-	s.pool = httplink.NewPool(httplink.Config{Access: cfg.Access})
+	s.pool = httplink.NewPool(httplink.Config{Access: cfg.Access, Compress: cfg.Compress})
 	return s, nil
 }
 
