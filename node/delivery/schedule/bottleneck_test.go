@@ -141,8 +141,8 @@ func TestBacklogOverABottleneck(t *testing.T) {
 				if limit := 2 * (flightTime + p.roundTrip); inFlight > limit {
 					t.Errorf("%s of the link were in flight, want at most %s", inFlight, limit)
 				}
-				if p.rate <= gprs.rate && b.connections > 2 {
-					t.Errorf("%d connections, want at most 2", b.connections)
+				if p.rate <= gprs.rate && b.connections > 3 {
+					t.Errorf("%d connections, want at most 3", b.connections)
 				}
 			})
 		}

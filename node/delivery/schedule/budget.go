@@ -111,3 +111,17 @@ func (b *budget) requests() int {
 func (b *budget) maxSmallSize() int64 {
 	return min(MaxSmallSize, int64(1)<<(bits.Len64(uint64(b.work))-1))
 }
+
+// shareClock measures the link time that one batch has had, if all batches in flight get equal shares.
+type shareClock struct {
+	total time.Duration
+	at    time.Time
+}
+
+// advance accounts for the time since the last call, during which batches were in flight.
+func (c *shareClock) advance(now time.Time, batches int) {
+	if batches > 0 && now.After(c.at) && !c.at.IsZero() {
+		c.total += now.Sub(c.at) / time.Duration(batches)
+	}
+	c.at = now
+}

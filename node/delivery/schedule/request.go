@@ -10,12 +10,12 @@ type Request[F File] struct {
 	// budget until the request ends. Large files and trial requests are not charged.
 	Descriptors int
 
-	load     inFlight // the request's share of Schedule.inFlight
-	full     bool     // a large file or a full batch
-	era      int      // the limiter's era when the request started
-	batches  int      // batches in flight when the request started, including itself
-	budget   int64    // the budget when the request started
-	borrowed bool     // the files belong to another queue
+	load     inFlight      // the request's share of Schedule.inFlight
+	full     bool          // a large file or a full batch
+	era      int           // the limiter's era when the request started
+	share    time.Duration // Schedule.share when the request started
+	budget   int64         // the budget when the request started
+	borrowed bool          // the files belong to another queue
 }
 
 // Result summarizes a finished request. The zero value says nothing about the collector's speed,
@@ -99,6 +99,7 @@ func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok b
 
 // Finish ends a request. The owner gets its files back.
 func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
+	s.share.advance(now, s.inFlight.small)
 	if result.Files > 0 {
 		s.budget.record(now, s.sharedLoad(r, result), result.Took)
 	} else if result.Failed {
@@ -120,14 +121,18 @@ func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 }
 
 // sharedLoad estimates the work that the link delivered during a request that is still counted as in
-// flight. Connections get equal shares, so that is the request's own work times the requests of its
-// kind. Batches that were smaller or began later do not count in full.
+// flight. Connections get equal shares, so that is the request's own work times the mean number of
+// requests of its kind.
 func (s *Schedule[F]) sharedLoad(r Request[F], result Result) int64 {
 	own := workOf(result.Files, result.Bytes)
 	if r.load.large > 0 {
 		return own * int64(s.inFlight.large)
 	}
-	return max(own, min(own*int64(min(s.inFlight.small, r.batches)), s.inFlight.work, r.budget))
+	batches := float64(s.inFlight.small)
+	if alone := s.share.total - r.share; alone > 0 {
+		batches = result.Took.Seconds() / alone.Seconds()
+	}
+	return max(own, int64(min(float64(own)*batches, float64(r.budget))))
 }
 
 // FilesInFlight returns the number of files in unfinished requests.
@@ -135,7 +140,7 @@ func (s *Schedule[F]) FilesInFlight() int { return s.inFlight.files }
 
 // start counts a request for files that are in no list.
 func (s *Schedule[F]) start(files []F, descriptors int) Request[F] {
-	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work, batches: s.inFlight.small + 1}
+	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work, share: s.share.total}
 	r.full = r.load.large > 0 || s.batchLimit().reachedBy(len(files), totalSize(files))
 	if s.batching == BatchingUnknown || s.Breaker.Open() {
 		r.era = noEra // a trial request says nothing about throughput

@@ -77,6 +77,7 @@ type Schedule[F File] struct {
 	probing   bool // a probe is in flight
 	overtakes int  // urgent requests since the last normal one, while normal files waited
 	budget    budget
+	share     shareClock
 	limiter   limiter
 	pace      int // files that the collector accepts in about a second
 }
