@@ -1,0 +1,98 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+)
+
+const alarmRules = "[ { match: '^alarm', cluster: up, priority: high }, { match: '', cluster: up } ]"
+
+var alarm = wan.File{Name: "alarm.json", Data: []byte(`{"door": "open"}`)}
+
+// narrowLink is slow enough for a backlog to last minutes, but quick to connect over.
+func narrowLink() wan.Profile {
+	return wan.Profile{Name: "narrow", BitsPerSecond: 256e3, RoundTrip: 100 * time.Millisecond, Buffer: time.Second}
+}
+
+// photos returns n incompressible files.
+func photos(n, size int) (files []wan.File) {
+	for seed := range uint64(n) {
+		files = append(files, wan.Incompressible(seed+1, size))
+	}
+	return files
+}
+
+// checkOvertaken checks that at most a tenth of the files are in the inbox.
+func checkOvertaken(t *testing.T, in *inbox, files ...wan.File) {
+	t.Helper()
+	arrived := 0
+	for _, f := range files {
+		if _, err := os.Stat(filepath.Join(in.dir, f.Name)); err == nil {
+			arrived++
+		}
+	}
+	t.Logf("%d of %d other files have arrived", arrived, len(files))
+	if arrived > len(files)/10 {
+		t.Errorf("want at most %d", len(files)/10)
+	}
+}
+
+func TestAlarmOvertakesABacklog(t *testing.T) {
+	t.Parallel()
+	w := newWANWorld(t, narrowLink())
+	out, in := w.upstream("window: 256")
+	out.nexthop = alarmRules
+	backlog := photos(3000, 2000)
+	w.drop(out, append(backlog, alarm)...)
+	w.start()
+	w.await(in, alarm)
+	checkOvertaken(t, in, backlog...)
+
+	second := wan.File{Name: "alarm-2.json", Data: alarm.Data}
+	w.drop(out, second)
+	w.await(in, second)
+	checkOvertaken(t, in, backlog...)
+	if counts := w.link.Counts(); counts.Up.Connects > 12 {
+		t.Errorf("want at most 12 connections: %+v", counts)
+	}
+	w.site.kill()
+}
+
+// Each photo would fit into a batch on a fast link, but takes minutes at this rate.
+func TestSmallFileOvertakesAtALowRate(t *testing.T) {
+	t.Parallel()
+	w := newWANWorld(t, wan.Broadband())
+	out, in := w.upstream("rate: 1.5KB/s")
+	w.start()
+	large := photos(2, 200<<10)
+	w.link.ResetCounts()
+	w.drop(out, large...)
+	w.awaitUpBytes(8 << 10)
+	readings := wan.Readings(0, 3)
+	w.drop(out, readings...)
+	w.await(in, readings...)
+	checkOvertaken(t, in, large...)
+	w.site.kill()
+}
+
+func TestBrokenConnectionRepeatsLittleOfABacklog(t *testing.T) {
+	t.Parallel()
+	profile := narrowLink()
+	profile.NAT = true
+	w := newWANWorld(t, profile)
+	out, in := w.upstream()
+	w.start()
+	backlog := photos(100, 3000)
+	w.link.ResetCounts()
+	w.drop(out, backlog...)
+	w.awaitUpBytes(wan.TotalBytes(backlog) * 9 / 10)
+	w.link.Rebind()
+	w.await(in, backlog...)
+	w.checkUpBytes(1.6, backlog...)
+}
