@@ -7,7 +7,7 @@
 //  3. The file is renamed into the collector's queue, which is a directory. If there are several
 //     recipients, each queue gets a marker instead.
 //  4. The queue's loop loads the first files of the directory into its schedule, and starts the
-//     requests that the schedule allows (loop.go, package schedule).
+//     requests that the schedule allows (loop.go, package schedule). Urgent files go first.
 //  5. A request reads its files and sends them over the collector's link, with their digests and
 //     the queue's watermarks (request.go, reader.go, package link).
 //  6. The result of each file decides what becomes of it (triage.go).
