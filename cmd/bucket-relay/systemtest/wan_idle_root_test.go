@@ -31,15 +31,21 @@ func TestIdleClientNodeStaysWithinItsBudget(t *testing.T) {
 	if got, err := w.command(w.centre, "cluster", "set", "other", "--mode", "one").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, got)
 	}
-	// The first windows may contain traffic of the start.
-	nodetest.Within(t, waitLimit, "an idle period within the budget", func() (bool, string) {
+	// The first windows may contain traffic of the start. Each is long enough for the collector to
+	// become absent if its heartbeats were lost.
+	w.link.ResetCounts()
+	began, last := time.Now(), "the first window has not ended"
+	nodetest.Within(t, waitLimit, "an idle window within the budget", func() (bool, string) {
+		counts, beats := w.link.Counts(), int64(time.Since(began)/heartbeat)
+		if beats < periods {
+			return false, last
+		}
 		w.link.ResetCounts()
-		time.Sleep(periods * heartbeat)
-		counts := w.link.Counts()
-		perDay := counts.Bytes() / periods * defaultBeats
-		t.Logf("%d bytes in %d heartbeats: %d bytes a day at the default heartbeat", counts.Bytes(), periods, perDay)
-		return perDay < 900_000 && counts.Up.Connects == 0, fmt.Sprintf("%+v", counts)
+		perDay := counts.Bytes() / beats * defaultBeats
+		began, last = time.Now(), fmt.Sprintf("%d bytes a day at the default heartbeat, from %+v", perDay, counts)
+		return perDay < 900_000 && counts.Up.Connects == 0, last
 	})
+	t.Log(last)
 	if c, listed := w.centre.collector(in.id); !listed || c.Absent != "" {
 		t.Errorf("the collector is absent although the polls carry its heartbeats: %+v", c)
 	}
