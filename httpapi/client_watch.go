@@ -15,8 +15,8 @@ import (
 type Watch struct {
 	Index uint64        // index of the caller's table
 	Wait  time.Duration // see [Client.Clusters]
-	// Tag is the tag of the last response. If it is empty, the request is the same as that of
-	// [Client.Clusters], which every release supports, and carries no heartbeats.
+	// Tag is the tag of the last response. If it is empty, Watch sends the same request as
+	// [Client.Clusters]. Every release supports that request, but it carries no heartbeats.
 	Tag string
 	// Alive lists at most MaxWatchHeartbeats ids of registered collectors. The node records their
 	// heartbeats before it waits, and responds at once if it rejects one.
