@@ -100,10 +100,9 @@ func (f *follower) attempt(ctx context.Context) {
 	f.server = f.next(servers)
 	err := shorten(f.poll(ctx))
 	switch {
-	case ctx.Err() != nil:
-	case err == nil:
+	case err == nil: // even if ctx has just ended, because the next poll may wait for minutes
 		f.recordSuccess()
-	default:
+	case ctx.Err() == nil:
 		sleep(ctx, f.recordFailure(err))
 	}
 }

@@ -191,3 +191,14 @@ func TestClientThatStartsOfflineSaysSo(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// The first certificate restarts the follower, which may just have received its first table.
+func TestFollowerKeepsASuccessThatCoincidesWithARestart(t *testing.T) {
+	t.Parallel()
+	server := newFakeServer(t, "ours", 9)
+	_, status := startFollower(t, func(f *follower) { f.wait, f.onNative = time.Hour, func(string) { f.restart() } }, server)
+	eventually(t, "a long poll", func() (bool, string) { return server.count("GET /v1/clusters") == 2, "" })
+	if status() != "" {
+		t.Errorf("the status is %q", status())
+	}
+}
