@@ -41,7 +41,7 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 		return results, err
 	}
 	// Either an older collector has taken over the address, or a proxy rejects the format.
-	p.compactRejected.Store(p.compact.Load())
+	p.compactRejected.Store(true)
 	if link.ErrorOf(err).Outcome == link.Unknown {
 		return results, err // a failure of a second request would hide the doubt
 	}

@@ -38,7 +38,7 @@ type peer struct {
 	compression     *compress.Peer
 	wireBytes       atomic.Uint64 // sent and received, including TLS
 	compact         atomic.Bool   // the last response announced compact batches
-	compactRejected atomic.Bool   // a compact batch was rejected despite that, probably by a proxy
+	compactRejected atomic.Bool   // a compact batch was rejected despite that; final
 	used            time.Time
 }
 
