@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/direct"
 )
 
@@ -41,6 +42,8 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 	to := cmd.Flags().String("to", "", "destination cluster (required)")
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
 	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
+	modeName := cmd.Flags().String("compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
+	completeFlag(cmd, "compress", oneOf("auto", "never", "always"))
 	completeFlag(cmd, "to", completeFromNode(clusterNames))
 	noCompletion(cmd, "timeout", "parallel")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
@@ -52,11 +55,15 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 		case *timeout < 0:
 			return usageError{fmt.Errorf("--timeout %s is negative", *timeout)}
 		}
+		mode, err := compress.ParseMode(*modeName)
+		if err != nil {
+			return usageError{fmt.Errorf("--compress: %w", err)}
+		}
 		credentials, err := accessToCollectors(ctx, c.node, *to)
 		if err != nil {
 			return err
 		}
-		sender, err := direct.Open(ctx, direct.Config{Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials})
+		sender, err := direct.Open(ctx, direct.Config{Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode})
 		if err != nil {
 			return err
 		}

@@ -182,6 +182,9 @@ func addTarget(t *console.Table, target httpapi.Target) {
 	if target.AtLeastOnce {
 		state += " (sends no receipts, so delivery is at least once)"
 	}
+	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
+		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
+	}
 	name := "  to " + target.Collector
 	if target.Cluster != "" {
 		name += " of " + target.Cluster
