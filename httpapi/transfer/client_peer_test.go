@@ -1,0 +1,101 @@
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// serveCompressed is serveFunc for a server that accepts compressed connections.
+func serveCompressed(t *testing.T, h http.Handler) link.Endpoint {
+	srv := httptest.NewUnstartedServer(h)
+	srv.Listener = compress.NewListener(srv.Listener, compress.DefaultLimit, slog.New(slog.DiscardHandler))
+	srv.Start()
+	t.Cleanup(srv.Close)
+	return link.Endpoint{Address: srv.Listener.Addr().String()}
+}
+
+// wiretap records what a client writes in place of TLS.
+type wiretap struct {
+	mu   sync.Mutex
+	sent []byte
+}
+
+type tappedConn struct {
+	net.Conn
+	tap *wiretap
+}
+
+func (w *wiretap) secure(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+	conn, err := dial(ctx, address)
+	return tappedConn{conn, w}, err
+}
+
+func (c tappedConn) Write(p []byte) (int, error) {
+	c.tap.mu.Lock()
+	c.tap.sent = append(c.tap.sent, p...)
+	c.tap.mu.Unlock()
+	return c.Conn.Write(p)
+}
+
+// The token would compress well, so it can appear verbatim only if it bypasses the compressor.
+func TestTokenIsNotCompressedButCheckedForEveryRequest(t *testing.T) {
+	t.Parallel()
+	token, tap := strings.Repeat("secret", 50), new(wiretap)
+	collector, checks := newTestCollector(newFakeInbox(t)), make(chan string, 10)
+	collector.cfg.Authorize = func(r *http.Request, _ httpapi.Right, _ string) error {
+		checks <- r.Header.Get("Authorization")
+		return nil
+	}
+	to := serveCompressed(t, collector)
+	c := NewClient(ClientConfig{Compress: compress.Always, Access: httpapi.Access{Secure: tap.secure, Token: func(string) string { return token }}})
+	defer c.Close()
+	offers := slices.Concat(numberedOffers(1, 10), []link.Offer{offerOf(strings.Repeat("é", 120), make([]byte, 1<<20))})
+	for _, o := range offers {
+		if _, err := c.Put(t.Context(), to, o); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-checks; got != "Bearer "+token {
+			t.Errorf("%s arrived with the token %q", o.Name, got)
+		}
+	}
+	tap.mu.Lock()
+	defer tap.mu.Unlock()
+	tokens, connections := bytes.Count(tap.sent, []byte(token)), bytes.Count(tap.sent, []byte("RELAY-COMPRESS"))
+	if tokens != connections || tokens == 0 || len(tap.sent) > 10_000 {
+		t.Errorf("the token was sent %d times on %d connections, in %d bytes", tokens, connections, len(tap.sent))
+	}
+}
+
+func TestCollectorLimitsApplyToCompressedBodies(t *testing.T) {
+	t.Parallel()
+	in := newFakeInbox(t)
+	in.limit = 1 << 20
+	c := NewClient(ClientConfig{Compress: compress.Always})
+	defer c.Close()
+	_, err := c.Put(t.Context(), serveCompressed(t, newTestCollector(in)), offerOf("zeros", make([]byte, 2<<20)))
+	wantLinkError(t, err, link.Permanent, "too-large")
+}
+
+// A declined connection carried the file, but the server did not process it.
+func TestDeclinedCompressionLeavesNoDoubt(t *testing.T) {
+	t.Parallel()
+	in := newFakeInbox(t)
+	in.begin = func(spool.Arrival) error { return spool.ErrFull }
+	c := NewClient(ClientConfig{Compress: compress.Always})
+	defer c.Close()
+	_, err := c.Put(t.Context(), serveFunc(t, newTestCollector(in).ServeHTTP), offerOf("a", []byte("a")))
+	wantLinkError(t, err, link.Refused, "full")
+}
