@@ -13,6 +13,9 @@ const (
 	SlowRate = 2 << 20
 	// slowFor is how long a link counts as slow after the last measurement.
 	slowFor = time.Hour
+	// nearFor is how long a short round trip outweighs later long ones. A busy LAN delays some
+	// handshakes, whereas a distant link never has a short round trip.
+	nearFor = 10 * time.Minute
 )
 
 // After a failed negotiation, a Peer opens ordinary connections for a while. The pause is multiplied
@@ -31,7 +34,8 @@ type Peer struct {
 	log  *slog.Logger
 
 	mu          sync.Mutex // guards the fields below
-	distant     bool       // according to the latest connection
+	distant     bool       // as of the latest connection
+	nearUntil   time.Time
 	slowUntil   time.Time
 	pausedUntil time.Time
 	lastPause   time.Duration // 0 unless the last negotiation failed
@@ -47,7 +51,11 @@ func NewPeer(mode Mode, log *slog.Logger) *Peer { return &Peer{mode: mode, log: 
 // longer than on a LAN.
 func (p *Peer) Wrap(conn net.Conn, distant bool) net.Conn {
 	p.mu.Lock()
-	p.distant = distant
+	now := time.Now()
+	if !distant {
+		p.nearUntil = now.Add(nearFor)
+	}
+	p.distant = !now.Before(p.nearUntil)
 	p.mu.Unlock()
 	if !p.Wanted() {
 		return conn

@@ -40,6 +40,20 @@ func TestWhichLinksAreCompressed(t *testing.T) {
 	}
 }
 
+func TestOneSlowHandshakeDoesNotMakeALANDistant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPeer(Auto, discard)
+		p.Wrap(nil, false)
+		if _, compressed := Unwrap(p.Wrap(nil, true)); compressed {
+			t.Error("the connection after a near one is compressed")
+		}
+		<-time.After(nearFor)
+		if _, compressed := Unwrap(p.Wrap(nil, true)); !compressed {
+			t.Error("the link still counts as near")
+		}
+	})
+}
+
 func TestDeclinesPauseCompressionForLongerEachTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
