@@ -107,7 +107,7 @@ func (c *serverConn) negotiate(rest []byte) io.Reader {
 	return newFrameReader(io.MultiReader(bytes.NewReader(rest), c.Conn))
 }
 
-// decline tells the client to use an ordinary connection. It waits for the client to close, because
+// decline asks the client to use an ordinary connection. It waits for the client to close, because
 // closing with unread data would reset the connection and might discard the reply.
 func (c *serverConn) decline() {
 	c.listener.warning.Do(func() {

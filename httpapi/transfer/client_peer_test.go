@@ -79,6 +79,15 @@ func TestTokenIsNotCompressedButCheckedForEveryRequest(t *testing.T) {
 	}
 }
 
+func TestLoopbackIsNotCompressed(t *testing.T) {
+	t.Parallel()
+	const size = 1 << 20
+	c, to := newTestClient(t), serveCompressed(t, newTestCollector(newFakeInbox(t)))
+	if _, err := c.Put(t.Context(), to, offerOf("zeros", make([]byte, size))); err != nil || c.WireBytes(to.Address) < size {
+		t.Errorf("sent %d bytes for a file of %d: %v", c.WireBytes(to.Address), size, err)
+	}
+}
+
 func TestCollectorLimitsApplyToCompressedBodies(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)

@@ -14,8 +14,8 @@
 //	delta   = shared:byte rest:string     the first shared bytes are those of the previous record
 //
 // The flags 1, 2, 4 and 8 announce the optional fields in their order, and 16 marks a possible
-// duplicate. A record without a cluster or hops has those of the previous record. The strings have
-// the syntax of their headers, except that id and name are neither quoted nor escaped.
+// duplicate. A record without a cluster or hops inherits them from the previous record. The strings
+// have the syntax of their headers, except that id and name are neither quoted nor escaped.
 //
 // If count is 1, digest is the SHA-256 of the content. Otherwise the group has up to 32 files of at
 // most 2 KiB each, and digest is the SHA-256 of their file list:

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -20,7 +21,7 @@ import (
 func TestBytesOfABacklog(t *testing.T) {
 	t.Parallel()
 	lan := wan.Broadband()
-	lan.RoundTrip = 0
+	lan.RoundTrip = 2 * time.Millisecond
 	for name, c := range map[string]struct {
 		profile     wan.Profile
 		setting     string
@@ -28,10 +29,9 @@ func TestBytesOfABacklog(t *testing.T) {
 		least, most float64 // per payload byte
 	}{
 		"readings":       {wan.LTE(), "compress: auto", wan.Readings(0, 5000), 0, 0.35},
-		"logs":           {wan.LTE(), "compress: auto", wan.Logs(0, 60), 0, 0.23},
+		"logs":           {wan.LTE(), "compress: auto", wan.Logs(0, 100), 0, 0.23},
 		"incompressible": {wan.Broadband(), "compress: auto", []wan.File{wan.Incompressible(1, 4<<20)}, 1, 1.1},
 		"never":          {wan.Broadband(), "compress: never", wan.Logs(0, 10), 1, 1.2},
-		"LAN":            {lan, "compress: auto", wan.Logs(0, 2), 1, 1.2},
 		"always":         {lan, "compress: always", wan.Logs(0, 10), 0, 0.3},
 		"low rate":       {lan, "rate: 1MB/s", wan.Logs(0, 10), 0, 0.3},
 	} {
@@ -77,7 +77,7 @@ func TestBytesOfSingleReadings(t *testing.T) {
 func TestSlowLinkWithAShortRoundTripIsCompressed(t *testing.T) {
 	t.Parallel()
 	profile := wan.LTE()
-	profile.RoundTrip, profile.Loss = 0, 0
+	profile.RoundTrip, profile.Loss = 2*time.Millisecond, 0
 	w := newWANWorld(t, profile)
 	out, in := w.upstream()
 	w.start()
