@@ -250,8 +250,13 @@ func (c *Conn) check() {
 	if c.busySince.IsZero() {
 		return
 	}
-	if c.sampleLocked(); !c.pendingLocked() {
+	progressed := c.sampleLocked()
+	if !c.pendingLocked() {
 		c.stopWatchdogLocked()
+		return
+	}
+	if progressed { // the progress may be old if this process was suspended, which is not the peer's fault
+		c.watchdog.Reset(c.checkInterval())
 		return
 	}
 	if left := c.remainingLocked(c.stall, c.busySince); left > 0 {
@@ -275,15 +280,15 @@ func (c *Conn) stopWatchdogLocked() {
 	}
 }
 
-// sampleLocked reads the socket's state and records any progress.
-func (c *Conn) sampleLocked() {
+// sampleLocked reads the socket's state and reports whether data was acknowledged since the last sample.
+func (c *Conn) sampleLocked() bool {
 	if !c.observed {
-		return
+		return false
 	}
 	s, ok := readSocket(c.Conn)
 	if !ok {
 		c.state.pending = false
-		return
+		return false
 	}
 	progressed := s.delivered != c.state.delivered
 	s.least = cmp.Or(s.least, c.state.least)
@@ -292,6 +297,7 @@ func (c *Conn) sampleLocked() {
 		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
 		c.paths.recordSample(c.to, c.measurementLocked(), s.smoothed)
 	}
+	return progressed
 }
 
 func (c *Conn) measurementLocked() Measurement {

@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"net/http"
+	"net/http/httptrace"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -32,6 +33,9 @@ func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer
 	req.Header.Set(headerKey, formatKey(o.Key))
 	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
 	defer cancel()
+	limited = httptrace.WithClientTrace(limited, &httptrace.ClientTrace{
+		GotConn: func(conn httptrace.GotConnInfo) { c.peers.get(to.Address).checkConn(conn, c.access) }, // the request names a file
+	})
 	resp, err := roundTrip(c.pooled, req.WithContext(limited))
 	if err != nil {
 		return 0, unreachable(ctx, to, err)

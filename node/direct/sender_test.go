@@ -156,6 +156,34 @@ func TestProgressRestartsTheTimeout(t *testing.T) {
 	})
 }
 
+// Each attempt reads the whole file into the socket buffer, but the collector keeps more each time.
+func TestResumingFurtherCountsAsProgress(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a")
+	if err := os.WriteFile(path, make([]byte, 100), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f, err := openFile(t.Context(), path, &byteCounter{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	synctest.Test(t, func(t *testing.T) {
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{}}
+		c := &transmission{Sender: s, file: f, progress: &byteCounter{}, candidates: []fsm.Collector{{ID: "a"}}}
+		for _, step := range []struct {
+			offset int64
+			want   time.Duration
+		}{{0, 0}, {30, 0}, {60, 0}, {60, time.Minute}} {
+			c.reading, c.advanced = false, false
+			_, _ = c.ReadAt(make([]byte, 100), step.offset)
+			if since, _ := c.recordFailure(&link.Error{Outcome: link.Unknown}); since != step.want {
+				t.Errorf("resumed at %d: failing for %s, want %s", step.offset, since, step.want)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // A first attempt that sent data for a while counts as progress, even if the collector failed for
 // another file long ago. Bytes that only filled the socket buffers do not count, and neither do
 // bytes sent to the previous collector.

@@ -41,6 +41,9 @@ type transmission struct {
 	duplicate    bool      // another collector may have the file
 	failingSince time.Time // start of the failures without progress; zero before the first failure
 	sent         int64     // offset that the current attempt has read to
+	kept         int64     // highest offset at which this turn has resumed, so the collector has received that much
+	reading      bool      // the current attempt has read from the file
+	advanced     bool      // the current attempt has raised kept
 	furthest     []int64   // highest offset read for each candidate that has failed
 	firstRead    time.Time // time of this turn's first read; zero if none
 	flowed       bool      // this turn's reads continued for longer than fillTime
@@ -93,9 +96,19 @@ func backoff(n int) time.Duration {
 // switchTo switches to another candidate and resets the progress, which is per collector.
 func (c *transmission) switchTo(next int) {
 	if next != c.current {
-		c.current, c.firstRead, c.flowed = next, time.Time{}, false
+		c.current, c.firstRead, c.flowed, c.kept = next, time.Time{}, false, 0
 		c.moved(0)
 	}
+}
+
+// ReadAt reads the file for the current attempt. On a slow link, socket buffers may hold the rest of
+// the file, so that only the offset at which an attempt resumes shows the progress of earlier ones.
+func (c *transmission) ReadAt(p []byte, offset int64) (int, error) {
+	if !c.reading && offset > c.kept {
+		c.kept, c.advanced = offset, true
+	}
+	c.reading = true
+	return progressReader{c.file, c.read}.ReadAt(p, offset)
 }
 
 // read records that an attempt has read the file up to an offset.
@@ -115,7 +128,8 @@ func (c *transmission) moved(upTo int64) {
 
 // attempt makes one attempt to send the file.
 func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
-	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: progressReader{c.file, c.read}}
+	c.reading, c.advanced = false, false
+	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: c}
 	o.Key, o.Name, o.Size, o.MTime = c.id, c.file.stat.Name(), c.file.stat.Size(), c.file.mtime
 	o.Digest, o.PossibleDuplicate = &c.file.digest, c.duplicate
 	result := c.linkTo(c.to()).Send(ctx, []link.Offer{o})[0]
@@ -150,7 +164,7 @@ func (c *transmission) recordFailure(e *link.Error) (since time.Duration, next i
 	if first {
 		c.furthest = append(c.furthest, c.sent)
 	}
-	progressed := c.sent > c.furthest[c.current] || first && c.flowed
+	progressed := c.advanced || c.sent > c.furthest[c.current] || first && c.flowed
 	if progressed || all[c.to().ID].IsZero() {
 		all[c.to().ID] = now
 	}

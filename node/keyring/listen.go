@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	handshakeTimeout = 5 * time.Second // handshake timeout
+	handshakeTimeout = 5 * time.Second // the HTTP listeners extend it on slow links
 	maxPending       = 4096            // limit on pending handshakes; further connections are closed at once
 	maxFromHost      = 1024            // limit per address, high enough for a busy uploader
 )

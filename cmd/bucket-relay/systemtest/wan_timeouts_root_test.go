@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -198,6 +199,33 @@ func TestFlappingLinkDrainsItsBacklog(t *testing.T) {
 	w.checkUpBytes(1.5, files...)
 }
 
+// The pause exceeds the idle timeout of earlier releases and four of Go's keep-alive intervals.
+func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
+	t.Parallel()
+	if !isFull() {
+		t.Skip("runs only at full length")
+	}
+	w := newWANWorld(t, wan.Profile{BitsPerSecond: 5e6, RoundTrip: 60 * time.Millisecond})
+	w.site.net.heartbeat = "5m"
+	out, in := w.upstream()
+	w.start()
+	for i := range 3 {
+		w.deliver(out, in, wan.Readings(i, 1)...)
+	}
+	<-time.After(5 * time.Second) // the last watermark follows its file
+	w.link.ResetCounts()
+	<-time.After(65 * time.Second)
+	reading := wan.Readings(3, 1)
+	w.drop(out, reading...)
+	w.await(in, reading...)
+	<-time.After(5 * time.Second)
+	counts := w.link.Counts()
+	t.Logf("%d bytes; %+v", counts.Bytes(), counts)
+	if counts.Up.Connects > 0 || counts.Bytes() > 1200 {
+		t.Error("want no new connection and at most 1200 bytes")
+	}
+}
+
 // Eight uploads keep over a second of data in the link's buffer, and the SYN waits behind it.
 func TestConnectSurvivesOurOwnQueue(t *testing.T) {
 	t.Parallel()
@@ -244,6 +272,12 @@ func TestConnectSurvivesOurOwnQueue(t *testing.T) {
 	}
 	t.Logf("the handshake took %v", dial.Of(conn).Measure().RoundTrip)
 	_ = conn.Close()
+
+	available, _ := os.ReadFile("/proc/sys/net/ipv4/tcp_available_congestion_control")
+	sockets, err := link.Site.Command(t.Context(), "ss", "--tcp", "--info").Output()
+	if err != nil || bytes.Contains(available, []byte("bbr")) && !bytes.Contains(sockets, []byte("bbr")) {
+		t.Errorf("the uploads do not use BBR: %v\n%s", err, sockets)
+	}
 }
 
 // The resolver waits a second for the first name server, which is twice the connect timeout.
