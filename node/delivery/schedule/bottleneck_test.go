@@ -187,3 +187,11 @@ func TestBudgetFollowsTheLink(t *testing.T) {
 		b.add(100_000, 500, false)
 	}
 }
+
+func TestShortBacklogOpensFewConnections(t *testing.T) {
+	b := newBottleneck(broadband, 0.2)
+	b.add(12_000, 300, false)
+	if b.runUntil(t, b.drained); b.connections > baseRequests {
+		t.Errorf("%d connections, want at most %d", b.connections, baseRequests)
+	}
+}

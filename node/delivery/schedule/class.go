@@ -10,6 +10,8 @@ type class[F File] struct {
 
 func (c *class[F]) len() int { return c.small.len() + c.large.len() }
 
+func (c *class[F]) bytes() int64 { return c.small.bytes + c.large.bytes }
+
 // divide moves files between the lanes, so that the small lane has those of at most maxSmall bytes.
 func (c *class[F]) divide(maxSmall int64) {
 	grown := c.small.remove(func(f F) bool { return f.Size() > maxSmall })

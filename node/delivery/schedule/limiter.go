@@ -19,6 +19,10 @@ const (
 
 	minRound = 50 * time.Millisecond
 
+	// distantBacklog is the size of a backlog, in bytes, from which many requests are tried beyond the
+	// LAN. A smaller backlog would not repay their handshakes.
+	distantBacklog = 16 << 20
+
 	noEra = -1 // marks a request that the limiter ignores
 )
 
@@ -40,6 +44,10 @@ type limiter struct {
 	rest      int     // rounds until the next trial
 	nextRest  int     // value of rest after the next unsuccessful trial
 	round     round
+
+	distant bool  // the collector may be beyond the LAN
+	sent    int64 // bytes delivered since there was little to send
+	waiting int64 // bytes in the lanes at the last sample
 }
 
 // round sums up requests that began under the same limit.
@@ -58,8 +66,9 @@ type sample struct {
 	took     time.Duration
 	files    int // acknowledged
 	bytes    int64
-	full     bool // the request carried a full batch
-	inFlight int  // requests in flight when it ended, including itself
+	waiting  int64 // bytes in the lanes
+	full     bool  // the request carried a full batch
+	inFlight int   // requests in flight when it ended, including itself
 }
 
 func newLimiter(few, many int) limiter {
@@ -75,6 +84,7 @@ func (l *limiter) record(now time.Time, s sample) {
 	if s.era != l.era || l.few == l.many {
 		return
 	}
+	l.sent, l.waiting = l.sent+s.bytes, s.waiting
 	r := &l.round
 	if r.requests == 0 {
 		r.begun = now.Add(-s.took)
@@ -105,6 +115,7 @@ func (l *limiter) fallBack(era int) {
 func (l *limiter) evaluate(r round) {
 	switch {
 	case r.full*4 < r.requests: // there is little to send
+		l.sent = 0
 		l.fallBack(l.era)
 	case r.full*4 < r.requests*3 || r.inFlight*4 < r.requests*l.current()*3:
 		// Without a backlog, goodput only reflects the supply of files.
@@ -114,12 +125,22 @@ func (l *limiter) evaluate(r round) {
 		l.compare(r.goodput())
 	default:
 		l.rate = r.goodput()
-		slow := r.work < slowRequest*r.took.Seconds() && (l.ceiling == 0 || l.ceiling > l.few)
-		if l.rest--; l.rest < 0 && (slow || l.limit == l.many) {
+		if l.rest--; l.rest < 0 && (l.limit == l.many || l.manyMayHelp(r)) {
 			l.trying = true
 			l.change(l.other())
 		}
 	}
+}
+
+// manyMayHelp reports whether many requests are worth a trial after a round with few.
+func (l *limiter) manyMayHelp(r round) bool {
+	switch {
+	case l.ceiling != 0 && l.ceiling <= l.few:
+		return false
+	case l.distant:
+		return l.sent+l.waiting >= distantBacklog
+	}
+	return r.work < slowRequest*r.took.Seconds()
 }
 
 // goodput returns work per second: the rate of one request times the mean number in flight.

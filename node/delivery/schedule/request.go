@@ -111,6 +111,7 @@ func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 		requests := s.inFlight.requests()
 		s.limiter.record(now, sample{
 			era: r.era, took: result.Took, files: result.Files, bytes: result.Bytes, full: r.full, inFlight: requests,
+			waiting: s.urgent.bytes() + s.normal.bytes(),
 		})
 		s.updatePace(result, requests)
 	case result.Failed:

@@ -109,7 +109,9 @@ func (s *Schedule[F]) SetBatching(b Batching) { s.batching = b }
 
 // SetDistant records whether the collector may be beyond the LAN, where traffic is slow or costs
 // money. It is false for a new Schedule.
-func (s *Schedule[F]) SetDistant(distant bool) { s.budget.distant = distant }
+func (s *Schedule[F]) SetDistant(distant bool) {
+	s.budget.distant, s.limiter.distant = distant, distant
+}
 
 // Add appends a file to its lane.
 func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }
