@@ -23,7 +23,7 @@ const (
 	fresh = 5 * time.Second
 	// congested is the round trip from which a near host is treated like a distant one.
 	congested = 100 * time.Millisecond
-	// maxRemembered limits the hosts and the addresses in a paths. Beyond it, all are measured anew.
+	// maxRemembered limits the hosts and the addresses in a paths. Beyond it, all are measured again.
 	maxRemembered = 8192
 )
 
