@@ -36,6 +36,7 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		o.SetUrgent(isAlarm)
 		mustClaim(t, d, o, "f", 100)
 		mustClaim(t, d, o, "alarm", 20)
+		mustClaim(t, d, o, "g", 100) // some file systems list the newest names first
 		if restart {
 			mustClose(t, o)
 			o = d.mustOpen(small)
@@ -58,7 +59,7 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		}
 		rest, err := q.Take(t.Context(), 1000)
 		want(t, "error", err, nil)
-		want(t, "other files", len(rest), 120-len(urgent))
+		want(t, "other files", len(rest), 220-len(urgent))
 		want(t, "files known", q.Len(), len(rest))
 		mustClose(t, o)
 	}
