@@ -12,7 +12,7 @@ http: 127.0.0.1:10088
 # next. If none responds, it keeps sending files using the last table that it received.
 network:
   servers: [http://10.0.0.1:10088, http://10.0.0.2:10088, http://10.0.0.3:10088]
-  heartbeat: 10s   # the collector becomes absent after three missed heartbeats
+  heartbeat: 10s   # the collector becomes absent after three missed heartbeats; with a token, the default is 1m
 
 # The collector listens on an address other than loopback, so that uploaders can reach
 # it. That needs this setting or a token. If the members have a network key, as in
