@@ -44,7 +44,7 @@ func TestOnlyAdminReadsCommandOutput(t *testing.T) {
 func TestWithoutOutputKeepsTheCause(t *testing.T) {
 	for reason, want := range map[string]string{
 		"exit code 1: a: b": "exit code 1", "signal: killed: a: b": "signal: killed", "signal: killed": "signal: killed",
-		"it took longer than 1s: a": "it took longer than 1s",
+		"command sh did not finish within --timeout 1s: a": "command sh did not finish within --timeout 1s",
 	} {
 		if got := (DeadFile{Reason: reason, Output: "a: b"}).WithoutOutput(); got.Reason != want || got.Output != "" {
 			t.Errorf("%q: %+v", reason, got)

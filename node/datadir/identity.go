@@ -32,7 +32,7 @@ type Keeper struct {
 }
 
 // ErrDamaged is returned when node.json cannot be parsed or has no node id.
-var ErrDamaged = errors.New("no node id")
+var ErrDamaged = errors.New("damaged")
 
 // OpenIdentity reads or creates the node's identity and increments its generation.
 //
@@ -70,8 +70,11 @@ func ReadIdentity(path string) (id Identity, err error) {
 	if err != nil {
 		return id, err
 	}
-	if err := json.Unmarshal(raw, &id); err != nil || id.NodeID == "" {
-		return id, fmt.Errorf("%s is damaged (%w): restore it, or move it away to become a new node", path, errors.Join(err, ErrDamaged))
+	if err = json.Unmarshal(raw, &id); err == nil && id.NodeID == "" {
+		err = errors.New("no node id")
+	}
+	if err != nil {
+		return id, fmt.Errorf("%s is %w (%w): restore it, or move it away to become a new node", path, ErrDamaged, err)
 	}
 	return id, nil
 }
@@ -122,7 +125,7 @@ func (k *Keeper) Belongs(networkID string) error {
 	if own == "" || networkID == "" || own == networkID {
 		return nil
 	}
-	return fmt.Errorf("it is part of another network (%s) than this node (%s)", networkID, own)
+	return fmt.Errorf("the server belongs to another network (%s), but this node belongs to network %s", networkID, own)
 }
 
 // Forget gives the directory a new identity without a network. A node does this after

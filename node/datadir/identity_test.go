@@ -23,7 +23,7 @@ func TestIdentityBelongsToOneNetwork(t *testing.T) {
 	if k.Belongs("") != nil || k.Belongs("x") != nil {
 		t.Error("the node's own network is rejected")
 	}
-	if err := k.Belongs("y"); err == nil || !strings.Contains(err.Error(), "of another network (y)") {
+	if err := k.Belongs("y"); err == nil || !strings.Contains(err.Error(), "to another network (y)") {
 		t.Errorf("another network: %v", err)
 	}
 	if again := mustOpen(t, dir, "a").Get(); again.NetworkID != "x" || again.NodeID != k.Get().NodeID {
@@ -116,5 +116,17 @@ func mustWrite(t *testing.T, file, content string) {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestDamagedIdentityNamesOneCause(t *testing.T) {
+	for content, want := range map[string]string{"{": "is damaged (unexpected end of JSON input):", "{}": "is damaged (no node id):"} {
+		path := filepath.Join(t.TempDir(), IdentityFile)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := ReadIdentity(path); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", content, err, want)
+		}
 	}
 }

@@ -140,7 +140,7 @@ func TestClientStaysInItsFirstNetwork(t *testing.T) {
 	defer again.close()
 	eventually(t, "the client reports the other network", func() (bool, string) {
 		reason := again.follower.status()
-		return strings.Contains(reason, "of another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
+		return strings.Contains(reason, "to another network (theirs)") && strings.Contains(reason, datadir.IdentityFile), reason
 	})
 	if again.tables.index() != 7 {
 		t.Error("the client accepted the table of another network")

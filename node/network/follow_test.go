@@ -82,7 +82,7 @@ func TestFollowerReportsWhyItsOnlyServerFails(t *testing.T) {
 	t.Parallel()
 	for want, server := range map[string]*fakeServer{
 		"out of date (index 4, this node has 5)": newFakeServer(t, "ours", 4),
-		"of another network (theirs) than":       newFakeServer(t, "theirs", 9),
+		"to another network (theirs), but":       newFakeServer(t, "theirs", 9),
 	} {
 		_, logged := startFollower(t, nil, server)
 		eventually(t, want, func() (bool, string) { return strings.Contains(logged(), want), logged() })

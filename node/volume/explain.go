@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/user"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,7 +19,7 @@ import (
 )
 
 // ErrOpening is the state of an outbox or inbox until the first attempt to open it has ended.
-var ErrOpening = errors.New("it is still being opened")
+var ErrOpening = errors.New("the directory is still being opened")
 
 // ErrorIssue describes an error that stops the outbox or inbox at path. started is when the node
 // first tried to open it.
@@ -57,7 +58,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, syscall.EROFS):
 		return "remount the file system read-write; under systemd, also list the directory in ReadWritePaths and restart the service"
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Sprintf("give user %s read and write access to the path in the reason; for %s, that includes everything in .relay", userName(), path)
+		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):
 		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userName(), path)
 	case disk.IsFull(err):
@@ -69,7 +70,18 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, syscall.EIO):
 		return "check the kernel log and the disk of " + path
 	}
-	return fmt.Sprintf("correct the cause in the reason; the node retries %s every few seconds", path)
+	return fmt.Sprintf("check %s and its disk; the node retries every few seconds", path)
+}
+
+// permissionRemedy names the directory at path, and also the denied path if that lies outside it, as an archive may.
+func permissionRemedy(path string, err error) string {
+	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", userName(), path)
+	if denied, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(denied.Path) {
+		if rel, err := filepath.Rel(path, denied.Path); err != nil || !filepath.IsLocal(rel) {
+			remedy += ", and to " + denied.Path
+		}
+	}
+	return remedy
 }
 
 // userName returns the name of the user that runs the node, or else the user id.

@@ -23,7 +23,7 @@ const (
 )
 
 // ErrStalled is returned when a disk operation has been running for StallTime.
-var ErrStalled = errors.New("its disk does not respond")
+var ErrStalled = errors.New("the disk does not respond")
 
 // Task runs one function at a time in the background. The zero value is ready to use. Safe for
 // concurrent use.

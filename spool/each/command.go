@@ -81,7 +81,7 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 	switch {
 	case errors.Is(err, errOutputLeftOpen):
 	case err != nil && limited.Err() != nil && r.kill.Err() == nil:
-		e.err, e.timeout = fmt.Errorf("it took longer than %s", r.cfg.Timeout), true
+		e.err, e.timeout = fmt.Errorf("command %s did not finish within --timeout %s", filepath.Base(r.cfg.Command[0]), r.cfg.Timeout), true
 	case e.code > 0:
 		e.err = fmt.Errorf("exit code %d", e.code)
 	}

@@ -233,7 +233,7 @@ func TestTimeoutEndsTheWholeGroup(t *testing.T) {
 	w.cfg.Stderr, w.cfg.Timeout, w.cfg.Tries = &pid, 100*time.Millisecond, 1
 	w.put("a")
 	w.runUntil("a set-aside")
-	if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "longer than 100ms") {
+	if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "command sh did not finish within --timeout 100ms") {
 		t.Errorf("%+v", d)
 	}
 	nodetest.Eventually(t, "the background process to exit", func() (bool, string) {
