@@ -1211,6 +1211,7 @@ components:
         oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
         state: { type: string, description: 'why the spool does not work; empty if it works' }
         targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by id' }
+        pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
         waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
         notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net/http"
 	"slices"
 	"time"
@@ -80,7 +81,11 @@ func (a *admin) pause(w http.ResponseWriter, r *http.Request) error {
 	if err := a.cfg.Node.Pause(r.Context(), p); err != nil {
 		return err
 	}
-	a.cfg.Logger.Info("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, "until", p.Until, "peer", r.RemoteAddr)
+	var until slog.Attr // handlers omit an empty attribute
+	if !p.Until.IsZero() {
+		until = slog.Time("until", p.Until)
+	}
+	a.cfg.Logger.Info("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until, "peer", r.RemoteAddr)
 	return writeJSON(w, p)
 }
 
@@ -101,8 +106,11 @@ func readPause(r *http.Request) (c PauseChange, err error) {
 	if err := readBody(r, &c); err != nil {
 		return c, err
 	}
-	if !slices.Contains([]string{PauseOutbox, PauseQueue, PauseCollector}, c.Kind) || c.Name == "" {
-		return c, problemf(ErrInvalid, "kind %.40q, name %.100q: want the kind outbox, queue or collector, and a name", c.Kind, c.Name)
+	if !slices.Contains([]string{PauseOutbox, PauseQueue, PauseCollector}, c.Kind) {
+		return c, problemf(ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
+	}
+	if c.Name == "" {
+		return c, problemf(ErrInvalid, "the name of the %s is empty", c.Kind)
 	}
 	if max(len(c.By), len(c.Why)) > maxPauseText {
 		return c, problemf(ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)

@@ -36,6 +36,7 @@ type Spool struct {
 
 	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by id
+	Pools    []Queue   `json:"pools,omitempty"`    // outbox: the queues with files that wait for any collector of a cluster
 	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
 	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases

@@ -184,7 +184,7 @@ func TestHungInboxRejectsNewUploads(t *testing.T) {
 	nodetest.MustWrite(t, r.path("a-out/file"), "text")
 	nodetest.Eventually(t, "the upload is rejected", func() (bool, string) {
 		reason := r.Spools().Spools[0].Reason
-		return strings.Contains(reason, "503"), reason
+		return strings.Contains(reason, "(unavailable)"), reason
 	})
 	release()
 	awaitFile(t, r.Node, r.path("a-in/file"), "text")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -119,7 +120,7 @@ output reports this, and the JSON output has the field handed_over_to.`,
 		successor, err := removeCollector(ctx, c, id)
 		switch {
 		case err != nil:
-			return err
+			return withCollectorHint(err)
 		case successor == "":
 			return c.done("removed", id, "collector %s is removed")
 		case c.json:
@@ -186,8 +187,16 @@ run the command with --undo.`,
 			change, key, sentence = c.node.Undrain, "active", "collector %s is active again"
 		}
 		if err := change(ctx, c.args[0]); err != nil {
-			return err
+			return withCollectorHint(err)
 		}
 		return c.done(key, c.args[0], sentence)
 	})
+}
+
+// withCollectorHint adds a remedy to the error for an unknown collector.
+func withCollectorHint(err error) error {
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return fmt.Errorf("%w; 'bucket-relay collectors' lists the ids", err)
+	}
+	return err
 }

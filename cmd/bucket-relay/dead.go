@@ -21,9 +21,9 @@ func newDead() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "dead",
 		Short: "List, retry or remove dead letters",
-		Long: `A dead letter is a file that has been set aside because it cannot be delivered
-or processed, for example because a collector rejected it permanently. Dead
-letters are kept until you retry or remove them.
+		Long: `A dead letter is a file that cannot be delivered or processed, for example
+because a collector rejected it permanently. Dead letters are kept until you
+retry or remove them.
 
 An outbox stores its dead letters and their reasons in .relay/dead/<queue>/,
 where <queue> is a name from 'bucket-relay queue ls'. Files that 'bucket-relay
@@ -38,8 +38,11 @@ func newDeadList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List dead letters",
-		Long: `List a node's dead letters, each with its id and the reason why it was set
-aside. Pass the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.`,
+		Long: `List a node's dead letters, each with its id and the reason for the failure. Pass
+the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
+
+A file that failed at several collectors has one row for each collector. These
+rows have the same id.`,
 		Example: `  bucket-relay dead ls
   bucket-relay dead ls --cluster images --name '*.png'`,
 	}
@@ -50,7 +53,10 @@ aside. Pass the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.`,
 		}
 		list, err := listDead(ctx, c.node, *filter)
 		return show(c, list, err, func(w io.Writer, list deadList) {
-			printDead(w, list)
+			printDead(w, list, isFiltered(*filter))
+			if countFiles(list.Dead) < len(list.Dead) {
+				fmt.Fprintln(c.stderr, "rows with the same id are one file that failed at several collectors")
+			}
 			if list.More {
 				fmt.Fprintln(c.stderr, "the list is incomplete: there are more dead letters than the node can list")
 			}
@@ -81,7 +87,22 @@ func listDead(ctx context.Context, c *httpapi.Client, filter httpapi.DeadFilter)
 	}
 }
 
-func printDead(w io.Writer, list deadList) {
+// countFiles counts the files among dead letters. A file has one dead letter for each collector at
+// which it failed, and they share its id.
+func countFiles(dead []httpapi.DeadFile) int {
+	ids := map[string]bool{}
+	for _, d := range dead {
+		ids[d.ID] = true
+	}
+	return len(ids)
+}
+
+// isFiltered reports whether any filter flag is set.
+func isFiltered(f httpapi.DeadFilter) bool {
+	return cmp.Or(f.Spool, f.Cluster, f.Collector, f.Code, f.Name) != ""
+}
+
+func printDead(w io.Writer, list deadList, filtered bool) {
 	if len(list.Dead) == 0 && list.More {
 		return // there may be dead letters that the node could not list
 	}
@@ -92,6 +113,10 @@ func printDead(w io.Writer, list deadList) {
 			reason = d.Collector + ": " + reason
 		}
 		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, reason)
+	}
+	if filtered {
+		printOr(w, t, "no dead letters match the filter flags")
+		return
 	}
 	printOr(w, t, "there are no dead letters")
 }
@@ -178,11 +203,10 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	filter := deadFlags(cmd)
 	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		filtered := cmp.Or(filter.Spool, filter.Cluster, filter.Collector, filter.Code, filter.Name) != ""
 		switch {
 		case *all && len(c.args) > 0:
 			return usageError{errors.New("give ids or --all, not both")}
-		case !*all && filtered:
+		case !*all && isFiltered(*filter):
 			return usageError{errors.New("filter flags require --all")}
 		case !*all && len(c.args) == 0:
 			return usageError{errors.New("give the ids from 'bucket-relay dead ls', or --all")}
@@ -210,17 +234,26 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 
 // requireYes returns an error that says how many files would be removed and asks for --yes.
 func requireYes(ctx context.Context, c *call, all bool, filter httpapi.DeadFilter) error {
-	files, atLeast := len(c.args), ""
+	files, bound := len(slices.Compact(slices.Sorted(slices.Values(c.args)))), ""
 	if all {
 		counted, err := c.node.ListDead(ctx, filter, "", 0)
 		if err != nil {
 			return err
 		}
-		if files = counted.Total; counted.More {
-			atLeast = "at least "
+		switch files = counted.Total; {
+		case counted.More:
+			bound = "at least "
+		case files > httpapi.MaxDeadPage: // too many to list, and several may belong to one file
+			bound = "up to "
+		case files > 1:
+			list, err := listDead(ctx, c.node, filter)
+			if err != nil {
+				return err
+			}
+			files = countFiles(list.Dead)
 		}
 	}
-	return usageError{fmt.Errorf("this would remove %s%s permanently; add --yes to confirm", atLeast, console.Count(files, "file", "files"))}
+	return usageError{fmt.Errorf("this would remove %s%s permanently; add --yes to confirm", bound, console.Count(files, "file", "files"))}
 }
 
 // run sends one request per filter and sums the responses.

@@ -60,7 +60,7 @@ func TestDeadListFollowsPagination(t *testing.T) {
 
 func TestDeadAllIsOneRequest(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
-		"GET /v1/dead":         {`{"dead":[],"total":5000,"time":"2026-07-01T12:00:00Z"}`},
+		"GET /v1/dead":         {`{"dead":[],"total":50000,"time":"2026-07-01T12:00:00Z"}`},
 		"POST /v1/dead/retry":  {`{"files":5000}`, `{"files":1,"ids":["z"],"failed":3,"errors":{"x\u001b":"gone (not-found)"}}`},
 		"POST /v1/dead/remove": {`{"files":5000}`},
 	})
@@ -73,7 +73,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	got.checkStderr(t, `x\x1b: gone (not-found)`, "2 other files also failed")
 	got = f.runAt(t, "dead", "rm", "--all", "--name", "*.png")
 	got.check(t, 2, "")
-	got.checkStderr(t, "this would remove 5000 files permanently; add --yes")
+	got.checkStderr(t, "this would remove up to 50000 files permanently; add --yes")
 	if !f.received("GET /v1/dead?limit=0&name=%2A.png") || f.received("POST /v1/dead/remove") {
 		t.Errorf("received %q", f.requests)
 	}
@@ -129,4 +129,12 @@ func TestDeadWithAnOlderNode(t *testing.T) {
 	if got.code != 0 || !strings.Contains(got.out, "\"retried\": [\n    \"b\"\n  ]") || !strings.Contains(got.out, `"more": true`) {
 		t.Errorf("%+v", got)
 	}
+}
+
+// A file that two collectors rejected has two dead letters with one id.
+func TestDeadCountsEachFileOnce(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"GET /v1/dead": {`{"dead":[{"id":"1","collector":"a"},{"id":"1","collector":"b"}],"total":2}`}})
+	f.runAt(t, "dead", "rm", "--all").checkStderr(t, "this would remove 1 file permanently")
+	f.runAt(t, "dead", "rm", "1", "1").checkStderr(t, "this would remove 1 file permanently")
+	f.runAt(t, "dead", "ls").checkStderr(t, "rows with the same id are one file")
 }

@@ -167,7 +167,7 @@ func (t *eachReporter) report(r each.Result) {
 func (t *eachReporter) summary() string {
 	text := console.Count(t.counts[each.Done], "file", "files") + " done"
 	if n := t.counts[each.SetAside]; n > 0 {
-		text += fmt.Sprintf(", %d set aside", n)
+		text += ", " + console.Count(n, "dead letter", "dead letters")
 	}
 	if n := t.counts[each.Again]; n > 0 {
 		text += fmt.Sprintf(", %s failed", console.Count(n, "attempt", "attempts"))
@@ -182,7 +182,7 @@ func resultText(r each.Result) string {
 	case each.Again:
 		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
 	case each.SetAside:
-		return text + console.Printable(r.Why) + "; set aside as a dead letter, see 'bucket-relay dead ls'"
+		return text + console.Printable(r.Why) + "; the file is now a dead letter, see 'bucket-relay dead ls'"
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os/user"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +31,8 @@ letters when the pause ends.
 
 'bucket-relay spools' shows the names of outboxes and collectors, and
 'bucket-relay queue ls' shows the names of queues. A queue is paused in every
-outbox that has a queue of that name.`,
+outbox that has a queue of that name. The collector or cluster alone is enough
+if it matches only one queue.`,
 		Example: `  bucket-relay pause collector json_consumer_1 --for 2h --why "new disk"
   bucket-relay pause outbox gateway
   bucket-relay pause queue cluster1@json_consumer_1 --for 30m`,
@@ -47,12 +50,114 @@ outbox that has a queue of that name.`,
 			}
 			change.For = span.String()
 		}
+		var err error
+		if change.Name, err = pauseName(ctx, c, existingQueues, targetQueues); err != nil {
+			return err
+		}
 		p, err := c.node.Pause(ctx, change)
-		return show(c, p, err, func(w io.Writer, p httpapi.Pause) {
+		if err != nil {
+			return err
+		}
+		noEffect := whyNoEffect(ctx, c.node, p)
+		err = show(c, p, nil, func(w io.Writer, p httpapi.Pause) {
 			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, p.Name, p)))
-			fmt.Fprintln(w, "new files are still queued")
+			if noEffect == "" {
+				fmt.Fprintln(w, "new files are still queued")
+			}
 		})
+		if noEffect != "" {
+			fmt.Fprintf(c.stderr, "warning: the pause stops no files, because %s; run the command on each sending node\n", console.Printable(noEffect))
+		}
+		return err
 	})
+}
+
+// whyNoEffect returns why a pause currently stops no files. It returns "" if the pause may stop some,
+// or if the node does not say.
+func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause) string {
+	all, err := node.Spools(ctx)
+	if err != nil {
+		return ""
+	}
+	outboxes := slices.DeleteFunc(all.Spools, func(s httpapi.Spool) bool { return s.Kind != httpapi.KindOutbox })
+	sendsTo := func(s httpapi.Spool) bool { // a stopped outbox may list no targets
+		return s.State != "" || slices.ContainsFunc(s.Targets, func(t httpapi.Target) bool { return t.Collector == p.Name })
+	}
+	switch {
+	case len(outboxes) == 0:
+		return "this node has no outbox"
+	case p.Kind == httpapi.PauseCollector && !slices.ContainsFunc(outboxes, sendsTo):
+		return "no outbox of this node sends to collector " + p.Name
+	}
+	return ""
+}
+
+// queueSource lists the full names of some queues.
+type queueSource func(context.Context, *httpapi.Client) ([]string, error)
+
+// pauseName checks the arguments of pause or resume and returns the name for the request. It expands
+// the short name of a queue from the first source that has a match. Any other name stays as it is, for
+// the node to check.
+func pauseName(ctx context.Context, c *call, sources ...queueSource) (string, error) {
+	kind, name := c.args[0], c.args[1]
+	switch {
+	case !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, kind):
+		return "", fmt.Errorf("the first argument must be outbox, queue or collector, not %q", kind)
+	case name == "":
+		return "", fmt.Errorf("the name of the %s is empty", kind)
+	case kind != httpapi.PauseQueue || strings.Contains(name, "@"):
+		return name, nil
+	}
+	for _, source := range sources {
+		names, err := source(ctx, c.node)
+		if err != nil {
+			return "", err
+		}
+		slices.Sort(names)
+		names = slices.DeleteFunc(slices.Compact(names), func(full string) bool {
+			cluster, collector, _ := httpapi.CutQueueName(full)
+			return name != cluster && name != collector
+		})
+		if len(names) > 1 {
+			return "", fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
+				name, len(names), console.Printable(names[0]), console.Printable(names[1]))
+		}
+		if len(names) == 1 {
+			return names[0], nil
+		}
+	}
+	return name, nil
+}
+
+// existingQueues lists the queues that 'queue ls' shows.
+func existingQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
+	list, err := queuesOf(ctx, node, "")
+	for _, q := range list.Queues {
+		names = append(names, q.Queue)
+	}
+	return names, err
+}
+
+// targetQueues lists the queues of the collectors that the rules can select, even if they have had no files.
+func targetQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
+	all, err := node.Spools(ctx)
+	for _, s := range all.Spools {
+		for _, t := range s.Targets {
+			names = append(names, httpapi.QueueName(t.Cluster, t.Collector))
+		}
+	}
+	return names, err
+}
+
+// pausedQueues lists the queues that have a pause of their own.
+func pausedQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
+	status, err := node.Status(ctx)
+	for _, p := range status.Pauses {
+		if p.Kind == httpapi.PauseQueue {
+			names = append(names, p.Name)
+		}
+	}
+	return names, err
 }
 
 func newResume() *cobra.Command {
@@ -65,10 +170,14 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstArgOnly(oneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}, func(ctx context.Context, c *call) error {
-		if err := c.node.Resume(ctx, c.args[0], c.args[1]); err != nil {
+		name, err := pauseName(ctx, c, pausedQueues)
+		if err != nil {
 			return err
 		}
-		return c.done("resumed", c.args[1], c.args[0]+" %s resumed")
+		if err := c.node.Resume(ctx, c.args[0], name); err != nil {
+			return err
+		}
+		return c.done("resumed", name, c.args[0]+" %s resumed")
 	})
 }
 

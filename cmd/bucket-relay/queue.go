@@ -46,7 +46,13 @@ itself.`,
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := queuesOf(ctx, c.node, *outbox)
-		return show(c, list, err, printQueues)
+		return show(c, list, err, func(w io.Writer, list httpapi.QueueList) {
+			if len(list.Queues) == 0 && *outbox != "" {
+				fmt.Fprintf(w, "there are no queues in an outbox named %s\n", console.Printable(*outbox))
+				return
+			}
+			printQueues(w, list)
+		})
 	})
 }
 

@@ -119,11 +119,12 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
-			if found.Left > 0 {
-				fmt.Fprintf(w, "%s would stay: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged())
+			if found.Left > 0 { // a dry run counts only shared files here
+				fmt.Fprintf(w, "%s would stay, because files that other collectors also receive cannot be routed again; use --to\n", console.Count(found.Left, "file", "files"))
 			}
 		})
 	}
+	shared := found.Left
 	if q.confirmed || found.Files == 0 {
 		fmt.Fprintf(c.stderr, "about to %s\n", what)
 	} else if err := confirm(ctx, c, found.Files, what); err != nil {
@@ -139,7 +140,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		fmt.Fprintf(w, "%s %s\n", console.Count(done.Files, "file", "files"), q.past)
 	})
 	if found.Left > 0 {
-		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged())
+		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged(found.Left <= shared))
 	}
 	return failUnless(found.Left == 0, err)
 }
@@ -156,10 +157,14 @@ func targetOf(from httpapi.Queue, to string) (string, error) {
 	return name, nil
 }
 
-// whyUnchanged explains why files stayed in their queue and what to do.
-func (q *queueChange) whyUnchanged() string {
-	if q.verb == "move" && q.to == "" {
-		return "run the command again for files in flight; use --to for files that other collectors also receive or that match no rule"
+// whyUnchanged explains why files stayed in their queue and what to do. allShared means that the dry
+// run already counted them as files that other collectors also receive.
+func (q *queueChange) whyUnchanged(allShared bool) string {
+	switch {
+	case allShared:
+		return "files that other collectors also receive cannot be routed again; use --to"
+	case q.verb == "move" && q.to == "":
+		return "run the command again, and if they still stay, the rules cannot route them, so use --to"
 	}
 	return "they are in flight, or a disk operation failed; run the command again"
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -38,8 +39,26 @@ SIGHUP also reloads the configuration, but reports the result only in the log.`,
 			fmt.Fprintf(c.stderr, "%s: %s; nothing was changed\n", c.cmd.CommandPath(), console.Count(len(p.Mistakes), "error", "errors"))
 			return usageError{errShown}
 		}
-		return failUnless(len(done.Failed) == 0, show(c, done, err, printReloaded))
+		return failUnless(len(done.Failed) == 0, show(c, done, err, func(w io.Writer, done httpapi.Reloaded) {
+			if len(done.Changed)+len(done.Failed) > 0 {
+				spools, _ := c.node.Spools(ctx) // without the names, the paths stay
+				nameSpools(done.Changed, spools.Spools)
+				nameSpools(done.Failed, spools.Spools)
+			}
+			printReloaded(w, done)
+		}))
 	})
+}
+
+// nameSpools replaces the paths of outboxes and inboxes in lines by their names.
+func nameSpools(lines []string, spools []httpapi.Spool) {
+	for _, s := range spools {
+		for _, next := range []string{":", " was added"} { // so that /out does not match /out2
+			for i, line := range lines {
+				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, s.Name, next), 1)
+			}
+		}
+	}
 }
 
 func printReloaded(w io.Writer, done httpapi.Reloaded) {

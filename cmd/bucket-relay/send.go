@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/node/direct"
 )
@@ -69,6 +70,7 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 		}
 		defer sender.Close()
 		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now()}
+		s.nodes = sync.OnceValue(func() map[string]string { return collectorNodes(ctx, c.node, *to) })
 		arrived := sender.Send(ctx, c.args, s, s.printResult)
 		s.line.Erase()
 		if !c.json && len(c.args) > 1 {
@@ -85,6 +87,7 @@ type sendProgress struct {
 	*call
 	line    *console.Line
 	started time.Time
+	nodes   func() map[string]string // returns node names by collector id; may be nil
 
 	mu              sync.Mutex // guards the fields below
 	expected, moved int64      // bytes
@@ -136,11 +139,35 @@ func (s *sendProgress) Reading(file string, upTo, size int64) {
 
 // Waits prints why an attempt failed and when the next one follows.
 func (s *sendProgress) Waits(file, collector string, err error, pause time.Duration) {
-	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), collector, explain(err), pause.Round(10*time.Millisecond)))
+	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), s.collectorName(collector), explain(err), pause.Round(10*time.Millisecond)))
+}
+
+// collectorName names a collector, and its node if the name is known.
+func (s *sendProgress) collectorName(id string) string {
+	if s.nodes == nil || id == "" {
+		return id
+	}
+	return id + onNode(console.Printable(s.nodes()[id]))
+}
+
+// collectorNodes returns the names of the nodes of a cluster's collectors, by collector id. It omits
+// the names that the node does not provide promptly.
+func collectorNodes(ctx context.Context, node *httpapi.Client, cluster string) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	table, _ := node.Clusters(ctx, 0, 0)
+	names, found := nodeNames(ctx, node), map[string]string{}
+	for _, m := range table.Clusters[cluster].Collectors {
+		found[m.ID] = names[m.Node]
+	}
+	return found
 }
 
 // printResult prints the result for one file.
 func (s *sendProgress) printResult(d direct.Result) {
+	for id := range d.Errors {
+		s.collectorName(id) // the first call queries the node, which must not block the other files
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended++
@@ -155,7 +182,7 @@ func (s *sendProgress) printResult(d direct.Result) {
 	for _, id := range slices.Sorted(maps.Keys(d.Errors)) {
 		who := ""
 		if id != "" {
-			who = id + ": "
+			who = s.collectorName(id) + ": "
 		}
 		s.line.Above(s.stderr, fmt.Sprintf("%s: %snot sent: %s", console.Printable(d.File), who, d.Errors[id]))
 	}

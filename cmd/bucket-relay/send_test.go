@@ -65,3 +65,14 @@ func TestSendProgressEdgeCases(t *testing.T) {
 		}
 	})
 }
+
+func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
+	var out, err bytes.Buffer
+	s := newSendProgress(&out, &err, "a")
+	s.nodes = func() map[string]string { return map[string]string{"k": "lyon"} }
+	s.Waits("a", "k", errors.New("busy"), time.Second)
+	s.printResult(direct.Result{File: "a", Errors: map[string]string{"k": "busy"}})
+	if want := "a: k on lyon: busy; retrying in 1s\na: k on lyon: not sent: busy\n"; err.String() != want {
+		t.Errorf("printed %q, want %q", err.String(), want)
+	}
+}

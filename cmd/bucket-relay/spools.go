@@ -21,8 +21,9 @@ func newSpools() *cobra.Command {
 		Short: "Show the status of outboxes and inboxes",
 		Long: `Show a node's spools, that is, its outboxes and inboxes. For each spool, the
 table has the number of queued files, files in flight and dead letters, and the
-age of the oldest file. An outbox has an extra line for each collector with
-undelivered files.
+age of the oldest file. An outbox has an extra line for each collector that its
+rules can select or that has undelivered files, and for each cluster with files
+that wait for any of its collectors.
 
 A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
 with a reason and a remedy. To find a single file, use 'bucket-relay trace'.`,
@@ -139,16 +140,22 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 			dead = strconv.Itoa(s.Each.Dead)
 		}
 	}
-	t.Add(fmt.Sprintf("%s %s", s.Kind, s.Name), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued, s.OldestS), state)
+	t.Add(fmt.Sprintf("%s %s", s.Kind, s.Name), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued+s.InFlight, s.OldestS), state)
 	addRemedy(t, s.Remedy)
 	for _, target := range s.Targets {
-		addTarget(t, target)
+		addTarget(t, target, s.Remedy)
+	}
+	for _, q := range s.Pools {
+		t.Add("  to any collector of "+q.Cluster, strconv.Itoa(q.Files), "0", "", oldest(q.Files, q.OldestS), conditionText(q.Condition()))
+		if q.Remedy != s.Remedy {
+			addRemedy(t, q.Remedy)
+		}
 	}
 	for _, w := range s.Waiting {
-		t.Add("  not offered yet", strconv.Itoa(w.Files), "", "", "", withSample(w))
+		t.Add("  not queued", strconv.Itoa(w.Files), "", "", "", withSample(w))
 	}
 	for _, w := range s.Rejected {
-		t.Add("  not taken", strconv.Itoa(w.Files), "", "", "", withSample(w))
+		t.Add("  cannot be sent", strconv.Itoa(w.Files), "", "", "", withSample(w))
 	}
 	for _, note := range s.Notes {
 		t.Add("  note", "", "", "", "", note)
@@ -170,15 +177,13 @@ func worstStatus(s httpapi.Spool) string {
 	return string(spool.Worst(conditions...).Status)
 }
 
-func addTarget(t *console.Table, target httpapi.Target) {
+// addTarget adds the row of a collector, and its remedy unless the outbox's row already shows it.
+func addTarget(t *console.Table, target httpapi.Target, shownRemedy string) {
 	c := target.Condition()
 	if c.Status != spool.StatusStuck {
 		c.Status = spool.Status(target.State) // more specific, such as "backoff" or "paused"
 	}
 	state := conditionText(c)
-	if c.Remedy != "" {
-		state += "; " + c.Remedy
-	}
 	if target.AtLeastOnce {
 		state += " (sends no receipts, so delivery is at least once)"
 	}
@@ -189,18 +194,21 @@ func addTarget(t *console.Table, target httpapi.Target) {
 	if target.Cluster != "" {
 		name += " of " + target.Cluster
 	}
-	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", oldest(target.Queued, target.OldestS), state)
+	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", oldest(target.Queued+target.InFlight, target.OldestS), state)
+	if c.Remedy != shownRemedy {
+		addRemedy(t, c.Remedy)
+	}
 }
 
 func withSample(w httpapi.Waiting) string {
 	if w.Sample == "" {
 		return w.Reason
 	}
-	return fmt.Sprintf("%s, e.g. %s", w.Reason, w.Sample)
+	return fmt.Sprintf("%s (example file: %s)", w.Reason, w.Sample)
 }
 
-func oldest(queued int, s float64) string {
-	if queued == 0 || s <= 0 {
+func oldest(files int, s float64) string {
+	if files == 0 || s <= 0 {
 		return "-"
 	}
 	return console.Age(console.Seconds(s))

@@ -35,12 +35,12 @@ func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 // spools and status print the status and the remedy that the node reports.
 func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
-		"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":1,"dead":1,"status":"stuck","reason":"files were set aside","remedy":"dead ls"}]}`},
-		"GET /v1/status": {`{"name":"n1","ready":true,"status":"stuck","why":"files were set aside","remedy":"dead ls"}`},
+		"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":1,"dead":1,"status":"stuck","reason":"the outbox has dead letters","remedy":"dead ls"}]}`},
+		"GET /v1/status": {`{"name":"n1","ready":true,"status":"stuck","why":"the outbox has dead letters","remedy":"dead ls"}`},
 	})
 	for command, want := range map[string]string{
-		"spools": `(?m)^outbox o1 .* - +stuck: files were set aside\n +remedy: dead ls$`,
-		"status": `(?m)^ready    yes\nstatus   stuck: files were set aside\nremedy   dead ls$`,
+		"spools": `(?m)^outbox o1 .* - +stuck: the outbox has dead letters\n +remedy: dead ls$`,
+		"status": `(?m)^ready    yes\nstatus   stuck: the outbox has dead letters\nremedy   dead ls$`,
 	} {
 		if got := f.runAt(t, command); got.code != 0 || !regexp.MustCompile(want).MatchString(got.out) {
 			t.Errorf("%s: exit code %d, got\n%s", command, got.code, got.out)
@@ -78,4 +78,27 @@ func TestSpoolsOfAllNodes(t *testing.T) {
 	got := f.runAt(t, "spools", "--all")
 	got.check(t, 0, "SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1       0          0     0       -  ok")
 	got.checkStderr(t, "older version")
+}
+
+func TestSpoolsShowsTheAgeOfFilesInFlightAndEachRemedyOnce(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","in_flight":2,"oldest_s":5,"status":"waiting","reason":"a is down","remedy":"start a",
+		"targets":[{"collector":"a","in_flight":2,"oldest_s":5,"state":"backoff","status":"waiting","reason":"a is down","remedy":"start a"},
+			{"collector":"b","state":"backoff","status":"waiting","reason":"b is down","remedy":"start b"}],
+		"waiting":[{"files":1,"reason":"cluster x is unknown","sample":"f"}]}]}`}})
+	f.runAt(t, "spools").check(t, 0,
+		"SPOOL         QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
+		"outbox o1          0          2     0      5s  waiting: a is down",
+		"                                               remedy: start a",
+		"  to a             0          2            5s  backoff: a is down",
+		"  to b             0          0             -  backoff: b is down",
+		"                                               remedy: start b",
+		"  not queued       1                           cluster x is unknown (example file: f)")
+}
+
+func TestSpoolsShowsPools(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":2,
+		"pools":[{"queue":"orders@","cluster":"orders","files":2,"oldest_s":5,"status":"waiting","reason":"paused"}]}]}`}})
+	if got := f.runAt(t, "spools"); !regexp.MustCompile(`(?m)^  to any collector of orders +2 +0 +5s +waiting: paused$`).MatchString(got.out) {
+		t.Errorf("got\n%s", got.out)
+	}
 }

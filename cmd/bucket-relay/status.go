@@ -65,7 +65,7 @@ func printStatus(w io.Writer, s httpapi.Status) {
 			console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last)))
 	}
 	for _, p := range s.Pauses {
-		fmt.Fprintf(w, "paused   %s\n", console.Printable(fmt.Sprintf("%s %s, %s", p.Kind, p.Name, p)))
+		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+p.Name+strings.TrimPrefix(p.String(), "paused")))
 	}
 	for _, what := range s.NeedsRestart {
 		fmt.Fprintf(w, "restart  needed for %s\n", console.Printable(what))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -86,7 +87,11 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 		}
 		switch {
 		case n.Error != "":
-			printf("returned incomplete results: %s", n.Error)
+			results := "no results"
+			if n.Since != nil || slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return s.Node == n.Name }) {
+				results = "incomplete results"
+			}
+			fmt.Fprintf(c.stderr, "%s from %s: %s\n", results, console.Printable(n.Name), console.Printable(n.Error))
 		case len(found.Steps) > 0:
 		case n.Since == nil:
 			printf("has no history")
@@ -113,30 +118,42 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
-		return "was delivered to " + recipient + onNode(s.Peer) + publishedAs(s) + attemptsText(s, "; last error: ") + duplicateNote(s)
+		return "was delivered to " + recipient + onNode(s.Peer) + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromNode(s.Peer) + duplicateNote(s)
 	case httpapi.StepMoved:
+		if by, ok := strings.CutPrefix(s.Reason, "moved by "); ok {
+			return fmt.Sprintf("was moved from queue %s to %s by %s", s.Queue, s.To, by)
+		}
 		return fmt.Sprintf("was moved from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
 	case httpapi.StepSetAside:
+		verb, where := "became", "for "+recipient
 		if s.Now && s.At != nil {
-			return "has been set aside" + sinceText(s) + because(s.Reason) + attemptsText(s, "")
+			verb = "has been"
+		} else if s.Now {
+			verb = "is"
 		}
-		return "was set aside" + because(s.Reason) + attemptsText(s, "")
+		if s.Queue == "" {
+			where = "in inbox " + s.Spool
+		}
+		return verb + " a dead letter " + where + sinceText(s) + because(s.Reason) + attemptsText(s)
 	case httpapi.StepRetried:
 		return "was requeued for a retry"
 	case httpapi.StepRemoved:
+		if strings.HasPrefix(s.Reason, "dropped by ") {
+			return "was " + s.Reason
+		}
 		return "was removed" + because(s.Reason)
 	case httpapi.StepVanished:
 		return fmt.Sprintf("disappeared from queue %s for an unknown reason", s.Queue)
 	case httpapi.StepWaiting:
-		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s, ""), nextRetryText(s))
+		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
 	case httpapi.StepNotTaken:
 		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
 		return "is in the inbox of " + recipient + sinceText(s) + ": no consumer has taken it yet"
 	case httpapi.StepTried:
-		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s, ""), nextRetryText(s))
+		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}
 	return s.Step + because(s.Reason) // a step from a newer version
 }
@@ -184,15 +201,23 @@ func sinceText(s httpapi.Step) string {
 	return " since " + s.At.UTC().Format(stepTime[:len(stepTime)-4])
 }
 
-func attemptsText(s httpapi.Step, before string) string {
+func attemptsText(s httpapi.Step) string {
 	if s.Attempts < 2 {
 		return ""
 	}
-	text := fmt.Sprintf(" (%d attempts", s.Attempts)
-	if before != "" && s.Reason != "" {
-		text += before + s.Reason
+	return fmt.Sprintf(" (%d attempts)", s.Attempts)
+}
+
+// earlierAttemptsText describes the failures that preceded a delivery.
+func earlierAttemptsText(s httpapi.Step) string {
+	if s.Attempts < 2 {
+		return ""
 	}
-	return text + ")"
+	text := fmt.Sprintf(" after %d attempts", s.Attempts)
+	if s.Reason != "" {
+		text += "; last error: " + s.Reason
+	}
+	return text
 }
 
 func nextRetryText(s httpapi.Step) string {

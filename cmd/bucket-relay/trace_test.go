@@ -3,6 +3,8 @@ package main
 import (
 	"net/url"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 func TestTraceDescribesEachStep(t *testing.T) {
@@ -20,13 +22,13 @@ func TestTraceDescribesEachStep(t *testing.T) {
 		`TIME (UTC)               NODE  FILE              WHAT HAPPENED`,
 		`2026-07-01 12:00:00.000  n1    a\n\x1b[31m.json  was taken from outbox out`,
 		`2026-07-01 12:00:01.000  n1    a                 was moved from queue c@c1 to c@: it was away`,
-		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 (3 attempts; last error: busy); possible duplicate: another collector may have published it too`,
+		`2026-07-01 12:00:02.000  n1    a                 was delivered to collector c2 on n2 as a~2 after 3 attempts; last error: busy; possible duplicate: another collector may have published it too`,
 		`2026-07-01 12:00:03.000  n1    a                 disappeared from queue c@c3 for an unknown reason`,
 		`2026-07-01 12:00:04.000  n9    a                 beamed: of a later version`,
 		`now                      n1    a                 was taken from the inbox of collector c1 by 'bucket-relay each': its command runs (2 attempts)`,
 		`now                      n1    a                 is waiting in outbox out for any collector of cluster c since 2026-07-01 12:00:00: queued for sending`,
 		`                                                 remedy: start one`)
-	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "n3 returned incomplete results: it does not answer in time\n")
+	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "no results from n3: it does not answer in time\n")
 	if !f.received("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
 		t.Errorf("received %q", f.requests)
 	}
@@ -41,4 +43,17 @@ func TestTraceExitCodesMatchGrep(t *testing.T) {
 	got = f.runAt(t, "trace", "a")
 	got.check(t, 2, "")
 	got.checkStderr(t, "older version")
+}
+
+func TestTraceNamesDeadLettersAndOperators(t *testing.T) {
+	for want, step := range map[string]httpapi.Step{
+		"is a dead letter for collector c1: too large":     {Step: httpapi.StepSetAside, Now: true, Queue: "c@c1", Reason: "too large"},
+		"became a dead letter for collector c1: too large": {Step: httpapi.StepSetAside, Queue: "c@c1", Reason: "too large"},
+		"is a dead letter in inbox c1: exit code 65":       {Step: httpapi.StepSetAside, Now: true, Spool: "c1", Reason: "exit code 65"},
+		"was moved from queue c@c1 to c@ by an operator":   {Step: httpapi.StepMoved, Queue: "c@c1", To: "c@", Reason: "moved by an operator"},
+	} {
+		if got := describeStep(step); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

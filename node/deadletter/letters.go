@@ -3,6 +3,7 @@ package deadletter
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
+
+var errUnknownID = fmt.Errorf("%w: no dead letter has this id; `bucket-relay dead ls` lists the ids", httpapi.ErrNotFound)
 
 // Store gives access to selected dead letters of one outbox or inbox.
 type Store struct {
@@ -95,7 +98,7 @@ func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history
 	}
 	for _, id := range f.IDs {
 		if _, known := picked[id]; !known {
-			done.Fail(id, httpapi.ErrNotFound)
+			done.Fail(id, errUnknownID)
 		}
 	}
 	return done, nil

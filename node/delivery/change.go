@@ -115,7 +115,7 @@ func unmoved(items, left []outbox.Item) []outbox.Item {
 // files in that queue are copies that no other collector may take.
 func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	if to == from {
-		return false, fmt.Errorf("%w: the source and the destination are the same queue", ErrTarget)
+		return false, targetError("the source and the destination are the same queue")
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -123,11 +123,11 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	cl, known := u.router.Table.Clusters[fsm.ClusterName(cluster)]
 	switch {
 	case !ok || !known:
-		return false, fmt.Errorf("%w: cluster %s is not in the table", ErrTarget, cluster)
+		return false, targetError("the destination cluster " + cluster + " does not exist; `bucket-relay clusters` lists the names")
 	case collector == "":
 		return false, nil
 	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
-		return false, fmt.Errorf("%w: collector %s is not in cluster %s", ErrTarget, collector, cluster)
+		return false, targetError("collector " + collector + " is not in cluster " + cluster + "; `bucket-relay collectors` lists the ids")
 	}
 	return routing.IsAll(cl.Mode), nil
 }

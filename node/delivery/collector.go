@@ -201,13 +201,10 @@ func (c *collector) failureCode() string {
 
 // failureText describes the last failure, or returns "" if there is none.
 func (c *collector) failureText() string {
-	switch c.failureCode() {
-	case "":
+	if c.failure == nil {
 		return ""
-	case codeGossip:
-		return c.failure.Detail
 	}
-	return c.failure.Error()
+	return c.failure.Cause()
 }
 
 // failoverAfterOf returns how long a file in doubt waits before it fails over.

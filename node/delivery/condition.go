@@ -68,7 +68,7 @@ func (d diagnosis) sending() spool.Condition {
 		if n := q.schedule.NumDelayed(); n > 1 {
 			files = fmt.Sprintf("%d files", n)
 		}
-		return spool.Waiting(fmt.Sprintf("%s will be retried at %s (%s)", files, d.collector(), cmp.Or(f.reason, "disk error")), "")
+		return spool.Waiting(fmt.Sprintf("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), "")
 	}
 	return healthy
 }
@@ -106,14 +106,11 @@ func (d diagnosis) failing() spool.Condition {
 
 // failure describes the collector's last failure.
 func (d diagnosis) failure() string {
-	switch e := d.q.collector.failure; {
-	case e.Code != link.CodeUnreachable && e.Code != codeGossip:
-		return fmt.Sprintf("delivery to %s failed (%v)", d.collector(), e)
-	case e.Address != "":
-		return fmt.Sprintf("%s is unreachable at %s (%s)", d.collector(), e.Address, e.Detail)
-	default:
+	e := d.q.collector.failure
+	if e.Code == codeGossip {
 		return fmt.Sprintf("%s is unreachable (%s)", d.collector(), e.Detail)
 	}
+	return e.Describe(d.collector())
 }
 
 // collector names the queue's collector, and its node if the name is known.

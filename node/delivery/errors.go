@@ -11,3 +11,12 @@ var (
 	// ErrTarget is returned when the destination of a move is invalid.
 	ErrTarget = errors.New("invalid destination")
 )
+
+// targetError is an ErrTarget whose text needs no prefix.
+type targetError string
+
+// Error returns the text.
+func (e targetError) Error() string { return string(e) }
+
+// Unwrap returns ErrTarget.
+func (targetError) Unwrap() error { return ErrTarget }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -61,7 +62,13 @@ func (q *queue) work() time.Duration {
 func (q *queue) startProbe() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.u.closing.Load() || !q.neededLocked() || !q.schedule.StartProbe(time.Now()) {
+	now := time.Now()
+	at, idle := q.recheckAtLocked()
+	recheck := idle && !now.Before(at)
+	if recheck {
+		q.schedule.Breaker.Suspect(now)
+	}
+	if q.u.closing.Load() || !recheck && !q.neededLocked() || !q.schedule.StartProbe(now) {
 		return
 	}
 	target, generation := q.collector.link, q.collector.generation
@@ -77,6 +84,22 @@ func (q *queue) startProbe() {
 		q.collector.recordProbe(generation, err, began, time.Now())
 		signal(q.wake) // the probe blocked all requests, even to a new address
 	})
+}
+
+// recheckDelay is how long a failing collector waits for a trial file after its backoff, before a probe
+// decides instead. A probe cannot detect a full or hung disk, so a trial file is better evidence.
+const recheckDelay = 10 * time.Second
+
+// recheckAtLocked returns when to probe a failing collector whose queue is empty, for example after a
+// failover. Without a probe, its last failure would be reported until the next file arrives. ok is
+// false in any other state, and for a failure that lasts until an operator acts.
+func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
+	at, ok = q.schedule.RetryAt()
+	if !ok || q.schedule.Breaker.Health() != schedule.Failing || !q.collector.listed || q.loaded > 0 {
+		return at, false
+	}
+	code := q.collector.failureCode()
+	return at.Add(recheckDelay), code != link.CodePlainOnly && code != link.CodeTokenOver
 }
 
 // retryRemovals removes delivered files whose removal failed earlier, if the retry is due.
@@ -202,6 +225,8 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	consider(until, ok)
 	retryAt, ok := q.schedule.RetryAt()
 	consider(retryAt, ok && retryAt.After(began) && q.neededLocked())
+	recheckAt, ok := q.recheckAtLocked()
+	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
 	consider(q.failover.deadlineLocked(now))
 	consider(now.Add(expiryInterval(q.u.cfg.MaxAge)), q.u.cfg.MaxAge > 0 && q.loaded > 0)

@@ -182,7 +182,7 @@ func TestMaxAgeCreatesDeadLetters(t *testing.T) {
 		}
 		b.advance(20 * time.Minute)
 		dead := b.dead()
-		if len(dead) != 1 || dead[0].Reason.Code != "max-age" || !strings.Contains(dead[0].Reason.Reason, "full") {
+		if len(dead) != 1 || dead[0].Reason.Code != "max-age" || !strings.Contains(dead[0].Reason.Reason, "last error: injected by the test") {
 			t.Fatalf("dead: %+v", dead)
 		}
 		b.stop()

@@ -74,7 +74,7 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, string) {
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, string) {
 	if len(cl.Collectors) == 0 {
-		return nil, "cluster " + string(cl.Name) + " has no collectors"
+		return nil, "cluster " + string(cl.Name) + suffixNoCollectors
 	}
 	var members []*queue
 	for i, q := range r.members[cl.Name] {
@@ -83,7 +83,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 		}
 	}
 	if len(members) == 0 {
-		return nil, "all collectors of cluster " + string(cl.Name) + " are draining"
+		return nil, "all collectors of cluster " + string(cl.Name) + suffixDraining
 	}
 	if routing.IsAll(cl.Mode) {
 		to := make([]intake.Recipient, len(members))
@@ -189,6 +189,26 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 		}
 	}
 	return r.Table.Clusters[q.cluster], ids
+}
+
+// The ends of the reasons why a cluster takes no files.
+const (
+	suffixNoCollectors = " has no collectors"
+	suffixDraining     = " are draining"
+)
+
+// ClusterRemedy returns the remedy for a file that stays in the outbox because of its cluster, or ""
+// for any other reason.
+func ClusterRemedy(reason string) string {
+	switch {
+	case IsUnknownCluster(reason):
+		return "correct the cluster's name in the rules and reload, or start a collector for that cluster; `bucket-relay clusters` lists the names"
+	case strings.HasPrefix(reason, "cluster ") && strings.HasSuffix(reason, suffixNoCollectors):
+		return "start a collector for that cluster, or change the rules and reload"
+	case strings.HasPrefix(reason, "all collectors ") && strings.HasSuffix(reason, suffixDraining):
+		return "run `bucket-relay drain COLLECTOR --undo` for one of them, or start another collector for that cluster"
+	}
+	return ""
 }
 
 // IsUnknownCluster reports whether a file stays in the outbox because the table lacks its cluster.

@@ -123,6 +123,9 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 			s.Attempts, s.Claimed = f.attempts, f.item.Since
 		}
 	}
+	if q.pause.active() {
+		return s // no attempt is scheduled, whatever failed before
+	}
 	if q.collector.listed && q.schedule.Breaker.Open() {
 		s.NextAttempt = q.schedule.Breaker.Until()
 		return s

@@ -92,7 +92,7 @@ func TestReasonNamesTheCollectorAndItsNode(t *testing.T) {
 		{"id-1", refused, "collector invoices on depot-lyon is unreachable at 10.0.0.7:10089 (connection refused)"},
 		{"id-2", refused, "collector invoices is unreachable at 10.0.0.7:10089 (connection refused)"},
 		{"id-1", &link.Error{Outcome: link.Refused, Status: 507, Code: "full", Detail: "the disk is full"},
-			"delivery to collector invoices on depot-lyon failed (507 full: the disk is full)"},
+			"delivery to collector invoices on depot-lyon failed: the disk is full (full)"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cl := cluster("c", fsm.ModeAll, "invoices")
@@ -139,4 +139,44 @@ func TestStatusReportsAnUnreadableFile(t *testing.T) {
 	if c := (diagnosis{q, 1}).condition(); c.Status != spool.StatusStuck || !strings.Contains(c.Reason, "secret") || c.Remedy == "" {
 		t.Errorf("reported as %+v", c)
 	}
+}
+
+// After its files have failed over, a collector gets no request that could show its recovery.
+func TestIdleCollectorLeavesBackoffOnceItResponds(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
+		for _, failure := range []error{failWith(link.Unknown, link.CodeStalled), failWith(link.Transient, link.CodeCut), failWith(link.Refused, "full")} {
+			synctest.Test(t, func(t *testing.T) {
+				cl := cluster("c", mode, "a", "b")
+				cl.FailoverAfter = 5 * time.Second
+				b := newFixture(t, to("c"), cl)
+				b.failing(map[string]error{"a": failure})
+				b.start()
+				b.drop(numbered("f", 20)...)
+				b.advance(8 * time.Second)
+				if st := b.status("a"); st.State != StateBackoff || st.Depth.Files > 0 {
+					t.Fatalf("%s, %v: after the failover: %+v", mode, failure, st)
+				}
+				b.failing(nil)
+				b.advance(45 * time.Second)
+				if st := b.status("a"); st.State != StateOK || !st.Condition.OK() {
+					t.Errorf("%s, %v: state %s: %s", mode, failure, st.State, st.Condition.Reason)
+				}
+			})
+		}
+	}
+}
+
+func TestFileStatusReportsAPausedCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		b.start()
+		paused := b.r
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused", Remedy: "resume"} }
+		b.up.SetRoutes(paused)
+		b.drop("f")
+		b.advance(time.Second)
+		if c := b.up.FileStatus("c@a", spool.ID{}).Condition; c.Reason != "paused" || c.Remedy != "resume" {
+			t.Errorf("got %+v, want the pause", c)
+		}
+	})
 }

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"slices"
 	"time"
@@ -72,7 +71,7 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 		t.unreadable(f, e.Err)
 		return false
 	}
-	f.code, f.reason = e.Code, e.Error()
+	f.code, f.reason = e.Code, e.Cause()
 	if t.final(f, e) {
 		return false
 	}
@@ -113,7 +112,7 @@ func (t *triage) failedAtStandIn(f *file, e *link.Error, id fsm.CollectorID) (re
 		t.unreadable(f, e.Err)
 		return false
 	}
-	f.code, f.reason = e.Code, fmt.Sprintf("at collector %s: %v", id, e)
+	f.code, f.reason = e.Code, e.Describe("collector "+string(id))
 	if t.final(f, e) {
 		return false
 	}

@@ -26,7 +26,7 @@ func TestModeAllSendsToEveryCollector(t *testing.T) {
 	a, b, c := newFakeCollector(t, "a", nil), newFakeCollector(t, "b", nil), newFakeCollector(t, "c", full)
 	got := sendTo(t, fsm.ModeAll, "", 0, []string{"x", ""}, a, b, c)
 	for _, d := range got {
-		if d.Arrived() || len(d.Receipts) != 2 || !strings.Contains(failure(d, "c"), "507") {
+		if d.Arrived() || len(d.Receipts) != 2 || !strings.Contains(failure(d, "c"), "(full)") {
 			t.Errorf("%s: receipts %v, errors %v; want receipts from a and b, and c full", d.File, d.Receipts, d.Errors)
 		}
 	}

@@ -26,6 +26,15 @@ const fillTime = time.Second
 // errInterrupted is a file's error when the context ends.
 var errInterrupted = errors.New("interrupted before the collector acknowledged the file")
 
+// attemptError words a failed attempt for a user, to whom the caller names the collector.
+type attemptError struct{ err *link.Error }
+
+// Error returns the cause of the failure.
+func (e attemptError) Error() string { return e.err.Cause() }
+
+// Unwrap returns the link's error.
+func (e attemptError) Unwrap() error { return e.err }
+
 // transmission delivers one copy of a file to one of its candidate collectors. It is used by a single
 // goroutine. A turn is a series of consecutive attempts at the same collector.
 type transmission struct {
@@ -58,6 +67,9 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 	for n := 1; ; n++ {
 		receipt, err := c.attempt(ctx)
 		failed, ok := errors.AsType[*link.Error](err)
+		if ok {
+			err = attemptError{failed}
+		}
 		if !ok || ctx.Err() != nil || failed.Outcome == link.Permanent || failed.Outcome == link.Settled || failed.Code == link.CodeSource {
 			return receipt, err // delivered, or not retryable
 		}

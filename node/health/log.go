@@ -80,8 +80,12 @@ func (l *Log) Observe(now time.Time, issues []Issue) {
 			}
 		case e.lastSeen.Equal(now) && now.Sub(e.firstSeen) >= debounce && (now.Sub(e.logged) >= repeatInterval || stuck && !e.loggedStuck):
 			e.logged, e.loggedStuck = now, e.loggedStuck || stuck
+			var oldest slog.Attr // handlers omit an empty attribute
+			if e.Oldest > 0 {
+				oldest = slog.String("oldest", e.Oldest.Round(time.Second).String())
+			}
 			l.log.Warn("problem persists", "kind", string(e.Kind), "name", e.Name, "status", string(e.Status), "reason", e.Reason, "remedy", e.Remedy,
-				"files", e.Files, "oldest", e.Oldest.Round(time.Second).String())
+				"files", e.Files, oldest)
 		}
 	}
 }

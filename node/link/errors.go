@@ -1,8 +1,12 @@
 package link
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"strings"
 	"time"
 )
 
@@ -65,6 +69,9 @@ const (
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
 )
 
+// codeNoProblem is the code of an error response that is not a problem document, such as a proxy's page.
+const codeNoProblem = "http"
+
 // Error says why a file got no receipt, or why a probe failed. Several results may share one Error,
 // so callers must not modify it.
 type Error struct {
@@ -100,6 +107,52 @@ func (e *Error) Error() string {
 		text += " (" + e.Address + ")"
 	}
 	return text
+}
+
+// Cause returns why the attempt failed, for a message that already names the collector: for example
+// "no response for 5s". Only a response ends in its code, by which an operator selects dead letters.
+func (e *Error) Cause() string {
+	detail := e.Detail
+	if len(detail) > 1 && 'A' <= detail[0] && detail[0] <= 'Z' && (detail[1] == ' ' || detail[1] >= 'a') {
+		detail = strings.ToLower(detail[:1]) + detail[1:] // the title of a problem document
+	}
+	switch {
+	case e.Status != 0 && (detail == "" || e.Code == codeNoProblem):
+		return strings.TrimSuffix(fmt.Sprintf("the response was HTTP %d: %s", e.Status, cmp.Or(detail, e.Code)), ": "+codeNoProblem)
+	case e.Status != 0:
+		return fmt.Sprintf("%s (%s)", detail, e.Code)
+	case e.Code == CodeUnreachable && e.Address != "":
+		return fmt.Sprintf("cannot connect to %s: %s", e.Address, cmp.Or(detail, e.Code))
+	case e.timedOut():
+		return "no response in time"
+	}
+	return cmp.Or(detail, e.Code)
+}
+
+// Describe returns the failure as a sentence about the named collector, such as "collector a on
+// lyon did not respond for 5s".
+func (e *Error) Describe(collector string) string {
+	waited, silent := strings.CutPrefix(e.Detail, "no response ")
+	action, isAction := strings.CutPrefix(e.Detail, "the collector ")
+	switch {
+	case e.Status != 0:
+	case e.Code == CodeUnreachable && e.Address != "":
+		return fmt.Sprintf("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)
+	case e.Code == CodeUnreachable:
+		return fmt.Sprintf("%s is unreachable (%s)", collector, e.Detail)
+	case e.timedOut():
+		return collector + " did not respond in time"
+	case silent:
+		return collector + " did not respond " + waited
+	case isAction:
+		return collector + " " + action
+	}
+	return fmt.Sprintf("delivery to %s failed: %s", collector, e.Cause())
+}
+
+// timedOut reports whether the detail is only the standard library's text for an expired deadline.
+func (e *Error) timedOut() bool {
+	return strings.HasSuffix(e.Detail, context.DeadlineExceeded.Error()) || strings.HasSuffix(e.Detail, os.ErrDeadlineExceeded.Error())
 }
 
 // Unwrap returns the underlying error.

@@ -53,7 +53,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	}
 	if s.Dead > 0 {
 		add("each-dead", s.Dead, "`bucket-relay each` has dead letters",
-			"`bucket-relay dead ls` shows the reasons; `dead retry` returns the files to the inbox, and `dead rm` deletes them")
+			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` returns a file to the inbox, and `dead rm ID --yes` deletes it")
 	}
 	return all
 }

@@ -41,7 +41,7 @@ func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
 	case r.cfg.UsesToken && remedy != "":
 		issue.Condition = spool.Stuck(reason, remedy)
 	case !r.cfg.IsClient && r.hasLasted(issue):
-		issue.Condition = spool.Stuck(reason, cmp.Or(remedy, "correct the cause in the reason; `bucket-relay members` shows which nodes this one reaches"))
+		issue.Condition = spool.Stuck(reason, cmp.Or(remedy, "check that the other nodes are running and reachable; `bucket-relay members` shows which nodes this one reaches"))
 	}
 	return issue
 }
@@ -71,7 +71,7 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 		issue.Condition = spool.Stuck(reason, reg.Remedy)
 	case connected:
 		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
-			"if this persists, correct the cause in the reason; `bucket-relay clusters` shows the ids and ports that are in use"))
+			"if this persists, check the collector's id, cluster and port; `bucket-relay clusters` shows the ids and ports that are in use"))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck
 		}

@@ -172,7 +172,7 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	}
 	for _, reason := range s.failures {
 		all = append(all, node.Issue("reload: "+reason, spool.Stuck(reason,
-			"correct the cause in the reason, then run `bucket-relay reload`; no restart is needed")))
+			"fix this error, then run `bucket-relay reload`; no restart is needed")))
 	}
 	return all
 }

@@ -21,7 +21,7 @@ func outboxSpool(s sending.Status, worst spool.Condition) httpapi.Spool {
 	out := httpapi.Spool{
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
-		Targets: targetsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
+		Targets: targetsOf(s), Pools: poolsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
 		Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
 	}
 	out.SetCondition(worst)
@@ -62,8 +62,8 @@ func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 	}
 	t.SetCondition(q.Condition)
 	switch wait := time.Until(q.NextAttempt); {
-	case q.State == delivery.StateBackoff && wait > 0:
-		t.Reason += fmt.Sprintf(" (retry in %s)", wait.Round(100*time.Millisecond))
+	case q.State == delivery.StateBackoff && wait >= time.Second:
+		t.Reason += fmt.Sprintf("; retrying in %s", wait.Round(time.Second))
 	case q.State == delivery.StateDraining:
 		t.Reason = "receives no new files"
 	}
@@ -85,6 +85,14 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 	}
 	slices.SortFunc(queues, func(a, b httpapi.Queue) int { return httpapi.CompareNames(a.Queue, b.Queue) })
 	return queues
+}
+
+// poolsOf returns the pools that hold files, which belong to no target.
+func poolsOf(s sending.Status) []httpapi.Queue {
+	if pools := slices.DeleteFunc(queuesOf(s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
+		return pools
+	}
+	return nil
 }
 
 func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {

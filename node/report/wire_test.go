@@ -41,3 +41,13 @@ func TestTargetAndQueueHaveTheSameCondition(t *testing.T) {
 		t.Errorf("got target %+v and queue %+v, want %+v", target, queue, want)
 	}
 }
+
+func TestOutboxListsThePoolsThatHoldFiles(t *testing.T) {
+	queues := []delivery.QueueStatus{{Name: "a@", Cluster: "a"}, {Name: "b@", Cluster: "b"}, {Name: "b@x", Cluster: "b", Collector: "x"}}
+	for i := range queues {
+		queues[i].HasDirectory, queues[i].Depth.Files = true, i
+	}
+	if got := outboxSpool(sending.Status{Queues: queues}, spool.Condition{}).Pools; len(got) != 1 || got[0].Queue != "b@" || got[0].Files != 1 {
+		t.Errorf("got %+v, want only b@", got)
+	}
+}

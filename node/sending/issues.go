@@ -42,14 +42,14 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		}
 		issue := subject.Issue(u.Condition.Reason, u.Condition).Affecting(u.Files, u.Condition.Since)
 		if u.Sample != "" {
-			issue.Reason += ", e.g. " + u.Sample
+			issue.Reason += " (example file: " + u.Sample + ")"
 		}
 		all = append(all, issue)
 	}
 	all = append(all, queueIssues(s.Queues)...)
 	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
 		all = append(all, subject.Issue("dead letters", spool.Stuck("the outbox has dead letters",
-			"`bucket-relay dead ls` shows the reasons; `dead retry` sends the files again, and `dead rm` deletes them")).Affecting(s.Stats.Dead, time.Time{}))
+			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` sends a file again, and `dead rm ID --yes` deletes it")).Affecting(s.Stats.Dead, time.Time{}))
 	}
 	if s.Space.Shortage != "" {
 		all = append(all, subject.Issue("space", spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
@@ -147,7 +147,7 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 // is the earliest time at which one of them last changed.
 func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Condition {
 	c := spool.Condition{Status: spool.StatusOK, Reason: reason, Since: oldest}
-	remedy := intake.Remedy(reason, rejected)
+	remedy := cmp.Or(delivery.ClusterRemedy(reason), intake.Remedy(reason, rejected))
 	switch {
 	case slices.Contains(intendedReasons, reason), reason == intake.Scheduled:
 	case remedy != "":

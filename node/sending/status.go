@@ -106,7 +106,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.Issues = s.issues(claims)
 	if reason := r.sweepErr.Load(); reason != nil {
 		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
-			fmt.Sprintf("correct the cause in the reason; check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))
+			fmt.Sprintf("check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))
 	}
 	if volume.IsStalled(r.monitor) {
 		s.Issues = slices.Insert(s.Issues, 0, volume.StallIssue(s.subject(), outboxDirs(r.cfg)))

@@ -91,9 +91,9 @@ func (s *Search) CheckLimit() error {
 
 // AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
 func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
-	remedy := "`bucket-relay dead retry %s` sends it again, and `dead rm` deletes it"
+	remedy := "`bucket-relay dead retry %s` sends it again, and `dead rm --yes` with that id deletes it"
 	if queue == "" {
-		remedy = "`bucket-relay dead retry %s` returns it to the inbox, and `dead rm` deletes it"
+		remedy = "`bucket-relay dead retry %s` returns it to the inbox, and `dead rm --yes` with that id deletes it"
 	}
 	s.Add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,

@@ -79,7 +79,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
 	id := client.status().NodeID
-	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, id) ||
+	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from "+id) ||
 		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || strings.Count(errText, "\n") != 1 {
 		t.Errorf("warning for a file from a client node: %q", errText)
 	}
@@ -93,11 +93,11 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	}
 	errText := n1.awaitTrace("late.json", append(hop, at+`n2 .* was taken from outbox second`,
 		`now +n2 .* is waiting in outbox second for collector end_1 since .*: .*; .*tr.*`, ` +remedy: .*end_1.*`)...)
-	if !strings.HasPrefix(errText, "n3 returned incomplete results: ") {
+	if !strings.HasPrefix(errText, "no results from n3: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 	code, out, errText := n1.runCommand("trace", "nobody's.json")
-	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\nn3 returned incomplete results`).MatchString(errText) {
+	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\nno results from n3`).MatchString(errText) {
 		t.Errorf("%d %q %s", code, out, errText)
 	}
 	code, out, errText = n1.runCommand("spools", "--all")
