@@ -21,7 +21,7 @@ func TestFullListenerClosesAnIdleConnection(t *testing.T) {
 		serve(t, NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }), limits, nil), ln)
 		get := func(c *wiretest.Conn) int {
 			c.Send("", "GET / HTTP/1.1", "Host: x")
-			resp, _ := c.Answer()
+			resp, _ := c.ReadResponse()
 			return resp.StatusCode
 		}
 		busy, idle := wiretest.Dial(t, ln.Addr().String()), wiretest.Dial(t, ln.Addr().String())
@@ -35,7 +35,7 @@ func TestFullListenerClosesAnIdleConnection(t *testing.T) {
 			t.Errorf("%+v: the idle connection is still open", limits)
 		}
 		busy.Send("b")
-		if resp, _ := busy.Answer(); resp.StatusCode != http.StatusOK {
+		if resp, _ := busy.ReadResponse(); resp.StatusCode != http.StatusOK {
 			t.Errorf("%+v: the busy connection got %d", limits, resp.StatusCode)
 		}
 	}

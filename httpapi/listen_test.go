@@ -30,7 +30,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 			serve(t, NewServer(hello, limits, nil), ln)
 			status := func(c *wiretest.Conn) int {
 				c.Send("", "GET / HTTP/1.1", "Host: x")
-				resp, body := c.Answer()
+				resp, body := c.ReadResponse()
 				if resp.StatusCode == 503 {
 					wantProblem(t, 503, body, 503, "busy")
 					if !strings.Contains(string(body), "2 connections ") {
@@ -90,7 +90,7 @@ func TestRejectionWaitsForTheRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Send("", "PUT /a HTTP/1.1", "Host: x", "Content-Length: 1000")
-		if resp, _ := c.Answer(); resp.StatusCode != 503 {
+		if resp, _ := c.ReadResponse(); resp.StatusCode != 503 {
 			t.Fatalf("status %d", resp.StatusCode)
 		}
 	}
@@ -116,7 +116,7 @@ func TestListenerCloseWaitsForRejections(t *testing.T) {
 	wiretest.Dial(t, ln.Addr().String())
 	conn := <-accepted
 	refused := wiretest.Dial(t, ln.Addr().String())
-	if resp, _ := refused.Answer(); resp.StatusCode != 503 {
+	if resp, _ := refused.ReadResponse(); resp.StatusCode != 503 {
 		t.Errorf("%d", resp.StatusCode)
 	}
 	if err := ln.Close(); err != nil {

@@ -127,7 +127,7 @@ func matchOpenAPI(r *http.Request, status int, h http.Header, body []byte) error
 	if h.Get("Content-Security-Policy") == "" || h.Get("Content-Encoding") != "" || isLegacyCaller(r) {
 		return nil
 	}
-	return document().CheckAnswer(r.Method, r.URL.EscapedPath(), status, h, body)
+	return document().CheckResponse(r.Method, r.URL.EscapedPath(), status, h, body)
 }
 
 // mustMatchOpenAPI panics if a recorded response does not match openapi.yaml.

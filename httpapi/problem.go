@@ -89,7 +89,7 @@ var problemKinds = []problemKind{
 	{ErrBusy, 503, "busy", "Too many connections", time.Second, false},
 	{ErrUnavailable, 503, "unavailable", "Temporarily unavailable", time.Second, false},
 	{spool.ErrClosed, 503, "unavailable", "Temporarily unavailable", time.Second, false},
-	{spool.ErrUnderWay, 409, "under-way", "An upload with the same idempotency key is in progress", time.Second, false},
+	{spool.ErrInFlight, 409, "under-way", "An upload with the same idempotency key is in progress", time.Second, false},
 	{ErrWrongCluster, 409, "wrong-cluster", "The collector belongs to another cluster", 2 * time.Second, true},
 	{ErrWrongCollector, 409, "wrong-collector", "The request is for another collector", 2 * time.Second, true},
 	{ErrTooManyHops, 508, "too-many-hops", "The file has passed through too many nodes", 0, true},

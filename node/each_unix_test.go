@@ -115,7 +115,7 @@ func TestBlockedEachIsStuck(t *testing.T) {
 	defer stop()
 	if err := each.Run(ctx, t.Context(), each.Config{
 		Inbox: in, Command: []string{"sh", "-c", "exit 127"}, Parallel: 1, Tries: 1,
-		Complain: func(error) { // runs on this goroutine, while Run holds the journal
+		OnError: func(error) { // runs on this goroutine, while Run holds the journal
 			defer stop()
 			n.inboxes.Check(t.Context())
 			awaitCondition(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")

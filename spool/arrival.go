@@ -31,9 +31,9 @@ type Arrival struct {
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].
 	PossibleDuplicate bool
-	// Alone reports that the item is not part of a batch. If it is small and arrives in one Write,
+	// Unbatched reports that the item is not part of a batch. If it is small and arrives in one Write,
 	// an idle inbox makes it durable during that Write, so Publish returns sooner.
-	Alone bool
+	Unbatched bool
 }
 
 // Staging is a file that an inbox is receiving. It is not safe for concurrent use. Exactly one of
@@ -97,9 +97,9 @@ type Receipt struct {
 	Settled bool `json:"settled,omitempty"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.
 	Duplicate bool `json:"-"`
-	// Original reports that the peer is the collector of bucket-relay for Node.js, which issues no
+	// Legacy reports that the peer is the collector of bucket-relay for Node.js, which issues no
 	// receipts.
-	Original bool `json:"-"`
+	Legacy bool `json:"-"`
 }
 
 // Progress reports how much of an item an inbox has received.
@@ -109,7 +109,7 @@ type Progress struct {
 	Offset, Size int64
 	// Receipt is set when the item was published.
 	Receipt *Receipt
-	// Settled is set when a watermark ([Mark]) covers the item, so that the inbox no longer has its
+	// Settled is set when a watermark covers the item, so that the inbox no longer has its
 	// receipt.
 	Settled bool
 }

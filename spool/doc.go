@@ -1,5 +1,5 @@
 // Package spool defines the values that the outbox, the inbox and the wire protocol share:
-// file names ([CheckName]), ids ([ID]), watermarks ([Mark]), the [Arrival], [Staging] and
+// file names ([CheckName]), ids ([ID]), watermarks ([Watermark]), the [Arrival], [Staging] and
 // [Receipt] of a file, and the errors that determine what a sender does next. It does no I/O.
 //
 // Outboxes and inboxes are ordinary directories. The relay keeps its own data in their

@@ -33,16 +33,16 @@ var (
 // Errors of receiving a file. Unless stated otherwise, the upload is not published and will not be
 // published until it is sent again.
 var (
-	// ErrKey is returned when an idempotency key is not 1–128 printable ASCII characters. It is
+	// ErrIdempotencyKey is returned when an idempotency key is not 1–128 printable ASCII characters. It is
 	// final.
-	ErrKey = errors.New("invalid idempotency key")
+	ErrIdempotencyKey = errors.New("invalid idempotency key")
 	// ErrTooLarge is returned when an item is larger than MaxFileBytes. It is final.
 	ErrTooLarge = errors.New("file is too large")
 	// ErrFull is returned when the file system lacks free space. Retry later.
 	ErrFull = errors.New("no space left for the file")
-	// ErrUnderWay is returned when an upload with the same idempotency key is in flight. Retry
+	// ErrInFlight is returned when an upload with the same idempotency key is in flight. Retry
 	// soon.
-	ErrUnderWay = errors.New("another upload of the same file is in progress")
+	ErrInFlight = errors.New("another upload of the same file is in progress")
 	// ErrDigestConflict is returned when the idempotency key is already known with another name,
 	// size or digest. It is final.
 	ErrDigestConflict = errors.New("the idempotency key was already used with a different name, size or digest")

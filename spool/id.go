@@ -133,14 +133,14 @@ func CutFlatName(name string) (path string, ok bool) {
 	return path, strings.Contains(path, "/") && FlatName(path) == name && CheckPath(path) == nil
 }
 
-// Closed is the Seq of a Mark for an epoch in which nothing is pending and
+// Closed is the Seq of a Watermark for an epoch in which nothing is pending and
 // nothing will ever be claimed again.
 const Closed = math.MaxUint64
 
-// Mark is a watermark. It states that all items of an epoch up to and including Seq are settled:
+// Watermark is a watermark. It states that all items of an epoch up to and including Seq are settled:
 // their receipts have arrived and their claims are durably removed. A receiver may drop its records
 // of those items.
-type Mark struct {
+type Watermark struct {
 	Epoch uint64
 	Seq   uint64
 }

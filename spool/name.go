@@ -89,9 +89,9 @@ var unfinishedEndings = []string{
 	".lftp", ".uploading", ".inprogress", ".incomplete",
 }
 
-// UnfinishedEnding returns the suffix that marks name as an incomplete file, in lower case, or ""
+// IncompleteSuffix returns the suffix that marks name as an incomplete file, in lower case, or ""
 // if there is none. The comparison ignores case.
-func UnfinishedEnding(name string) string {
+func IncompleteSuffix(name string) string {
 	for _, ending := range unfinishedEndings {
 		if at := len(name) - len(ending); at >= 0 && strings.EqualFold(name[at:], ending) {
 			return ending

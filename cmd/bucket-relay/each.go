@@ -114,13 +114,13 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	t := &eachReporter{call: c, line: console.NewLine(c.stderr), started: time.Now(), counts: map[each.Outcome]int{}}
 	_, terminal := console.Width(c.stderr)
 	t.progress = terminal && cfg.Out != "" // without --out, commands write to the terminal
-	cfg.Report, cfg.Complain = t.report, errorPrinter(c.stderr, "each")
+	cfg.Report, cfg.OnError = t.report, errorPrinter(c.stderr, "each")
 	cfg.Stdout, cfg.Stderr = &passthroughWriter{w: console.Raw(c.stdout)}, &passthroughWriter{w: console.Raw(c.stderr), line: t.line}
 	cfg.SyncStdout = syncIfFile(c.stdout)
 	if c.json {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
 	}
-	cfg.Begun = func() { fmt.Fprintf(c.stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
+	cfg.OnStart = func() { fmt.Fprintf(c.stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
 	if err := each.Run(ctx, kill, cfg); err != nil {
 		return err
 	}
@@ -166,10 +166,10 @@ func (t *eachReporter) report(r each.Result) {
 
 func (t *eachReporter) summary() string {
 	text := console.Count(t.counts[each.Done], "file", "files") + " done"
-	if n := t.counts[each.SetAside]; n > 0 {
+	if n := t.counts[each.DeadLettered]; n > 0 {
 		text += ", " + console.Count(n, "dead letter", "dead letters")
 	}
-	if n := t.counts[each.Again]; n > 0 {
+	if n := t.counts[each.Retry]; n > 0 {
 		text += fmt.Sprintf(", %s failed", console.Count(n, "attempt", "attempts"))
 	}
 	return text
@@ -179,9 +179,9 @@ func (t *eachReporter) summary() string {
 func resultText(r each.Result) string {
 	text := console.Printable(r.Name) + ": "
 	switch r.Outcome {
-	case each.Again:
+	case each.Retry:
 		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
-	case each.SetAside:
+	case each.DeadLettered:
 		return text + console.Printable(r.Why) + "; the file is now a dead letter, see 'bucket-relay dead ls'"
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"

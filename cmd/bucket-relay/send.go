@@ -194,7 +194,7 @@ func deliveryText(d direct.Result) string {
 	for _, r := range d.Receipts {
 		who := r.Collector
 		switch {
-		case r.Original:
+		case r.Legacy:
 			who += " (sends no receipts)"
 		case r.PublishedAs != "" && r.PublishedAs != d.Name:
 			who += " as " + r.PublishedAs

@@ -40,7 +40,7 @@ func newQueueRow(name, cluster, collector string) *QueueRow {
 }
 
 // add adds the queue of one outbox to the row.
-func (r *QueueRow) add(n Seen, q httpapi.Queue) {
+func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 	node := cmp.Or(n.NodeID, n.Name)
 	if !slices.Contains(r.Nodes, node) {
 		r.Nodes = append(r.Nodes, node)

@@ -20,7 +20,7 @@ type fakeNetwork struct {
 	httpapi.Network
 
 	mu      sync.Mutex
-	nodes   []Seen
+	nodes   []NodeReport
 	table   httpapi.Clusters
 	dead    []httpapi.DeadFile
 	surveys int
@@ -39,7 +39,7 @@ func newFakeNetwork(names ...string) *fakeNetwork {
 		if i == 0 {
 			role = httpapi.RoleLeader
 		}
-		s.nodes = append(s.nodes, Seen{Name: name, NodeID: fmt.Sprintf("id%d", i), Status: httpapi.Status{
+		s.nodes = append(s.nodes, NodeReport{Name: name, NodeID: fmt.Sprintf("id%d", i), Status: httpapi.Status{
 			Version: "v1.4.0", Name: name, Role: role, Leader: "n1", Standing: httpapi.Standing{Status: httpapi.StatusOK},
 			Disk: &httpapi.Disk{FreeBytes: int64(40+i) * 1e9, SizeBytes: 200e9},
 		}, Spools: []httpapi.Spool{{Name: "camera", Kind: httpapi.KindOutbox, Status: httpapi.StatusOK}}})
@@ -81,7 +81,7 @@ func (s *fakeNetwork) addQueue(node int, queue string, files int, oldest float64
 	})
 }
 
-func (s *fakeNetwork) Survey(context.Context) []Seen {
+func (s *fakeNetwork) Survey(context.Context) []NodeReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.surveys++

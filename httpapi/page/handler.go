@@ -42,15 +42,15 @@ const cacheTime = 2 * time.Second
 // concurrent use. Survey may take a few seconds.
 type Network interface {
 	// Survey returns the state of all nodes, starting with this node.
-	Survey(ctx context.Context) []Seen
+	Survey(ctx context.Context) []NodeReport
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
 }
 
-// Seen is the state that one node reports.
-type Seen struct {
+// NodeReport is the state that one node reports.
+type NodeReport struct {
 	Name, NodeID string
 	Error        string // why the node did not respond; empty on success
-	Unasked      bool   // the node cannot be queried, which is not a fault
+	NotQueryable bool   // the node cannot be queried, which is not a fault
 	Status       httpapi.Status
 	Spools       []httpapi.Spool
 	Queues       []httpapi.Queue
@@ -75,7 +75,7 @@ type handler struct {
 // built.
 type survey struct {
 	at       time.Time
-	nodes    []Seen
+	nodes    []NodeReport
 	clusters httpapi.Clusters
 	queues   map[string][]QueueRow // by cluster
 }

@@ -108,8 +108,8 @@ func testSurveysAndRowsAreLimited(t *testing.T) {
 func TestUnreachableNodes(t *testing.T) {
 	t.Parallel()
 	s := newFakeNetwork()
-	s.nodes[5] = Seen{Name: "n6", NodeID: "id5", Error: "timeout"}
-	s.nodes[6] = Seen{Name: "n7", NodeID: "id6", Error: "it is stopped", Unasked: true}
+	s.nodes[5] = NodeReport{Name: "n6", NodeID: "id5", Error: "timeout"}
+	s.nodes[6] = NodeReport{Name: "n7", NodeID: "id6", Error: "it is stopped", NotQueryable: true}
 	var v View
 	get(t, New(s, nil), "/page/network.json", &v)
 	if f := v.Nodes.Rows[0]; f.Name != "n6" || f.Status != statusDown || f.Reason == "" {

@@ -12,7 +12,7 @@ func TestListsUseNaturalOrder(t *testing.T) {
 	var s survey
 	s.clusters.Clusters = map[string]httpapi.Cluster{}
 	for _, name := range []string{"n10", "n9", "n1"} {
-		s.nodes = append(s.nodes, Seen{
+		s.nodes = append(s.nodes, NodeReport{
 			Name: name, NodeID: "id of " + name, Status: httpapi.Status{Pauses: []httpapi.Pause{{}}},
 			Spools: []httpapi.Spool{{Name: "out", Dead: 1}},
 		})

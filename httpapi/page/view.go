@@ -211,7 +211,7 @@ func (s survey) nodeRows() []NodeRow {
 			Spools: len(n.Spools), Disk: n.Status.Disk, Condition: conditionOf(n.Status.Condition()),
 		}
 		switch {
-		case n.Unasked:
+		case n.NotQueryable:
 			row.Status, row.Reason = statusUnknown, n.Error
 		case n.Error != "":
 			row.Status, row.Reason = statusDown, n.Error

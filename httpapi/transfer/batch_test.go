@@ -39,7 +39,7 @@ func TestBatchFrame(t *testing.T) {
 	ps := parts(3)
 	p := &ps[1]
 	p.Key, p.Digest, p.MTime, p.Hops = `k"1\`, &spool.Digest{7}, time.Unix(1, 2), "a, b"
-	p.Cluster, p.Settled, p.PossibleDuplicate = "c", []spool.Mark{{Epoch: 1, Seq: 2}, {Epoch: 3, Seq: 4}}, true
+	p.Cluster, p.Settled, p.PossibleDuplicate = "c", []spool.Watermark{{Epoch: 1, Seq: 2}, {Epoch: 3, Seq: 4}}, true
 	b := batchOf(ps...)
 	got, err := io.ReadAll(b.body())
 	if err != nil {

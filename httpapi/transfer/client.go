@@ -105,7 +105,7 @@ func (c *Client) Close() { c.pooled.CloseIdleConnections() }
 func (c *Client) WireBytes(address string) uint64 { return c.peers.get(address).wireBytes.Load() }
 
 // Put delivers one file. A nil error means that the collector published the file durably, and that
-// its receipt matches the offer's id, size and digest. If Receipt.Original is set, the peer is the
+// its receipt matches the offer's id, size and digest. If Receipt.Legacy is set, the peer is the
 // Node.js collector, which responds only "success" and gives weaker guarantees.
 //
 // Every error is a [*link.Error]. Put retries only if a reused connection turns out to be closed.

@@ -96,9 +96,9 @@ func TestBatchSendsRepeatedWatermarksOnce(t *testing.T) {
 	t.Parallel()
 	all := offers(4, 1)
 	for i := range all {
-		all[i].Settled = []spool.Mark{{Epoch: 1, Seq: 5}}
+		all[i].Settled = []spool.Watermark{{Epoch: 1, Seq: 5}}
 	}
-	all[2].Settled = []spool.Mark{{Epoch: 2, Seq: 6}}
+	all[2].Settled = []spool.Watermark{{Epoch: 2, Seq: 6}}
 	var got []string
 	to := serveBatches(t, func(i int, m link.Offer, name string, body []byte) spool.Result {
 		got = append(got, formatMarks(m.Settled))

@@ -122,7 +122,7 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 	}{
 		"full":          {spool.ErrFull, nil, link.Refused, "full"},
 		"unavailable":   {httpapi.ErrUnavailable, nil, link.Refused, "unavailable"},
-		"under way":     {spool.ErrUnderWay, nil, link.Unknown, "under-way"},
+		"under way":     {spool.ErrInFlight, nil, link.Unknown, "under-way"},
 		"conflict":      {spool.ErrDigestConflict, nil, link.Permanent, "digest-conflict"},
 		"name taken":    {spool.ErrNameTaken, nil, link.Permanent, "name-taken"},
 		"io":            {spool.ErrIO, nil, link.Transient, "io"},

@@ -41,7 +41,7 @@ func TestOutcomeOfEveryResponse(t *testing.T) {
 		"full":            {problem(spool.ErrFull), link.Refused, link.Refused},
 		"busy":            {problem(httpapi.ErrBusy), link.Refused, link.Refused},
 		"unavailable":     {problem(httpapi.ErrUnavailable), link.Refused, link.Refused},
-		"under way":       {problem(spool.ErrUnderWay), link.Unknown, link.Unknown},
+		"under way":       {problem(spool.ErrInFlight), link.Unknown, link.Unknown},
 		"wrong cluster":   {problem(httpapi.ErrWrongCluster), link.Refused, link.Refused},
 		"io":              {problem(spool.ErrIO), link.Transient, link.Transient},
 		"too slow":        {problem(httpapi.ErrTooSlow), link.Transient, link.Transient},

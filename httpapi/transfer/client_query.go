@@ -67,7 +67,7 @@ func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
 //
 // The request is a HEAD for the id at the last watermark, which collectors of every release
 // understand. The response is irrelevant. An error is a *link.Error and means that none arrived.
-func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.SpoolID, marks []spool.Mark) error {
+func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.SpoolID, marks []spool.Watermark) error {
 	if len(marks) == 0 {
 		return nil
 	}

@@ -151,7 +151,7 @@ func TestTrailers(t *testing.T) {
 				head = append(head, tc.header)
 			}
 			c.Send(fmt.Sprintf("%x\r\n%s\r\n0\r\n%s\r\n\r\n", len(content), content, tc.trailer), head...)
-			resp, body := c.Answer()
+			resp, body := c.ReadResponse()
 			if tc.code != "" {
 				wantProblem(t, resp.StatusCode, body, tc.status, tc.code)
 				if _, ok := in.file("a"); ok {

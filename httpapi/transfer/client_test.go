@@ -47,7 +47,7 @@ func checkPutOnWire(t *testing.T, name string, content []byte) {
 	o := offerOf(name, content)
 	o.MTime = time.Date(2026, 7, 1, 12, 0, 0, 123, time.UTC)
 	o.Cluster, o.Hops, o.PossibleDuplicate = "cluster1", "n1, n2", true
-	o.Settled = []spool.Mark{{Epoch: 0xc0ffee, Seq: 40}}
+	o.Settled = []spool.Watermark{{Epoch: 0xc0ffee, Seq: 40}}
 	to := serveFunc(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == methodWho {
 			_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
@@ -161,7 +161,7 @@ func TestLegacyCollectorIsRecognizedByItsResponse(t *testing.T) {
 	for _, size := range []int{0, 7, 1 << 20} {
 		o := offerOf("a.json", bytesOf(size))
 		r, err := newTestClient(t).Put(t.Context(), respondingWith(t, 200, nil, []byte("success")), o)
-		if err != nil || !r.Original || r.ID != o.Key {
+		if err != nil || !r.Legacy || r.ID != o.Key {
 			t.Fatalf("%d bytes: got %+v, %v, want a legacy receipt", size, r, err)
 		}
 	}

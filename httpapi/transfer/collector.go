@@ -39,7 +39,7 @@ type Inbox interface {
 	// PublishAll publishes several files together, so that they share the cost of syncing.
 	PublishAll(files []spool.Staging) []spool.Result
 	// Settle records the watermarks of an outbox. It does not block.
-	Settle(id spool.SpoolID, marks []spool.Mark)
+	Settle(id spool.SpoolID, marks []spool.Watermark)
 }
 
 // CollectorConfig configures a [Collector].

@@ -81,7 +81,7 @@ func TestBatch(t *testing.T) {
 	ps := []link.Offer{part(testID, "a", "one"), part("k1", "ü b", ""), part("", "plain", "x\r\n--y\r\n")}
 	mtime := time.Date(1999, 12, 31, 23, 59, 59, 1, time.UTC)
 	ps[0].MTime, ps[0].Hops, ps[0].Cluster = mtime, "n7", "cluster1"
-	ps[0].Settled = []spool.Mark{{Epoch: 1, Seq: 2}}
+	ps[0].Settled = []spool.Watermark{{Epoch: 1, Seq: 2}}
 	results := s.postParts(ps...)
 	if diff := cmp.Diff([]string{"201", "201", "201"}, outcomes(results)); diff != "" {
 		t.Fatal(diff)
@@ -204,7 +204,7 @@ func TestInterruptedBatchPublishesCompleteParts(t *testing.T) {
 	c.Send("--b\r\nContent-Location: /a\r\nIdempotency-Key: k\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
 	c.CloseWrite()
-	resp, body := c.Answer()
+	resp, body := c.ReadResponse()
 	results, err := decodeResults(bytes.NewReader(body), 2)
 	if err != nil || resp.StatusCode != 200 {
 		t.Fatalf("%d %v", resp.StatusCode, err)
@@ -221,7 +221,7 @@ func TestSlowBatchTimesOut(t *testing.T) {
 	c := wiretest.Dial(t, s.addr)
 	c.Send("--b\r\nContent-Location: /a\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
-	_, body := c.Answer() // send nothing more
+	_, body := c.ReadResponse() // send nothing more
 	results, err := decodeResults(bytes.NewReader(body), 2)
 	if err != nil {
 		t.Fatal(err)
@@ -328,7 +328,7 @@ func TestPartlyProcessedBatchGetsItsResponse(t *testing.T) {
 		conn := wiretest.Dial(t, s.addr)
 		conn.Send(tc.batch, "POST / HTTP/1.1", "Host: "+s.addr, "Content-Type: "+rawType, // most clients write the whole request before they read
 			fmt.Sprint("Content-Length: ", len(tc.batch)))
-		_, response := conn.Answer()
+		_, response := conn.ReadResponse()
 		results, err := decodeResults(bytes.NewReader(response), tc.lines)
 		if err != nil || len(results) != tc.lines || outcome(results[0]) != "201" {
 			t.Errorf("%s: %d results, %v", what, len(results), err)

@@ -79,7 +79,7 @@ func TestConcurrentLargeBodiesArrive(t *testing.T) {
 			c.Send(content[largeFrom/2:])
 		}
 		for i, c := range conns {
-			resp, _ := c.Answer()
+			resp, _ := c.ReadResponse()
 			got, _ := in.file(fmt.Sprintf("%s%d", round, i))
 			if resp.StatusCode != http.StatusCreated || got != content {
 				t.Errorf("file %s%d: status %d, %d bytes", round, i, resp.StatusCode, len(got))

@@ -59,7 +59,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
-	d.offset, d.Alone = 0, d.complete
+	d.offset, d.Unbatched = 0, d.complete
 	st, err := c.cfg.Inbox().Begin(d.arrival())
 	return c.finish(d, st, err, body)
 }

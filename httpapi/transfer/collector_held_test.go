@@ -54,7 +54,7 @@ func TestHeldBodyIsPublishedAfterItsTerminatingChunk(t *testing.T) {
 			content := bytesOf(size)
 			in, c := startHeldPut(t, content, viaProxy)
 			c.Send("0\r\n\r\n")
-			resp, body := c.Answer()
+			resp, body := c.ReadResponse()
 			wantReceipt(t, resp.StatusCode, body, http.StatusCreated, testID, "a", string(content))
 			if got, _ := in.file("a"); got != string(content) {
 				t.Errorf("%d bytes arrived as %d", size, len(got))

@@ -33,14 +33,14 @@ type fakeInbox struct {
 	files    map[string][]byte // published, by name
 	receipts map[string]spool.Receipt
 	kept     map[string][]byte // partial uploads, by idempotency key
-	marks    map[spool.SpoolID][]spool.Mark
+	marks    map[spool.SpoolID][]spool.Watermark
 	arrivals []spool.Arrival
 	stagings []*fakeStaging
 }
 
 func newFakeInbox(t testing.TB) *fakeInbox {
 	in := &fakeInbox{
-		t: t, files: map[string][]byte{}, receipts: map[string]spool.Receipt{}, kept: map[string][]byte{}, marks: map[spool.SpoolID][]spool.Mark{},
+		t: t, files: map[string][]byte{}, receipts: map[string]spool.Receipt{}, kept: map[string][]byte{}, marks: map[spool.SpoolID][]spool.Watermark{},
 	}
 	t.Cleanup(in.checkEndings)
 	return in
@@ -124,7 +124,7 @@ func (in *fakeInbox) PublishAll(files []spool.Staging) []spool.Result {
 	return out
 }
 
-func (in *fakeInbox) Settle(id spool.SpoolID, marks []spool.Mark) {
+func (in *fakeInbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.marks[id] = marks
@@ -279,7 +279,7 @@ func (s *collectorServer) do(method, path string, body io.Reader, headers ...str
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if err := document().CheckAnswer(method, path, resp.StatusCode, resp.Header, response); err != nil {
+	if err := document().CheckResponse(method, path, resp.StatusCode, resp.Header, response); err != nil {
 		s.t.Error(err)
 	}
 	return resp.StatusCode, resp.Header, response

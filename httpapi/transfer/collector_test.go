@@ -29,7 +29,7 @@ func TestPutDelivers(t *testing.T) {
 	mtime := time.Date(2026, 7, 1, 12, 0, 0, 123456789, time.UTC)
 	m := link.Offer{
 		Arrival: spool.Arrival{Key: testID, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true}, Cluster: "cluster1",
-		Settled: []spool.Mark{{Epoch: 0xc0ffee, Seq: 7}},
+		Settled: []spool.Watermark{{Epoch: 0xc0ffee, Seq: 7}},
 	}
 	h := http.Header{}
 	offerHeaders{Offer: m}.each(h.Set)
@@ -40,7 +40,7 @@ func TestPutDelivers(t *testing.T) {
 	status, _, body := s.do("PUT", escapeName("ein Wort ü.txt"), strings.NewReader("hello"), pairs...)
 	wantReceipt(t, status, body, 201, testID, "ein Wort ü.txt", "hello")
 	want := spool.Arrival{
-		Key: testID, Name: "ein Wort ü.txt", Size: 5, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true, Alone: true,
+		Key: testID, Name: "ein Wort ü.txt", Size: 5, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true, Unbatched: true,
 	}
 	if diff := cmp.Diff(want, in.arrivals[0]); diff != "" {
 		t.Errorf("arrival (-want +got):\n%s", diff)
@@ -177,7 +177,7 @@ func TestInboxErrorsBecomeProblems(t *testing.T) {
 		{spool.ErrNewer, 422, "newer-there", false},
 		{httpapi.ErrTooLarge, 413, "too-large", false},
 		{spool.ErrFull, 507, "full", true},
-		{spool.ErrUnderWay, 409, "under-way", true},
+		{spool.ErrInFlight, 409, "under-way", true},
 		{httpapi.ErrUnavailable, 503, "unavailable", true},
 		{spool.ErrIO, 500, "io", false},
 		{httpapi.ErrShort, 400, "short-body", false},
@@ -295,7 +295,7 @@ func TestWarningsAreRareAndNameTheRequest(t *testing.T) {
 	var log bytes.Buffer
 	in := newFakeInbox(t)
 	in.begin = func(a spool.Arrival) error {
-		return map[string]error{"full": spool.ErrFull, "way": spool.ErrUnderWay}[a.Name]
+		return map[string]error{"full": spool.ErrFull, "way": spool.ErrInFlight}[a.Name]
 	}
 	c := newTestCollector(in)
 	c.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))

@@ -41,13 +41,13 @@ func TestContinueComesAfterTheDecision(t *testing.T) {
 	} {
 		c := wiretest.Dial(t, s.addr)
 		c.Send("", tc.line, "Host: x", "Expect: 100-continue", tc.header)
-		resp, _ := c.Answer()
+		resp, _ := c.ReadResponse()
 		if resp.StatusCode != tc.status {
 			t.Errorf("%s, %s: %d, want %d", tc.line, tc.header, resp.StatusCode, tc.status)
 		}
 		if tc.status == 100 {
 			c.Send("hello")
-			if resp, _ := c.Answer(); resp.StatusCode != 201 {
+			if resp, _ := c.ReadResponse(); resp.StatusCode != 201 {
 				t.Errorf("after 100: %d", resp.StatusCode)
 			}
 		}
@@ -76,7 +76,7 @@ func TestTruncatedBody(t *testing.T) {
 			}
 			c.Send(body, "PUT /a HTTP/1.1", "Host: x", tc.header)
 			c.CloseWrite()
-			resp, response := c.Answer()
+			resp, response := c.ReadResponse()
 			wantProblem(t, resp.StatusCode, response, 400, "short-body")
 			if diff := cmp.Diff([]string{tc.ending}, in.endings()); diff != "" {
 				t.Error(diff)
@@ -133,7 +133,7 @@ func TestSlowBodyTimesOut(t *testing.T) {
 	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
 	c := wiretest.Dial(t, s.addr)
 	c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
-	resp, body := c.Answer() // send nothing more
+	resp, body := c.ReadResponse() // send nothing more
 	wantProblem(t, resp.StatusCode, body, 408, "too-slow")
 	if string(in.kept["k"]) != "hello" {
 		t.Errorf("kept %q", in.kept["k"])
@@ -175,7 +175,7 @@ func TestSlowPublishKeepsTheConnection(t *testing.T) {
 	c := wiretest.Dial(t, s.addr)
 	for range 2 {
 		c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Content-Length: 5")
-		if resp, body := c.Answer(); resp.StatusCode != 201 {
+		if resp, body := c.ReadResponse(); resp.StatusCode != 201 {
 			t.Fatalf("%d %s", resp.StatusCode, body)
 		}
 	}
@@ -241,7 +241,7 @@ func (inboxWithoutProgress) Progress(string) (spool.Progress, error) {
 func TestUnderWay(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	in.begin = func(spool.Arrival) error { return spool.ErrUnderWay }
+	in.begin = func(spool.Arrival) error { return spool.ErrInFlight }
 	s := serveCollector(t, in, nil)
 	status, h, body := s.do("PUT", "/a", strings.NewReader("x"), "Idempotency-Key", "k")
 	wantProblem(t, status, body, 409, "under-way")

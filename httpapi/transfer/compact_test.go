@@ -61,7 +61,7 @@ func readCompact(body []byte) (files []record, err error) {
 func TestCompactBatchKeepsEveryField(t *testing.T) {
 	t.Parallel()
 	offers := slices.Concat(numberedOffers(70, 10), numberedOffers(2, maxGroupedBytes+1), numberedOffers(1, 0), numberedOffers(2, maxGroupedBytes))
-	offers[0].Settled = []spool.Mark{{Epoch: 1, Seq: spool.Closed}, {Epoch: 7, Seq: 3}}
+	offers[0].Settled = []spool.Watermark{{Epoch: 1, Seq: spool.Closed}, {Epoch: 7, Seq: 3}}
 	offers[1].Cluster, offers[1].Hops, offers[1].MTime = "", "", time.Time{}
 	offers[2].Hops, offers[2].PossibleDuplicate, offers[2].Key = "a, b", true, `a "quoted" key`
 	offers[3].MTime, offers[4].MTime = time.Date(1906, 1, 1, 0, 0, 0, 1, time.UTC), time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -212,7 +212,7 @@ func TestRejectedCompactBatchIsSentAsMultipart(t *testing.T) {
 
 func FuzzCompactReader(f *testing.F) {
 	offers := numberedOffers(3, 4)
-	offers[0].Settled = []spool.Mark{{Epoch: 7, Seq: 1}}
+	offers[0].Settled = []spool.Watermark{{Epoch: 7, Seq: 1}}
 	f.Add(compactBody(f, offers))
 	f.Add(compactBody(f, offers[:1]))
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -394,7 +394,7 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	}
 	// Only the Node.js collector responds like this, after it has read the whole body.
 	if status == http.StatusOK && string(body) == legacySuccess && x.left.Load() == 0 {
-		return spool.Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Original: true}, nil
+		return spool.Receipt{ID: o.Key, Name: o.Name, Size: o.Size, Legacy: true}, nil
 	}
 	r, err := parseReceipt(status, body)
 	if err != nil {

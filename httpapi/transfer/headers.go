@@ -261,7 +261,7 @@ func parseTo(s string) (network, collector string, err error) {
 }
 
 // formatMarks writes <epoch, 16 hex digits>=<seq, hex>, separated by commas.
-func formatMarks(marks []spool.Mark) string {
+func formatMarks(marks []spool.Watermark) string {
 	texts := make([]string, len(marks))
 	for i, m := range marks {
 		texts[i] = fmt.Sprintf("%016x=%x", m.Epoch, m.Seq)
@@ -270,12 +270,12 @@ func formatMarks(marks []spool.Mark) string {
 }
 
 // parseMarks is the inverse of formatMarks and accepts only its exact spelling.
-func parseMarks(s string) ([]spool.Mark, error) {
-	var marks []spool.Mark
+func parseMarks(s string) ([]spool.Watermark, error) {
+	var marks []spool.Watermark
 	for field := range strings.SplitSeq(s, ",") {
 		field = strings.Trim(field, " \t")
-		var m spool.Mark
-		if _, err := fmt.Sscanf(field, "%x=%x", &m.Epoch, &m.Seq); err != nil || formatMarks([]spool.Mark{m}) != field {
+		var m spool.Watermark
+		if _, err := fmt.Sscanf(field, "%x=%x", &m.Epoch, &m.Seq); err != nil || formatMarks([]spool.Watermark{m}) != field {
 			return nil, errMalformed
 		}
 		marks = append(marks, m)

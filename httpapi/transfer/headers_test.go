@@ -30,7 +30,7 @@ func TestOfferHeadersOnTheWire(t *testing.T) {
 			PossibleDuplicate: true,
 		},
 		Cluster: "cluster1",
-		Settled: []spool.Mark{{Epoch: 0x00c0ffee00c0ffee, Seq: 0x28}, {Epoch: 1, Seq: math.MaxUint64}},
+		Settled: []spool.Watermark{{Epoch: 0x00c0ffee00c0ffee, Seq: 0x28}, {Epoch: 1, Seq: math.MaxUint64}},
 	}}
 	h := http.Header{}
 	m.each(h.Set)

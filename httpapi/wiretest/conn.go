@@ -47,8 +47,8 @@ func (c *Conn) Send(body string, lines ...string) {
 	}
 }
 
-// Answer reads one response, which may be an interim (1xx) response.
-func (c *Conn) Answer() (*http.Response, []byte) {
+// ReadResponse reads one response, which may be an interim (1xx) response.
+func (c *Conn) ReadResponse() (*http.Response, []byte) {
 	c.t.Helper()
 	resp, err := http.ReadResponse(c.In, nil)
 	if err != nil {

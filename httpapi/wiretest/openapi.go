@@ -96,9 +96,9 @@ func walk(at string, v any, visit func(string, map[string]any)) {
 	}
 }
 
-// CheckAnswer validates a response against the document. A path that is not in the document must
+// CheckResponse validates a response against the document. A path that is not in the document must
 // respond with a problem document.
-func (a *API) CheckAnswer(method, path string, status int, h http.Header, body []byte) error {
+func (a *API) CheckResponse(method, path string, status int, h http.Header, body []byte) error {
 	op := a.find(method, path)
 	responses := object(op["responses"])
 	response, known := responses[strconv.Itoa(status)]

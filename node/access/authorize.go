@@ -29,7 +29,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	if c.guard == nil {
 		return nil
 	}
-	from, who := peerOf(r.Context()), c.guard.Who(r.TLS)
+	from, who := peerOf(r.Context()), c.guard.PeerOf(r.TLS)
 	from.caller, from.token = "", keyring.Token{} // the previous request may have come from another client of a proxy
 	if who.Member {
 		from.caller = "a member"
@@ -105,7 +105,7 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 func (c *Control) countPlain(r *http.Request) {
 	if from := peerOf(r.Context()); from.plain != r {
 		from.plain = r
-		c.guard.NotePlain(r.RemoteAddr, time.Now())
+		c.guard.RecordPlain(r.RemoteAddr, time.Now())
 	}
 }
 
@@ -158,7 +158,7 @@ func (c *Control) isTokenExposed(r *http.Request) bool {
 
 // usesRemovedKey reports whether a request was authenticated by a network key that has been removed.
 func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
-	if c.guard.Who(r.TLS) != (keyring.Peer{}) {
+	if c.guard.PeerOf(r.TLS) != (keyring.Peer{}) {
 		return false
 	}
 	_, err := c.guard.CheckToken(tokenOf(r), c.guard.Now())

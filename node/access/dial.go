@@ -15,7 +15,7 @@ func (c *Control) Outgoing() httpapi.Access {
 	if c.guard == nil {
 		return httpapi.Access{}
 	}
-	out := httpapi.Access{Secure: c.dialNode, MayGoOn: c.guard.MayGoOn}
+	out := httpapi.Access{Secure: c.dialNode, MayGoOn: c.guard.MayReuse}
 	if c.client != nil {
 		out.Token, out.ShortToken, out.OnMemberTime = c.client.tokenFor, keyring.ShortToken, c.client.SetMemberTime
 	}
@@ -40,7 +40,7 @@ func (c *Control) dialNode(ctx context.Context, address string, dial httpapi.Dia
 	switch {
 	case errors.Is(err, keyring.ErrPlain) && c.cfg.Static:
 		return c.dialPlain(ctx, open) // a static table does not mark Node.js collectors
-	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrEnded):
+	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrCertificateExpired):
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
 	case err == nil && node != "":
 		if err := c.checkReceiver(conn, node, hostPort); err != nil {
@@ -54,7 +54,7 @@ func (c *Control) dialNode(ctx context.Context, address string, dial httpapi.Dia
 // dialPlain opens an unencrypted connection to a Node.js collector.
 func (c *Control) dialPlain(ctx context.Context, open keyring.Dialer) (net.Conn, error) {
 	conn, err := open(ctx)
-	if err == nil && !c.guard.MayGoOn(conn) {
+	if err == nil && !c.guard.MayReuse(conn) {
 		_ = conn.Close() // no request was sent
 		return nil, fmt.Errorf("%s: %w", conn.RemoteAddr(), httpapi.ErrPlainOnly)
 	}

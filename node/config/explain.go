@@ -108,7 +108,7 @@ func renameWaitReason(u Uploader, name string) string {
 		return ""
 	}
 	return fmt.Sprintf("the suffix %s marks an unfinished upload, so a file written in place waits to be renamed; "+
-		"set final_names to send such files", spool.UnfinishedEnding(name))
+		"set final_names to send such files", spool.IncompleteSuffix(name))
 }
 
 // choice returns the collectors of a cluster that could receive a file.

@@ -70,7 +70,7 @@ func (c *Config) loadCertificate() (ps Problems) {
 	case err != nil:
 		ps.add(c.at("https.key"), remedyPrivateKey, "https.key: %s is not the private key of the first certificate in %s: %s",
 			h.KeyFile, h.CertFile, strings.TrimPrefix(err.Error(), "tls: "))
-	case len(NamesOf(pair.Leaf)) == 0:
+	case len(CertificateNames(pair.Leaf)) == 0:
 		ps.add(c.at("https.cert"), "request a certificate that lists the node's names in subjectAltName", "https.cert: the certificate in %s has no DNS names or IP addresses, so clients reject it", h.CertFile)
 	default:
 		h.Certificate = &pair
@@ -93,8 +93,8 @@ func hasCertificates(text []byte) (has bool) {
 	return has
 }
 
-// NamesOf returns the DNS names and IP addresses that a certificate is valid for.
-func NamesOf(cert *x509.Certificate) []string {
+// CertificateNames returns the DNS names and IP addresses that a certificate is valid for.
+func CertificateNames(cert *x509.Certificate) []string {
 	names := slices.Clone(cert.DNSNames)
 	for _, ip := range cert.IPAddresses {
 		names = append(names, ip.String())
@@ -114,7 +114,7 @@ func (c Config) certificateWarnings(ps *Problems) {
 	}
 	const renew = "renew it if you have not already, then run 'bucket-relay reload'"
 	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
-	names, expiry := strings.Join(NamesOf(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
+	names, expiry := strings.Join(CertificateNames(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
 		ps.add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)

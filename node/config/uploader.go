@@ -39,7 +39,7 @@ type Uploader struct {
 	// reports; nil matches none. See intake.Ignores.
 	Ignore *regexp.Regexp
 	// FinalNames matches final names that look like unfinished uploads (see
-	// spool.UnfinishedEnding). Other files with such names wait to be renamed if they were written
+	// spool.IncompleteSuffix). Other files with such names wait to be renamed if they were written
 	// in place. The default, nil, matches none. A reload may replace it.
 	FinalNames *regexp.Regexp
 	// Nexthop holds the routing rules. A reload may replace it.

@@ -85,7 +85,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 		passed := slices.Clone(items)
 		for i, it := range items {
 			next := newFile(it, time.Now()).forNextQueue()
-			next.duplicate = next.duplicate || it.Earlier
+			next.duplicate = next.duplicate || it.FromEarlierRun
 			passed[i].Note = next
 		}
 		if target == nil {
@@ -168,7 +168,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	var stay []outbox.Item
 	for err == nil {
 		var items, old []outbox.Item
-		if items, err = h.files.Take(ctx, schedule.MaxBatchFiles); len(items) == 0 {
+		if items, err = h.files.Dequeue(ctx, schedule.MaxBatchFiles); len(items) == 0 {
 			break
 		}
 		for _, it := range items {

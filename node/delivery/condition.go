@@ -161,7 +161,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	case codeUnreadable:
 		remedy := fmt.Sprintf("give the node's user read access to the file, which is in the .relay directory of %s", q.u.outbox)
 		if strings.Contains(f.reason, syscall.EMFILE.Error()) {
-			remedy = intake.MoreOpenFiles
+			remedy = intake.RemedyOpenFiles
 		}
 		return spool.Stuck(fmt.Sprintf("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:

@@ -52,14 +52,14 @@ type directory struct {
 
 // take dequeues up to n files. It may return files together with an error.
 func (d *directory) take(ctx context.Context, n int) ([]outbox.Item, error) {
-	items, err := d.files.Take(ctx, n)
+	items, err := d.files.Dequeue(ctx, n)
 	d.setFault(opRead, err)
 	return items, err
 }
 
 // takeUrgent is like take for urgent files.
 func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error) {
-	items, err := d.files.TakeUrgent(ctx, n)
+	items, err := d.files.DequeueUrgent(ctx, n)
 	d.setFault(opRead, err)
 	return items, err
 }
@@ -150,14 +150,14 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 		reasons[i] = outbox.Reason{
 			Code: f.code, Reason: f.reason, Cluster: string(d.cluster), Collector: string(d.collector),
 			Pending: []string{string(d.collector)}, Attempts: f.attempts,
-			InDoubt: f.duplicate || f.inDoubt() || f.item.Earlier && f.code == codeMaxAge,
+			InDoubt: f.duplicate || f.inDoubt() || f.item.FromEarlierRun && f.code == codeMaxAge,
 		}
 		if reasons[i].InDoubt {
 			reasons[i].Reason += "; a collector may have published it, so a retry can duplicate it"
 		}
 	}
 	items := itemsOf(files)
-	left, err := d.files.SetAside(ctx, items, reasons)
+	left, err := d.files.DeadLetter(ctx, items, reasons)
 	d.events.deadLetters(d.files.Name(), items, reasons, left)
 	d.setFault(opDeadLetter, err)
 	isLeft := idsOf(left)

@@ -34,14 +34,14 @@ type file struct {
 // newFile returns the state of a file, starting from the note that its last owner left.
 // A file that an earlier run claimed is in doubt, because that run may have sent it.
 func newFile(it outbox.Item, now time.Time) *file {
-	f := &file{resume: it.Earlier}
+	f := &file{resume: it.FromEarlierRun}
 	switch note := it.Note.(type) {
 	case *file:
 		*f = *note // several queues may hold the same note
 	case outbox.Reason: // a retried dead letter
 		f.duplicate = note.InDoubt
 	default:
-		if it.Earlier && !it.Fixed {
+		if it.FromEarlierRun && !it.Fixed {
 			f.doubtSince = now
 		}
 	}
@@ -54,7 +54,7 @@ func (f *file) Size() int64 { return f.item.Size }
 
 // Position implements schedule.File.
 func (f *file) Position() schedule.Position {
-	return schedule.Position{Earlier: f.item.Earlier, Seq: f.item.ID.Seq}
+	return schedule.Position{Earlier: f.item.FromEarlierRun, Seq: f.item.ID.Seq}
 }
 
 // Suspect implements schedule.File.

@@ -96,7 +96,7 @@ func newFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) *fixture {
 	b := &fixture{
 		t: t, dir: t.TempDir(),
 		// Without a delay, the goroutine scheduler would decide which collector is free first.
-		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Mark{}, delay: time.Millisecond},
+		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Watermark{}, delay: time.Millisecond},
 		cfg: Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		r:   Routes{Rules: rules, Table: tableOf(cs...)},
 	}
@@ -284,13 +284,13 @@ type fakeNet struct {
 	legacy    map[string]bool                                 // Node.js collectors
 	hang      map[string]bool                                 // collectors that block until the request is canceled
 	delay     time.Duration                                   // duration of every request; set before the first request
-	marks     map[string][]spool.Mark                         // by collector: the watermarks that were sent without a file
+	marks     map[string][]spool.Watermark                    // by collector: the watermarks that were sent without a file
 }
 
 type offered struct {
 	to, id, name string
 	batch, dup   bool
-	settled      []spool.Mark
+	settled      []spool.Watermark
 }
 
 // open is a link.Opener. The host of the endpoint names the collector.
@@ -313,7 +313,7 @@ func (l *fakeLink) Send(ctx context.Context, offers []link.Offer) []spool.Result
 		r := &results[i]
 		if r.Receipt, r.Err = l.net.receive(ctx, l.id, o, len(offers) > 1); r.Err == nil {
 			l.net.mu.Lock()
-			l.caps = link.Capabilities{Known: true, Legacy: r.Receipt.Original, Batches: !r.Receipt.Original}
+			l.caps = link.Capabilities{Known: true, Legacy: r.Receipt.Legacy, Batches: !r.Receipt.Legacy}
 			l.net.mu.Unlock()
 		}
 	}
@@ -337,7 +337,7 @@ func (l *fakeLink) Probe(context.Context) error {
 	return nil
 }
 
-func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Mark) error {
+func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Watermark) error {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()
 	if l.caps.Receipts() {
@@ -376,7 +376,7 @@ func (f *fakeNet) receive(ctx context.Context, id string, o link.Offer, batch bo
 		f.published[id] = map[string]string{}
 	}
 	f.published[id][o.Key] = o.Name + "=" + string(body)
-	return spool.Receipt{ID: o.Key, Size: o.Size, Original: f.legacy[id]}, nil
+	return spool.Receipt{ID: o.Key, Size: o.Size, Legacy: f.legacy[id]}, nil
 }
 
 func (f *fakeNet) hangs(id string) bool {

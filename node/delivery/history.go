@@ -72,7 +72,7 @@ func (r *recorder) moved(from, to string, items []outbox.Item, reason string) {
 	r.record(history.Moved, from, items, func(_ int, e *history.Event) { e.To, e.Reason = to, reason })
 }
 
-// deadLetters records the result of [outbox.Queue.SetAside]: all items that are not in left have
+// deadLetters records the result of [outbox.Queue.DeadLetter]: all items that are not in left have
 // become dead letters. It logs the first few and the number of the rest.
 func (r *recorder) deadLetters(queue string, items []outbox.Item, reasons []outbox.Reason, left []outbox.Item) {
 	isLeft := idsOf(left)

@@ -164,7 +164,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 	defer q.mu.Unlock()
 	q.loaded += len(items)
 	for _, it := range items {
-		if it.Old() {
+		if it.FromVersion1() {
 			it.Fixed = fixed
 		}
 		q.schedule.Add(newFile(it, now))

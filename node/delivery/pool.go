@@ -28,7 +28,7 @@ func (p *pool) loop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// Scan once, so that files from an earlier run are counted even if no collector takes files.
-	first, _ := p.files.Take(p.u.ctx, 1) // a lasting error recurs in distribute
+	first, _ := p.files.Dequeue(p.u.ctx, 1) // a lasting error recurs in distribute
 	p.files.Return(first...)
 	for {
 		wake, files := p.wake, p.files.Wake()
@@ -70,7 +70,7 @@ func (p *pool) distributeUrgent() error {
 		if q == nil || paused {
 			return nil
 		}
-		items, err := p.files.TakeUrgent(p.u.ctx, schedule.MaxBatchFiles)
+		items, err := p.files.DequeueUrgent(p.u.ctx, schedule.MaxBatchFiles)
 		if err != nil {
 			p.files.Return(items...)
 			return err
@@ -99,7 +99,7 @@ func (p *pool) distribute() error {
 			}
 			n = 1
 		}
-		items, err := p.files.Take(p.u.ctx, min(n, schedule.MaxBatchFiles))
+		items, err := p.files.Dequeue(p.u.ctx, min(n, schedule.MaxBatchFiles))
 		if err == nil && len(items) == 0 {
 			return nil
 		}
@@ -136,13 +136,13 @@ func (p *pool) expire() error {
 		if oldest := p.files.AgedFrom(); oldest.IsZero() || time.Since(oldest) < maxAge {
 			return nil
 		}
-		items, err := p.files.Take(p.u.ctx, schedule.MaxBatchFiles)
+		items, err := p.files.Dequeue(p.u.ctx, schedule.MaxBatchFiles)
 		isOld := func(it outbox.Item) bool { return time.Since(it.AgedFrom) >= maxAge }
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		p.files.Return(slices.DeleteFunc(items, isOld)...)
 		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(p.cluster),
 			Reason: "older than max_age (" + maxAge.String() + "); no collector of the cluster was available"}}, len(old))
-		left, deadErr := p.files.SetAside(p.u.ctx, old, reasons)
+		left, deadErr := p.files.DeadLetter(p.u.ctx, old, reasons)
 		p.u.events.deadLetters(p.files.Name(), old, reasons, left)
 		p.files.Return(left...)
 		if err = errors.Join(err, deadErr); err != nil || len(old) == 0 {

@@ -45,7 +45,7 @@ func TestLargerFilesOfABatchStayOnDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		items, err := files.Take(t.Context(), 1)
+		items, err := files.Dequeue(t.Context(), 1)
 		if err != nil || len(items) != 1 {
 			t.Fatal(items, err)
 		}

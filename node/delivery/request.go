@@ -93,11 +93,11 @@ func (r *request) send() {
 
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
 // earlier epochs, it gets only the watermark of the current epoch.
-func (r *request) watermarks() (marks []spool.Mark) {
+func (r *request) watermarks() (marks []spool.Watermark) {
 	if r.toStandIn() {
 		return standInMarks(r.from.dir.files)
 	}
-	marks, r.closesEarlier = r.from.dir.files.Marks(!r.hasEarlierMarks)
+	marks, r.closesEarlier = r.from.dir.files.Watermarks(!r.hasEarlierMarks)
 	return marks
 }
 

@@ -60,7 +60,7 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, string) {
 		if !ok {
 			return nil, reasonUnknownCluster(c)
 		}
-		in, reason := r.recipientsIn(cl, f.Name, f.Old)
+		in, reason := r.recipientsIn(cl, f.Name, f.FromVersion1)
 		if len(in) == 0 {
 			return nil, reason
 		}

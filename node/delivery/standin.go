@@ -134,8 +134,8 @@ func standInKey(queue string, id spool.ID) string {
 }
 
 // standInMarks returns a queue's watermarks in the epochs that stand-ins know.
-func standInMarks(files *outbox.Queue) []spool.Mark {
-	marks, _ := files.Marks(true)
+func standInMarks(files *outbox.Queue) []spool.Watermark {
+	marks, _ := files.Watermarks(true)
 	for i := range marks {
 		marks[i].Epoch = standInEpoch(files.Name(), marks[i].Epoch)
 	}

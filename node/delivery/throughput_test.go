@@ -50,14 +50,14 @@ func (n *linkNet) Send(ctx context.Context, offers []link.Offer) []spool.Result 
 	err := n.carry(ctx, len(offers), bytes)
 	results := make([]spool.Result, len(offers))
 	for i, o := range offers {
-		results[i] = spool.Result{Receipt: spool.Receipt{ID: o.Key, Size: o.Size, Original: n.legacy}, Err: err}
+		results[i] = spool.Result{Receipt: spool.Receipt{ID: o.Key, Size: o.Size, Legacy: n.legacy}, Err: err}
 	}
 	return results
 }
 
 func (n *linkNet) Probe(context.Context) error { return nil }
 
-func (n *linkNet) Settle(context.Context, spool.SpoolID, []spool.Mark) error { return nil }
+func (n *linkNet) Settle(context.Context, spool.SpoolID, []spool.Watermark) error { return nil }
 
 func (n *linkNet) Capabilities() link.Capabilities {
 	n.mu.Lock()

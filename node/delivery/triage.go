@@ -142,7 +142,7 @@ func (t *triage) final(f *file, e *link.Error) bool {
 			"retry the dead letter to send it under a new id"
 	case e.Outcome != link.Permanent:
 		return false
-	case e.Code == link.CodeDigestConflict && f.item.Earlier: // it changed after an earlier run sent it
+	case e.Code == link.CodeDigestConflict && f.item.FromEarlierRun: // it changed after an earlier run sent it
 		t.changed = append(t.changed, f)
 		return true
 	}

@@ -34,7 +34,7 @@ func sendFinalWatermarks(ctx context.Context, queues []*queue) {
 		if dir == nil {
 			continue
 		}
-		marks, _ := dir.files.Marks(withEarlier)
+		marks, _ := dir.files.Watermarks(withEarlier)
 		group.Go(func() error { sendWatermarks(ctx, q, marks); return nil })
 		for _, standIn := range standIns {
 			group.Go(func() error { sendWatermarks(ctx, standIn, standInMarks(dir.files)); return nil })
@@ -45,7 +45,7 @@ func sendFinalWatermarks(ctx context.Context, queues []*queue) {
 
 // sendWatermarks sends watermarks to the collector of a queue, if it is healthy. A failure only
 // costs the collector some disk space.
-func sendWatermarks(ctx context.Context, to *queue, marks []spool.Mark) {
+func sendWatermarks(ctx context.Context, to *queue, marks []spool.Watermark) {
 	to.mu.Lock()
 	target, healthy := to.collector.link, to.collector.healthy()
 	to.mu.Unlock()

@@ -127,7 +127,7 @@ func (n *fakeNet) settled(collector string) bool {
 	id, _ := spool.ParseID(offers[len(offers)-1].id)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.ContainsFunc(n.marks[collector], func(m spool.Mark) bool { return m.Epoch == id.Epoch && m.Seq >= id.Seq })
+	return slices.ContainsFunc(n.marks[collector], func(m spool.Watermark) bool { return m.Epoch == id.Epoch && m.Seq >= id.Seq })
 }
 
 func TestCloseSendsFinalWatermarks(t *testing.T) {

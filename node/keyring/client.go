@@ -145,7 +145,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 }
 
 // Granted returns the send scopes in a client node's certificate as a Token. The caller must first
-// have authenticated the connection with Who. Granted returns ErrTokenExpired if the certificate
+// have authenticated the connection with PeerOf. Granted returns ErrTokenExpired if the certificate
 // has expired.
 func Granted(conn *tls.ConnectionState, now time.Time) (Token, error) {
 	cert := conn.PeerCertificates[0]

@@ -32,7 +32,7 @@ func TestDeviceWithSlowClockStopsPresentingItsExpiredCertificate(t *testing.T) {
 	member := NewMember(ring, Hosts{})
 	member.memberTime.Store(&clockReading{time.Now().Add(standstill), time.Now()})
 	device, _ := clientAt(t, ring, time.Now())
-	if _, dialled, accepted := exchange(t, device, member, memberName, false, false); !errors.Is(dialled, errOwnExpired) || !errors.Is(accepted, ErrEnded) {
+	if _, dialled, accepted := exchange(t, device, member, memberName, false, false); !errors.Is(dialled, errOwnExpired) || !errors.Is(accepted, ErrCertificateExpired) {
 		t.Fatalf("first connection: %v, %v; want a rejection of the certificate", dialled, accepted)
 	}
 	if peer, dialled, accepted := exchange(t, device, member, memberName, false, false); dialled != nil || accepted != nil || peer != (Peer{}) {
@@ -66,7 +66,7 @@ func TestThreatSlowClockDoesNotProlongCertificates(t *testing.T) {
 	device, _ := clientAt(t, ring, now)
 	expired, key := clientAt(t, ring, time.Now())
 	device.SetMemberTime(now)
-	if _, dialled, _ := exchange(t, device, expired, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrEnded) {
+	if _, dialled, _ := exchange(t, device, expired, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrCertificateExpired) {
 		t.Errorf("got %v, want ErrEnded", dialled)
 	}
 	if device.SetMemberTime(time.Now().Add(-standstill)); time.Since(device.Now()) > time.Minute {

@@ -62,9 +62,9 @@ func TestCheckCollector(t *testing.T) {
 func TestConnectionEndsWithTheReceiversCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard, conn := dialClient(t, false, "collect:b")
-		before := guard.MayGoOn(conn)
+		before := guard.MayReuse(conn)
 		<-time.After(2 * time.Hour)
-		if after := guard.MayGoOn(conn); !before || after {
+		if after := guard.MayReuse(conn); !before || after {
 			t.Errorf("usable before the expiry: %v, after: %v", before, after)
 		}
 	})

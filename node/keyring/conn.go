@@ -19,16 +19,16 @@ var (
 	ErrPlain = errors.New("the peer does not use encryption; give it the network key, or a token and an https:// address")
 	// ErrOtherKey is returned when either side does not trust the other's certificate.
 	ErrOtherKey = errors.New("the peer has a different network key")
-	// ErrNotBelieved is returned when a client such as a browser or curl does not trust this node's
+	// ErrUntrusted is returned when a client such as a browser or curl does not trust this node's
 	// CA.
-	ErrNotBelieved = errors.New("the client does not trust this node's certificate; give it the output of 'bucket-relay key ca', for example with curl --cacert")
-	// ErrNoKeyThere is returned when a non-member connects to a listener for members.
-	ErrNoKeyThere = errors.New("the peer has no network key")
+	ErrUntrusted = errors.New("the client does not trust this node's certificate; give it the output of 'bucket-relay key ca', for example with curl --cacert")
+	// ErrPeerHasNoKey is returned when a non-member connects to a listener for members.
+	ErrPeerHasNoKey = errors.New("the peer has no network key")
 	// ErrRevoked is returned for a client node whose certificate was issued for a revoked token.
 	ErrRevoked = errors.New("the peer's token was revoked")
-	// ErrEnded is returned for a client node whose certificate has expired, because its token
+	// ErrCertificateExpired is returned for a client node whose certificate has expired, because its token
 	// expired or because no member renewed the certificate for a month.
-	ErrEnded = errors.New("the peer's certificate has expired, because its token expired or no member renewed the certificate")
+	ErrCertificateExpired = errors.New("the peer's certificate has expired, because its token expired or no member renewed the certificate")
 )
 
 const (
@@ -79,7 +79,7 @@ func (s *state) forMembers(auth tls.ClientAuthType, now func() time.Time) *tls.C
 	if auth == tls.RequireAndVerifyClientCert {
 		c.VerifyConnection = func(conn tls.ConnectionState) error {
 			if !peerOf(conn.PeerCertificates[0]).Member {
-				return ErrNoKeyThere
+				return ErrPeerHasNoKey
 			}
 			return nil
 		}
@@ -109,7 +109,7 @@ func (i *Identity) Accept(conn net.Conn, members, plain bool) (net.Conn, error) 
 	secured := tls.Server(read, i.config(members))
 	if err := secured.HandshakeContext(context.Background()); err != nil {
 		if !members && secured.ConnectionState().ServerName != memberName && isAlert(err) {
-			return nil, ErrNotBelieved
+			return nil, ErrUntrusted
 		}
 		return nil, translateTLSError(err)
 	}
@@ -269,7 +269,7 @@ func translateTLSError(err error) error {
 	case errors.As(err, &name):
 		return errOtherNode
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Errorf("%w: %w", ErrEnded, invalid) // shows only the current time and a validity date
+		return fmt.Errorf("%w: %w", ErrCertificateExpired, invalid) // shows only the current time and a validity date
 	case isExpiryAlert(err):
 		return fmt.Errorf("%w; the clock of this node shows %s", errOwnExpired, formatTime(time.Now()))
 	case errors.As(err, &remote) && remote.Op == "remote error":

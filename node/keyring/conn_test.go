@@ -29,7 +29,7 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 	}{
 		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{marker + ".example"} }, errOtherNode},
 		"unknown authority": {func(*x509.Certificate) {}, ErrOtherKey},
-		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrEnded},
+		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrCertificateExpired},
 		"malformed":         {func(c *x509.Certificate) { c.URIs = []*url.URL{{Scheme: "x", Host: marker + ".."}} }, errBadCertificate},
 	} {
 		t.Run(name, func(t *testing.T) {

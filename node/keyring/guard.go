@@ -264,7 +264,7 @@ func (g *Guard) checkTrust(conn net.Conn) error {
 		return ErrPlain
 	}
 	state := secured.ConnectionState()
-	switch peer := g.Who(&state); {
+	switch peer := g.PeerOf(&state); {
 	case peer == Peer{}:
 		return ErrOtherKey
 	case peer.Client != "" && g.revoked != nil && g.revoked(tokenOf(state.PeerCertificates[0])):
@@ -273,11 +273,11 @@ func (g *Guard) checkTrust(conn net.Conn) error {
 	return nil
 }
 
-// MayGoOn reports whether a dialled connection may carry another request. A connection to a client
+// MayReuse reports whether a dialled connection may carry another request. A connection to a client
 // node may not once that node's certificate has expired. A plain connection may not once Rules.From
 // no longer has its address. Cut leaves plain connections open, because the legacy collector never
 // removes a partial file.
-func (g *Guard) MayGoOn(conn net.Conn) bool {
+func (g *Guard) MayReuse(conn net.Conn) bool {
 	if cert := clientCertificate(conn); cert != nil {
 		return !g.Now().After(cert.NotAfter)
 	}

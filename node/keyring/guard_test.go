@@ -101,7 +101,7 @@ func TestThreatRevocationCutsConnectionsToClientNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.Cut()
-		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil || !g.MayGoOn(conn) {
+		if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil || !g.MayReuse(conn) {
 			t.Errorf("%s: the connection ended before the revocation: %v", name, err)
 		}
 		untrusted.Store(true)
@@ -125,7 +125,7 @@ func TestThreatClientNodeWithExpiredTokenIsRejected(t *testing.T) {
 	if _, err := client.UseToken(ring.Sign(&token, KeyID{}), key, c); err != nil {
 		t.Fatal(err)
 	}
-	if _, dialled, _ := exchange(t, NewMember(ring, Hosts{}), client, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrEnded) {
+	if _, dialled, _ := exchange(t, NewMember(ring, Hosts{}), client, NameOf(key.ID()), false, false); !errors.Is(dialled, ErrCertificateExpired) {
 		t.Errorf("dial by a member: got %v, want ErrEnded", dialled)
 	}
 }
@@ -229,7 +229,7 @@ func TestClientThatDistrustsCertificateIsReported(t *testing.T) {
 		go func() { // only the server's error matters
 			_ = tls.Client(wrap(left), &tls.Config{ServerName: "n1", RootCAs: x509.NewCertPool()}).HandshakeContext(t.Context())
 		}()
-		if _, err := node.Accept(right, false, false); !errors.Is(err, ErrNotBelieved) {
+		if _, err := node.Accept(right, false, false); !errors.Is(err, ErrUntrusted) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

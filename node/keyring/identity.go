@@ -90,9 +90,9 @@ type Peer struct {
 	Client string // id of a client node, or empty
 }
 
-// Who identifies the peer of a connection. It returns the zero Peer if there is no verified
+// PeerOf identifies the peer of a connection. It returns the zero Peer if there is no verified
 // certificate, or if the certificate's network key has since been removed.
-func (i *Identity) Who(conn *tls.ConnectionState) Peer {
+func (i *Identity) PeerOf(conn *tls.ConnectionState) Peer {
 	if conn == nil || len(conn.VerifiedChains) == 0 {
 		return Peer{}
 	}

@@ -174,7 +174,7 @@ func exchange(t *testing.T, from, to *Identity, name string, members, plain bool
 			}
 			if c, ok := secured.(interface{ ConnectionState() tls.ConnectionState }); ok {
 				state := c.ConnectionState()
-				peer = to.Who(&state)
+				peer = to.PeerOf(&state)
 			}
 			echo := make([]byte, 1)
 			if _, err := io.ReadFull(secured, echo); err == nil {
@@ -228,7 +228,7 @@ func TestThreatHandshakeOutcomes(t *testing.T) {
 		"both keys in different order":       {member(b, a), member(a, b), memberName, true, false, nil, nil, Peer{Member: true}},
 		"another key":                        {member(b), member(a), memberName, true, false, ErrOtherKey, ErrOtherKey, Peer{}},
 		"a token among members":              {holder, member(a), memberName, true, false, ErrOtherKey, errAny, Peer{}},
-		"a client node among members":        {client, member(a), memberName, true, false, ErrOtherKey, ErrNoKeyThere, Peer{}},
+		"a client node among members":        {client, member(a), memberName, true, false, ErrOtherKey, ErrPeerHasNoKey, Peer{}},
 		"a token at the API":                 {holder, member(a), memberName, false, false, nil, nil, Peer{}},
 		"a client node at the API":           {client, member(a), memberName, false, false, nil, nil, Peer{Client: id}},
 		"a member at a client node":          {member(a), client, NameOf(id), false, false, nil, nil, Peer{Member: true}},
@@ -314,11 +314,11 @@ func TestThreatRemovedKeyIsNoLongerTrusted(t *testing.T) {
 		t.Fatal(err)
 	}
 	state := conn.(*tlsConn).ConnectionState()
-	if !node.Who(&state).Member {
+	if !node.PeerOf(&state).Member {
 		t.Fatal("a member is not identified as a member")
 	}
 	node.Use(NewRing(b))
-	if got := node.Who(&state); got != (Peer{}) {
+	if got := node.PeerOf(&state); got != (Peer{}) {
 		t.Errorf("after its key was removed the peer is %+v", got)
 	}
 }

@@ -25,8 +25,8 @@ type plainClients struct {
 	total uint64
 }
 
-// NotePlain counts an unencrypted request from address, a host:port.
-func (p *plainClients) NotePlain(address string, now time.Time) {
+// RecordPlain counts an unencrypted request from address, a host:port.
+func (p *plainClients) RecordPlain(address string, now time.Time) {
 	host := hostOf(address)
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -27,7 +27,7 @@ type Link interface {
 	// Settle sends the watermarks of an outbox without a file, so that the collector can drop the
 	// ledger rows below them. It does nothing unless [Capabilities.Receipts] is true. An error is
 	// an [*Error].
-	Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Mark) error
+	Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Watermark) error
 
 	// Capabilities returns what the link has learned about the collector so far. The value
 	// changes only during Send. Capabilities performs no I/O, so the caller may hold a lock.
@@ -93,8 +93,8 @@ func (c Capabilities) Receipts() bool { return c.Known && !c.Legacy }
 // at a time.
 type Offer struct {
 	spool.Arrival
-	Cluster string       // the intended cluster; a collector of another cluster rejects the file
-	Settled []spool.Mark // the watermarks of the outbox that issued Key
+	Cluster string            // the intended cluster; a collector of another cluster rejects the file
+	Settled []spool.Watermark // the watermarks of the outbox that issued Key
 	// Resume reports that the collector may have part of the file. Set it after an interrupted
 	// attempt. It is ignored for a collector that cannot resume.
 	Resume bool

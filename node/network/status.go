@@ -145,7 +145,7 @@ func (o *obstacle) set(reason string, err error) {
 		o.conflicting = time.Now()
 	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
-		o.remedy = "follow the advice in the reason, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; the new token replaces the current one, so give it every scope that this node needs"
+		o.remedy = "correct the cause that is reported, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; the new token replaces the current one, so give it every scope that this node needs"
 	}
 }
 

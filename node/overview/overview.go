@@ -76,10 +76,10 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 }
 
 // Survey implements page.Network. A client node reports itself and one of its servers.
-func (o *Overview) Survey(ctx context.Context) []page.Seen {
+func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 	queues := o.cfg.Reporter.Queues()
-	all := []page.Seen{{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(), Spools: o.cfg.Reporter.Spools().Spools, Queues: queues.Queues}}
-	responses, _ := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (value page.Seen, err error) {
+	all := []page.NodeReport{{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(), Spools: o.cfg.Reporter.Spools().Spools, Queues: queues.Queues}}
+	responses, _ := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (value page.NodeReport, err error) {
 		var spools httpapi.Spools
 		var queues httpapi.QueueList
 		var statusErr, spoolsErr, queuesErr error
@@ -93,7 +93,7 @@ func (o *Overview) Survey(ctx context.Context) []page.Seen {
 	})
 	for _, resp := range responses {
 		resp.value.Name, resp.value.NodeID = cmp.Or(resp.value.Status.Name, resp.Name), cmp.Or(resp.NodeID, resp.value.Status.NodeID)
-		resp.value.Error, resp.value.Unasked = resp.failure(), resp.Client == nil
+		resp.value.Error, resp.value.NotQueryable = resp.failure(), resp.Client == nil
 		all = append(all, resp.value)
 	}
 	return all

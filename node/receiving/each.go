@@ -27,7 +27,7 @@ type eachWatcher struct {
 }
 
 func (l *eachWatcher) refresh() {
-	counts, err := l.watch.Look()
+	counts, err := l.watch.Count()
 	l.status.Store(&EachStatus{counts, err})
 }
 
@@ -43,8 +43,8 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	if s.Blocker.Reason != "" {
 		add("each-blocked", 0, "`bucket-relay each` cannot process files: "+s.Blocker.Reason, s.Blocker.Remedy)
 	}
-	if s.Left > 0 {
-		add("each-left", s.Left, "files are waiting for `bucket-relay each`, which is not running",
+	if s.Waiting > 0 {
+		add("each-left", s.Waiting, "files are waiting for `bucket-relay each`, which is not running",
 			fmt.Sprintf("start `bucket-relay each` for %s, or move the files back from .relay/each/try and .relay/each/later in that inbox", path))
 	}
 	if s.Leftovers > 0 {
@@ -68,7 +68,7 @@ func (in *Inboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter
 
 // deadLetters returns the selected dead letters of an inbox: files that a command could not process.
 func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
-	aside, name := each.Selection{Aside: each.Aside{Inbox: r.cfg.Spool}}, string(r.cfg.ID)
+	aside, name := each.Selection{Aside: each.DeadLetters{Inbox: r.cfg.Spool}}, string(r.cfg.ID)
 	aside.Select = func(id spool.ID, name string) bool { return selects(outbox.DeadEntry{ID: id, Name: name}) }
 	file := func(d each.Dead) httpapi.DeadFile {
 		return httpapi.DeadFile{

@@ -45,8 +45,8 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 			return err
 		}
 	}
-	return r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Is(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
-		if search.Wanted.Is(id, d.Name) {
+	return r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Matches(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
+		if search.Wanted.Matches(id, d.Name) {
 			search.AddDead(d, "")
 		}
 		return nil
@@ -64,7 +64,7 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 	for _, one := range found {
 		s.Attempts, s.Next, s.Reason = one.Tries, trace.Time(one.Next), "the command is running"
 		switch {
-		case status.Left > 0:
+		case status.Waiting > 0:
 			s.Next, s.Reason, s.Remedy = nil, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool
 		case s.Next != nil:
 			s.Reason = "the command failed and will be retried"

@@ -109,7 +109,7 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 	c, st := s.Collector, s.Stats
 	out := httpapi.Spool{
 		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped,
-		Queued: st.Partials, InFlight: st.UnderWay, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
+		Queued: st.Partials, InFlight: st.InFlight, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
 		Disk: diskOf(volume.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
 		Inbox: &httpapi.InboxCounts{
 			Collector: string(c.ID), Cluster: string(c.Cluster), Address: s.Address, LastFile: timeOf(st.Last),
@@ -117,7 +117,7 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 			SyncFailures: uint64(st.SyncFailures), RefusedConns: s.RefusedConns,
 		},
 		Each: &httpapi.EachCounts{
-			Dead: s.Each.Dead, Left: s.Each.Left, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
+			Dead: s.Each.Dead, Left: s.Each.Waiting, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
 		},
 	}
 	out.SetCondition(worst)
@@ -138,7 +138,7 @@ func setListeners(st *httpapi.Status, guard *keyring.Guard) {
 		st.PlainClients = append(st.PlainClients, httpapi.PlainClient{Address: c.Address, Requests: c.Requests, Last: c.Last.UTC()})
 	}
 	if own := guard.Certificate(); own != nil {
-		st.HTTPS = &httpapi.Certificate{Names: config.NamesOf(own.Leaf), Expires: own.Leaf.NotAfter.UTC()}
+		st.HTTPS = &httpapi.Certificate{Names: config.CertificateNames(own.Leaf), Expires: own.Leaf.NotAfter.UTC()}
 	}
 }
 

@@ -21,7 +21,7 @@ func TempDir(name string, filter, final *regexp.Regexp) string {
 			continue
 		}
 		dir := name[:i]
-		if spool.UnfinishedEnding(dir) == "" && path.Base(dir) != hadoopTempDir {
+		if spool.IncompleteSuffix(dir) == "" && path.Base(dir) != hadoopTempDir {
 			continue
 		}
 		if final != nil && (final.MatchString(dir) || final.MatchString(name[:i+1])) {

@@ -10,7 +10,7 @@ import (
 // the case if it has a temporary suffix, final does not match it, and filter matches it with or
 // without the suffix. Both patterns may be nil.
 func AwaitsRename(name string, filter, final *regexp.Regexp) bool {
-	ending := spool.UnfinishedEnding(name)
+	ending := spool.IncompleteSuffix(name)
 	if ending == "" || final != nil && final.MatchString(name) {
 		return false
 	}

@@ -72,7 +72,7 @@ func (o *Outboxes) openFormers() {
 // openFormer starts to empty a former outbox. A nil error means that its entry is no longer needed.
 func (o *Outboxes) openFormer(c config.Uploader, key string, p formerRecord) error {
 	path := cmp.Or(p.Path, key)
-	is, err := outbox.IDAt(path)
+	is, err := outbox.ReadSpoolID(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -146,7 +146,7 @@ func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
 
 // checkFormer closes a former outbox that is empty or gone.
 func (o *Outboxes) checkFormer(r *role) {
-	switch err := r.outbox.Whole(); {
+	switch err := r.outbox.CheckIntact(); {
 	case errors.Is(err, outbox.ErrGone):
 		o.closeAndRemove(r)
 	case errors.Is(err, outbox.ErrRemoved):
@@ -158,10 +158,10 @@ func (o *Outboxes) checkFormer(r *role) {
 
 // isDrained reports whether an outbox holds only files that are meant to stay.
 func (r *role) isDrained() bool {
-	quiet := r.outbox.Quiet() // must precede reading the counts
+	quiet := r.outbox.IsUpToDate() // must precede reading the counts
 	sending := inFlight(r.uploader.Status())
 	st := r.outbox.Stats()
-	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Ahead == countIntended(st)
+	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Unclaimed == countIntended(st)
 }
 
 func (r *role) record() formerRecord {
@@ -171,8 +171,8 @@ func (r *role) record() formerRecord {
 // lastPath returns where to look for a former outbox later, or "" if that is unknown. A directory on
 // a detached file system has no valid path, so it is expected at the path of the outbox.
 func (r *role) lastPath() string {
-	path := r.outbox.Where()
-	if path != "" && path != r.cfg.Spool && !r.outbox.IsAt(path) && r.outbox.Where() == path {
+	path := r.outbox.CurrentPath()
+	if path != "" && path != r.cfg.Spool && !r.outbox.IsAt(path) && r.outbox.CurrentPath() == path {
 		return r.cfg.Spool
 	}
 	return path

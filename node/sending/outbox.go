@@ -106,7 +106,7 @@ func (r *role) close(ctx context.Context) error {
 // path returns the current location of the outbox.
 func (r *role) path() string {
 	if r.former {
-		return cmp.Or(r.outbox.Where(), r.cfg.Spool)
+		return cmp.Or(r.outbox.CurrentPath(), r.cfg.Spool)
 	}
 	return r.cfg.Spool
 }
@@ -114,9 +114,9 @@ func (r *role) path() string {
 // responds updates the free space of an outbox and reports whether its disk responded in time.
 func (r *role) responds() bool {
 	return r.check.Run(volume.CheckWait, func() {
-		_ = r.monitor.Run(func() error { // the caller repeats InPlace and handles the error
+		_ = r.monitor.Run(func() error { // the caller repeats CheckLocation and handles the error
 			r.sampleSpace()
-			return r.outbox.InPlace()
+			return r.outbox.CheckLocation()
 		})
 	})
 }

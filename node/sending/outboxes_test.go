@@ -72,7 +72,7 @@ func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.checkOne(r)
-	if err := r.outbox.InPlace(); !errors.Is(err, outbox.ErrRemoved) {
+	if err := r.outbox.CheckLocation(); !errors.Is(err, outbox.ErrRemoved) {
 		t.Errorf("the outbox was reopened: %v", err)
 	}
 }

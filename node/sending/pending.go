@@ -91,7 +91,7 @@ func (o *Outboxes) openMounted(c config.Uploader) (*role, error) {
 }
 
 func (o *Outboxes) checkMounts(c config.Uploader) error {
-	if err := o.mounts.CheckSpool(c.Spool, outbox.IDAt); err != nil || c.Archive == "" {
+	if err := o.mounts.CheckSpool(c.Spool, outbox.ReadSpoolID); err != nil || c.Archive == "" {
 		return err
 	}
 	return o.mounts.CheckArchive(c.Archive)

@@ -90,7 +90,7 @@ func (o *Outboxes) drop(r *role) []string {
 	} else {
 		o.closeAndRemove(r)
 	}
-	files := st.Ahead + st.Claimed + st.Dead - countIntended(st)
+	files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st)
 	if files <= 0 {
 		return nil
 	}

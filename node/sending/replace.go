@@ -55,7 +55,7 @@ func (o *Outboxes) Check() {
 // checkOne opens the directory at an outbox's path if it was replaced. The previous directory is
 // drained alongside it.
 func (o *Outboxes) checkOne(r *role) {
-	err := r.outbox.InPlace()
+	err := r.outbox.CheckLocation()
 	if err != nil {
 		cfg, _ := o.configured(r.cfg.Spool)
 		if unmounted := o.checkMounts(cfg); unmounted != nil {
@@ -102,7 +102,7 @@ func (o *Outboxes) openInPlace(r *role, cause error) *role {
 // switched back or two outboxes swap directories.
 func (o *Outboxes) releasePath(r *role) {
 	for _, other := range o.all() {
-		if other == r || !other.outbox.IsAt(r.cfg.Spool) || !other.former && !errors.Is(other.outbox.InPlace(), outbox.ErrMoved) {
+		if other == r || !other.outbox.IsAt(r.cfg.Spool) || !other.former && !errors.Is(other.outbox.CheckLocation(), outbox.ErrMoved) {
 			continue
 		}
 		if other.former {

@@ -87,7 +87,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 		Stats: r.outbox.Stats(), Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
-	s.Queued = s.Stats.Ahead + max(0, s.Stats.Claimed-s.InFlight)
+	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting, false), unclaimed(s.Stats.Rejected, true)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
 	if r.rate != nil && r.rate.Delaying() {

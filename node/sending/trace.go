@@ -25,7 +25,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
 func (r *role) locateUnclaimed(search *trace.Search) {
 	name := search.Wanted.Name
-	reason, rejected, since := r.outbox.Why(name)
+	reason, rejected, since := r.outbox.WaitReason(name)
 	if reason == "" && !trace.FileExists(r.path(), name) {
 		return
 	}
@@ -37,7 +37,7 @@ func (r *role) locateUnclaimed(search *trace.Search) {
 }
 
 func (r *role) locateQueued(ctx context.Context, search *trace.Search) error {
-	return r.outbox.Find(ctx, search.Wanted, func(p outbox.Place) error {
+	return r.outbox.Find(ctx, search.Wanted, func(p outbox.QueuedFile) error {
 		file := r.uploader.FileStatus(p.Queue, p.ID)
 		if !file.Claimed.IsZero() {
 			p.Since = file.Claimed // includes the time in earlier queues

@@ -16,7 +16,7 @@ import (
 
 // Search collects the steps of one trace. It is not safe for concurrent use.
 type Search struct {
-	Wanted outbox.Wanted   // the name or id to search for
+	Wanted outbox.Query    // the name or id to search for
 	Events []history.Event // the matching events of the history
 
 	node  string            // this node's name

@@ -54,7 +54,7 @@ func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 		return t.latest(ctx, s)
 	}
 	found, err := t.searchHistory(ctx, name)
-	s.Wanted, s.Events = outbox.Want(name), found.Events
+	s.Wanted, s.Events = outbox.ParseQuery(name), found.Events
 	errs := []error{err}
 	for _, l := range t.cfg.Locators {
 		errs = append(errs, l.Locate(ctx, s))

@@ -19,7 +19,7 @@ func SpaceAt(path string) Space {
 	if err != nil || sp.TotalBytes == 0 {
 		return Space{}
 	}
-	return Space{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(), Shortage: sp.Lack(sp.Reserve(), 0)}
+	return Space{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(), Shortage: sp.Shortage(sp.Reserve(), 0)}
 }
 
 // SpareBytes returns the free bytes beyond the reserve, or math.MaxInt64 if the space is unknown.

@@ -76,7 +76,7 @@ func (m *Maker) commit(s *slice, content []byte) error {
 		if err := disk.ReplaceFile(stage, s.file(suffixWhole), content, 0o666); err != nil { // the umask restricts the mode
 			// Remove the file, so that Close does not report entries as lost that the next Open
 			// publishes.
-			return errors.Join(err, disk.RemoveIfThere(stage, s.file(suffixWhole)))
+			return errors.Join(err, disk.RemoveIfExists(stage, s.file(suffixWhole)))
 		}
 		s.whole, s.entries = true, nil
 	}
@@ -85,7 +85,7 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	if s.journaled && s.damaged {
 		err = stage.Rename(s.file(suffixJournal), stage, s.file(suffixDamaged))
 	} else if s.journaled {
-		err = disk.RemoveIfThere(stage, s.file(suffixJournal))
+		err = disk.RemoveIfExists(stage, s.file(suffixJournal))
 	}
 	if err != nil {
 		return err

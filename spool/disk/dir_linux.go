@@ -259,9 +259,9 @@ func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) 
 	return o.openat("open", name, flags, uint32(mode.Perm()))
 }
 
-// Where returns the current path of an open directory, or "" if it is unknown or the directory was
+// CurrentPath returns the current path of an open directory, or "" if it is unknown or the directory was
 // removed.
-func Where(d Dir) string {
+func CurrentPath(d Dir) string {
 	o, err := unwrapOSDir(d)
 	if err != nil {
 		return ""

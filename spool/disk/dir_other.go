@@ -240,8 +240,8 @@ func OpenRaw(d Dir, name string, flags int, mode fs.FileMode) (*os.File, error) 
 	return o.root.OpenFile(name, flags, mode.Perm())
 }
 
-// Where returns "", because the current path of an open directory is unknown on these systems.
-func Where(Dir) string { return "" }
+// CurrentPath returns "", because the current path of an open directory is unknown on these systems.
+func CurrentPath(Dir) string { return "" }
 
 // MayWrite returns nil, because write access is not checked on these systems.
 func MayWrite(Dir) error { return nil }

@@ -15,7 +15,7 @@ const NewPrefix = ".new."
 // or the new content. It writes and syncs a temporary file, renames it, and syncs the directory.
 func ReplaceFile(d Dir, name string, text []byte, mode fs.FileMode) error {
 	fresh := NewPrefix + name
-	if err := RemoveIfThere(d, fresh); err != nil {
+	if err := RemoveIfExists(d, fresh); err != nil {
 		return err
 	}
 	if err := CreateFile(d, fresh, text, mode); err != nil {
@@ -64,9 +64,9 @@ func ReadSmall(d Dir, name string, limit int64) ([]byte, error) {
 	return text, err
 }
 
-// TypeWords describes the type of a file for a message, such as "is a directory". It returns "" for
+// DescribeType describes the type of a file for a message, such as "is a directory". It returns "" for
 // a regular file.
-func TypeWords(mode fs.FileMode) string {
+func DescribeType(mode fs.FileMode) string {
 	switch {
 	case mode.IsRegular():
 		return ""
@@ -82,9 +82,9 @@ func TypeWords(mode fs.FileMode) string {
 	return "is a device"
 }
 
-// ErrWords returns the text of the innermost cause of err. It contains no paths, so many files can
+// RootCauseText returns the text of the innermost cause of err. It contains no paths, so many files can
 // share it as a reason.
-func ErrWords(err error) string {
+func RootCauseText(err error) string {
 	for {
 		next := errors.Unwrap(err)
 		if next == nil {
@@ -94,8 +94,8 @@ func ErrWords(err error) string {
 	}
 }
 
-// RemoveIfThere removes a file. A missing file is not an error.
-func RemoveIfThere(d Dir, name string) error {
+// RemoveIfExists removes a file. A missing file is not an error.
+func RemoveIfExists(d Dir, name string) error {
 	if err := d.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -108,7 +108,7 @@ const ProbeName = ".relay-probe"
 // ProbeMove moves an empty file from one directory to another.
 func ProbeMove(from, to Dir) error {
 	for _, d := range []Dir{from, to} { // remove the leftovers of a killed process
-		if err := RemoveIfThere(d, ProbeName); err != nil {
+		if err := RemoveIfExists(d, ProbeName); err != nil {
 			return err
 		}
 	}

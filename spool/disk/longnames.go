@@ -192,8 +192,8 @@ func (d *longDir) dropRecord(hash string, removal int) {
 	}
 	d.mu.Unlock()
 	if current && orphan {
-		_ = RemoveIfThere(d.Dir, recordPrefix+hash)
-		_ = RemoveIfThere(d.Dir, NewPrefix+recordPrefix+hash)
+		_ = RemoveIfExists(d.Dir, recordPrefix+hash)
+		_ = RemoveIfExists(d.Dir, NewPrefix+recordPrefix+hash)
 	}
 }
 

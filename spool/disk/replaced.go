@@ -21,19 +21,19 @@ func IsLink(path string) bool {
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
-// AtPath returns nil if the path of d still leads to d, ErrReplaced if it leads to another
+// CheckAtPath returns nil if the path of d still leads to d, ErrReplaced if it leads to another
 // directory, and otherwise the error from open. If the path has become a symbolic link to another
 // directory and wasLink is false, it returns ErrLink.
-func AtPath(open func(path string) (Dir, error), d Dir, wasLink bool) error {
-	err := LeadsTo(open, d.Path(), d)
+func CheckAtPath(open func(path string) (Dir, error), d Dir, wasLink bool) error {
+	err := CheckPathLeadsTo(open, d.Path(), d)
 	if errors.Is(err, ErrReplaced) && !wasLink && IsLink(d.Path()) {
 		return ErrLink
 	}
 	return err
 }
 
-// LeadsTo is like AtPath but accepts any path and always follows symbolic links.
-func LeadsTo(open func(path string) (Dir, error), path string, d Dir) error {
+// CheckPathLeadsTo is like CheckAtPath but accepts any path and always follows symbolic links.
+func CheckPathLeadsTo(open func(path string) (Dir, error), path string, d Dir) error {
 	now, err := open(path)
 	if err != nil {
 		return err

@@ -13,9 +13,9 @@ const (
 // MiB.
 func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, maxReserveBytes) }
 
-// Lack describes why n more bytes do not fit in addition to reserve, or that inodes are running
+// Shortage describes why n more bytes do not fit in addition to reserve, or that inodes are running
 // out. It returns "" if they fit or if the space is unknown.
-func (s Space) Lack(reserve, n int64) string {
+func (s Space) Shortage(reserve, n int64) string {
 	if s.TotalBytes > 0 && max(n, 0)+reserve > s.FreeBytes {
 		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))
 	}

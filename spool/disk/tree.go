@@ -59,9 +59,9 @@ func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 	}
 }
 
-// Doubt marks the parent directories of path for the next Sync, because an earlier process may have
+// MarkUnsynced marks the parent directories of path for the next Sync, because an earlier process may have
 // left unsynced changes in them.
-func (t *Tree) Doubt(path string) {
+func (t *Tree) MarkUnsynced(path string) {
 	for i, c := range path {
 		if c == '/' {
 			t.markChanged(path[:i])

@@ -41,7 +41,7 @@ func TestPathIsDurableAfterSync(t *testing.T) {
 		}
 		if killed {
 			tree = open()
-			tree.Doubt("a/b/x")
+			tree.MarkUnsynced("a/b/x")
 		}
 		if err := tree.Sync(); err != nil {
 			t.Fatal(err)

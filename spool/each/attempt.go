@@ -13,11 +13,11 @@ type Outcome string
 
 // The outcomes of an attempt.
 const (
-	Done     Outcome = "done"      // the input is removed and its output is published
-	Again    Outcome = "again"     // the file is retried after a backoff
-	SetAside Outcome = "set-aside" // the file is a dead letter
-	PutBack  Outcome = "put-back"  // the runner is stopping; the attempt does not count
-	Gone     Outcome = "gone"      // the command failed and its input no longer exists
+	Done         Outcome = "done"      // the input is removed and its output is published
+	Retry        Outcome = "again"     // the file is retried after a backoff
+	DeadLettered Outcome = "set-aside" // the file is a dead letter
+	PutBack      Outcome = "put-back"  // the runner is stopping; the attempt does not count
+	Gone         Outcome = "gone"      // the command failed and its input no longer exists
 )
 
 // Result describes a finished attempt.
@@ -185,16 +185,16 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 		res.Outcome = Done
 	case v == isRejected || v == hasFailed && t.try >= r.cfg.Tries:
 		why := Why{Code: codeOf(e), Reason: res.Why, Tries: t.try}
-		res.Outcome, move = SetAside, func() error { return r.store.setAside(t, why, log.text()) }
+		res.Outcome, move = DeadLettered, func() error { return r.store.setAside(t, why, log.text()) }
 	default:
 		to, pause := r.nextTry(t, v)
 		res.NextS = pause.Seconds()
-		res.Outcome, move = Again, func() error { return r.store.later.put(t, to) }
+		res.Outcome, move = Retry, func() error { return r.store.later.put(t, to) }
 	}
 	if move == nil && !r.retryUntilDone(t.removeInput) || move != nil && !r.moveInput(t, move, res) {
 		return // the next start recovers the work directory
 	}
-	if v == isBlocked && res.Outcome == Again {
+	if v == isBlocked && res.Outcome == Retry {
 		res.blockErr, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
 	}
 	r.retryUntilDone(func() (err error) {

@@ -46,13 +46,13 @@ type Config struct {
 	// SyncStdout, if set, makes Stdout durable. It is called before an input is removed whose command
 	// wrote to Stdout, possibly by several goroutines at once.
 	SyncStdout func() error
-	// Begun, if set, is called once the inbox is locked and recovered.
-	Begun func()
+	// OnStart, if set, is called once the inbox is locked and recovered.
+	OnStart func()
 	// Report receives the result of each attempt. It is called by one goroutine at a time.
 	Report func(Result)
-	// Complain receives errors and warnings, such as a cause that blocks all files. It may receive
+	// OnError receives errors and warnings, such as a cause that blocks all files. It may receive
 	// the same cause again after each retry. It is called by one goroutine at a time.
-	Complain func(error)
+	OnError func(error)
 
 	seams seams
 }
@@ -124,8 +124,8 @@ func (c Config) resolve() (Config, error) {
 	if c.Report == nil {
 		c.Report = func(Result) {}
 	}
-	if c.Complain == nil {
-		c.Complain = func(error) {}
+	if c.OnError == nil {
+		c.OnError = func(error) {}
 	}
 	if c.seams.open == nil {
 		c.seams.open = disk.Open

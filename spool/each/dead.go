@@ -97,17 +97,17 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 
 // removeSidecars removes the reason and the output of a dead letter that no longer exists.
 func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
-	return errors.Join(disk.RemoveIfThere(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfThere(dead, sidecarName(id, outputInfix, name)))
+	return errors.Join(disk.RemoveIfExists(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfExists(dead, sidecarName(id, outputInfix, name)))
 }
 
-// Aside gives access to the dead letters of an inbox. The zero value has no dead letters. An Aside
+// DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. An DeadLetters
 // opens the directories anew for each call, so it keeps working if the inbox is recreated. It is
 // safe for concurrent use, also while Run is active.
-type Aside struct {
+type DeadLetters struct {
 	Inbox string // the path of the inbox
 }
 
-// asideDirs are the directories that an Aside works in.
+// asideDirs are the directories that a DeadLetters value works in.
 type asideDirs struct {
 	root       *disk.Tree
 	each, dead disk.Dir
@@ -115,7 +115,7 @@ type asideDirs struct {
 }
 
 // open returns fs.ErrNotExist when no command ever ran for the inbox.
-func (a Aside) open() (d asideDirs, err error) {
+func (a DeadLetters) open() (d asideDirs, err error) {
 	root, err := disk.Open(a.Inbox)
 	if err != nil {
 		return d, err
@@ -152,11 +152,11 @@ func (d asideDirs) close() error {
 }
 
 // Each calls visit for every dead letter, in unspecified order. It stops if visit returns an error.
-func (a Aside) Each(ctx context.Context, visit func(Dead) error) error {
+func (a DeadLetters) Each(ctx context.Context, visit func(Dead) error) error {
 	return Selection{Aside: a}.Each(ctx, visit)
 }
 
-func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, Dead) error) error {
+func (a DeadLetters) walk(ctx context.Context, only Selection, visit func(asideDirs, Dead) error) error {
 	d, err := a.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -183,7 +183,7 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 			err = json.Unmarshal(text, &one.Why)
 		}
 		if err != nil {
-			one.Why = Why{Reason: "cannot read the reason file: " + disk.ErrWords(err)}
+			one.Why = Why{Reason: "cannot read the reason file: " + disk.RootCauseText(err)}
 		}
 		if workName(one.Path) == name {
 			one.Name = one.Path
@@ -195,17 +195,17 @@ func (a Aside) walk(ctx context.Context, only Selection, visit func(asideDirs, D
 
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
 // is taken, a number is added to it.
-func (a Aside) Retry(ctx context.Context, match func(Dead) bool) error {
+func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 	return Selection{Aside: a}.Retry(ctx, match)
 }
 
 // Remove deletes the matching dead letters.
-func (a Aside) Remove(ctx context.Context, match func(Dead) bool) error {
+func (a DeadLetters) Remove(ctx context.Context, match func(Dead) bool) error {
 	return Selection{Aside: a}.Remove(ctx, match)
 }
 
 // change calls do for each matching dead letter. It continues after a failure.
-func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool, do func(asideDirs, Dead) error) error {
+func (a DeadLetters) change(ctx context.Context, only Selection, match func(Dead) bool, do func(asideDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // only ID and Name are set
 	err := a.walk(ctx, only, func(d asideDirs, one Dead) error {
@@ -227,7 +227,7 @@ func (a Aside) change(ctx context.Context, only Selection, match func(Dead) bool
 
 // commitRemovals makes it durable that the given dead letters were retried or removed. It then
 // removes their reason and output files.
-func (a Aside) commitRemovals(gone []Dead) error {
+func (a DeadLetters) commitRemovals(gone []Dead) error {
 	d, err := a.open()
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (s *store) removeOrphanedSidecars() error {
 		if _, err := s.dead.Stat(file); file != "" && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		return disk.RemoveIfThere(s.dead, e.Name)
+		return disk.RemoveIfExists(s.dead, e.Name)
 	})
 }
 

@@ -1,5 +1,5 @@
 // Package each runs a command for each file that arrives in an inbox and keeps a journal of the
-// attempts. [Run] processes files until it is stopped. [Aside] lists, retries and removes dead
+// attempts. [Run] processes files until it is stopped. [DeadLetters] lists, retries and removes dead
 // letters, whether or not Run is active. [Watch] and [Find] read the journal for a node.
 //
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
@@ -42,7 +42,7 @@
 //   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path holds the path.
 //
 // Format version 1, which bucket-relay 0.3.0 wrote, stored a running attempt as try/<n>/<name>. Run
-// moves such files into work directories and raises the version. Aside, Watch and Find accept both
+// moves such files into work directories and raises the version. DeadLetters, Watch and Find accept both
 // format versions and never convert the journal.
 //
 // # An attempt

@@ -66,7 +66,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	w := newFixture(t, "")
 	w.cfg = childConfig(filepath.Dir(w.in))
-	w.cfg.Report, w.cfg.Complain = w.report, w.recordError
+	w.cfg.Report, w.cfg.OnError = w.report, w.recordError
 	made := 0
 	for range 6 {
 		for range 20 {

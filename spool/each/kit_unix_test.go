@@ -42,7 +42,7 @@ func newFixture(t *testing.T, script string) *fixture {
 			t.Fatal(err)
 		}
 	}
-	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, Complain: w.recordError}
+	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, OnError: w.recordError}
 	w.cfg.seams.backoff = func(int) time.Duration { return 0 }
 	w.cfg.seams.firstPause = time.Millisecond
 	w.cfg.seams.exitTimeout = 50 * time.Millisecond
@@ -188,7 +188,7 @@ func wantFiles(t *testing.T, what string, got []string, want ...string) {
 // dead returns the dead letters.
 func (w *fixture) dead() (all []Dead) {
 	w.t.Helper()
-	if err := (Aside{w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {
+	if err := (DeadLetters{w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {
 		w.t.Fatal(err)
 	}
 	return all

@@ -69,7 +69,7 @@ func (o *output) begin(t *input) (err error) {
 	if fitsInEntry(t.path) {
 		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
 	}
-	if err := disk.RemoveIfThere(o.stage, o.name+partSuffix); err != nil {
+	if err := disk.RemoveIfExists(o.stage, o.name+partSuffix); err != nil {
 		return err
 	}
 	o.part, err = o.stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
@@ -109,7 +109,7 @@ func (o *output) complete() (bool, error) {
 		err = o.stage.Sync()
 	}
 	if err != nil { // the command must run again: a second sync could succeed despite lost data
-		return false, errors.Join(err, disk.RemoveIfThere(o.stage, o.name+partSuffix), disk.RemoveIfThere(o.stage, o.name+wholeSuffix))
+		return false, errors.Join(err, disk.RemoveIfExists(o.stage, o.name+partSuffix), disk.RemoveIfExists(o.stage, o.name+wholeSuffix))
 	}
 	return true, nil
 }
@@ -128,7 +128,7 @@ func (o *output) publish() (as string, err error) {
 	if err = errors.Join(err, o.dir.Sync()); err != nil || fitsInEntry(o.path) {
 		return as, err
 	}
-	return as, disk.RemoveIfThere(o.stage, o.name+pathSuffix)
+	return as, disk.RemoveIfExists(o.stage, o.name+pathSuffix)
 }
 
 func (o *output) close() error {
@@ -192,7 +192,7 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	}
 	for _, name := range paths {
 		if err == nil {
-			err = disk.RemoveIfThere(o.stage, name)
+			err = disk.RemoveIfExists(o.stage, name)
 		}
 	}
 	return errors.Join(err, o.close())

@@ -52,7 +52,7 @@ type runner struct {
 	blocker      Blocker       // the cause of the pause, as the node sees it
 	reported     map[string]bool
 
-	mu sync.Mutex // held while Complain runs
+	mu sync.Mutex // held while OnError runs
 }
 
 // Run runs the command for each file of the inbox until ctx ends. It then takes no more files and
@@ -61,7 +61,7 @@ type runner struct {
 // orphaned processes.
 //
 // Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
-// the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.Complain.
+// the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.OnError.
 func Run(ctx, kill context.Context, cfg Config) error {
 	cfg, err := cfg.resolve()
 	if err != nil {
@@ -79,8 +79,8 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		defer stop()
 	}
 	r, err := open(ctx, kill, cfg, procs)
-	if err == nil && cfg.Begun != nil {
-		cfg.Begun()
+	if err == nil && cfg.OnStart != nil {
+		cfg.OnStart()
 	}
 	for err == nil {
 		replaced := r.loop()
@@ -187,7 +187,7 @@ func (r *runner) record(res Result) {
 }
 
 // pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
-// error may quote the command's output, so it goes only to cfg.Complain. The node sees only the
+// error may quote the command's output, so it goes only to cfg.OnError. The node sees only the
 // Blocker.
 func (r *runner) pauseAll(why error, b Blocker) {
 	r.status.set(&r.blocker, b)
@@ -205,7 +205,7 @@ func (r *runner) pauseAll(why error, b Blocker) {
 func (r *runner) reportError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.cfg.Complain(err)
+	r.cfg.OnError(err)
 }
 
 // startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
@@ -219,7 +219,7 @@ func (r *runner) startAttempts() {
 			return
 		}
 		if r.pause > 0 && time.Now().Before(r.pausedUntil) {
-			r.finder.Arm(r.pausedUntil)
+			r.finder.ScheduleWake(r.pausedUntil)
 			return
 		}
 		t, err := r.next()
@@ -231,7 +231,7 @@ func (r *runner) startAttempts() {
 			if r.running == 0 && time.Since(r.pausedUntil) > staleBlockerPauses*r.cfg.seams.firstPause {
 				r.status.set(&r.blocker, Blocker{})
 			}
-			r.finder.Arm(r.store.later.firstDue())
+			r.finder.ScheduleWake(r.store.later.firstDue())
 			return
 		}
 		r.running++
@@ -275,10 +275,10 @@ func (r *runner) claimNew() (*input, error) {
 		r.found = r.found[1:]
 		t, err := r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
 		if err == nil {
-			r.finder.Taken(f)
+			r.finder.Claimed(f)
 			return t, nil
 		}
-		r.finder.NotTaken(f, err)
+		r.finder.ClaimFailed(f, err)
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
@@ -308,7 +308,7 @@ func (r *runner) checkInbox() error {
 	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
 		return err
 	}
-	if len(r.found) == 0 && (r.finder.Quiet() || r.finder.Rests()) {
+	if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
 		r.finder.Rescan()
 	}
 	st := r.finder.Stats()

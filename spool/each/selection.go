@@ -7,10 +7,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Selection is a subset of the dead letters of an inbox. Its methods work as on Aside, but
+// Selection is a subset of the dead letters of an inbox. Its methods work as on DeadLetters, but
 // do not read the other dead letters.
 type Selection struct {
-	Aside Aside
+	Aside DeadLetters
 	// Select reports whether a dead letter belongs to the subset. It gets only what the directory
 	// entry reveals. The entry of a long path holds a hash instead of the name, so name is "" for
 	// any entry that looks like such a hash. A nil function selects all dead letters.

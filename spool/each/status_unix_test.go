@@ -19,7 +19,7 @@ import (
 func (w *fixture) awaitBlocker(want string) {
 	w.t.Helper()
 	nodetest.Eventually(w.t, "the blocker "+want, func() (bool, string) {
-		c, err := (&Watch{Inbox: w.in}).Look()
+		c, err := (&Watch{Inbox: w.in}).Count()
 		if want == "" {
 			return err == nil && c.Blocker == Blocker{}, fmt.Sprintf("%+v; %v", c, err)
 		}

@@ -256,7 +256,7 @@ func (s *store) release(t *input) {
 // checkInPlace returns an error if the inbox or a journal directory was moved or replaced. Files that
 // are moved into such a directory would never be found again.
 func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
-	err := errors.Join(disk.AtPath(open, s.root, s.wasLink), disk.LeadsTo(open, s.each.Path(), s.each),
+	err := errors.Join(disk.CheckAtPath(open, s.root, s.wasLink), disk.CheckPathLeadsTo(open, s.each.Path(), s.each),
 		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead))
 	s.mu.Lock()
 	defer s.mu.Unlock()

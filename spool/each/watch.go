@@ -12,7 +12,7 @@ import (
 // Counts are the entries of a journal that need an operator.
 type Counts struct {
 	Dead      int // dead letters
-	Left      int // files that wait for their next attempt while no process runs commands
+	Waiting   int // files that wait for their next attempt while no process runs commands
 	Leftovers int // directories with files that commands left beside their input
 
 	Blocker Blocker // why the running process makes no progress
@@ -26,9 +26,9 @@ type Watch struct {
 	dead int
 }
 
-// Look returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
-func (w *Watch) Look() (c Counts, err error) {
-	d, err := Aside{w.Inbox}.open()
+// Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
+func (w *Watch) Count() (c Counts, err error) {
+	d, err := DeadLetters{w.Inbox}.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
@@ -61,7 +61,7 @@ func (w *Watch) Look() (c Counts, err error) {
 	if c.Blocker, err = readBlocker(d.each); err != nil {
 		return c, err
 	}
-	c.Left, err = countWaiting(d.each)
+	c.Waiting, err = countWaiting(d.each)
 	return c, err
 }
 

@@ -139,7 +139,7 @@ func (t *input) removeInputDurably() error {
 	if err := t.removeInput(); err != nil {
 		return err
 	}
-	t.dir.Doubt(t.name)
+	t.dir.MarkUnsynced(t.name)
 	return t.dir.Sync()
 }
 

@@ -91,7 +91,7 @@ func TestFilesBesideTheInput(t *testing.T) {
 			w.runUntil(c.outcomes...)
 			wantFiles(t, "leftovers", w.leftovers(), c.kept...)
 			wantFiles(t, "journal", w.journalFiles())
-			counts, err := (&Watch{Inbox: w.in}).Look()
+			counts, err := (&Watch{Inbox: w.in}).Count()
 			if last := w.results[len(w.results)-1]; err != nil || counts != (Counts{Leftovers: len(c.kept)}) || (last.Leftovers != "") != (c.kept != nil) {
 				t.Errorf("counts %+v, %v; result %+v", counts, err, last)
 			}
@@ -143,7 +143,7 @@ func TestNamesOfAnyLength(t *testing.T) {
 			if dead := w.dead(); len(dead) != 1 || dead[0].Name != path || dead[0].Code != "exit-1" {
 				t.Fatalf("dead letters: %+v", dead)
 			}
-			if err := (Aside{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
+			if err := (DeadLetters{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
 				t.Fatal(err)
 			}
 			w.results, w.cfg.Command[2] = nil, `test "${1##*/}" = "${RELAY_NAME##*/}" && cat "$1"`
@@ -205,7 +205,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 		t.Fatal(err)
 	}
 	// A node reads the journal while the old program still owns it.
-	if counts, err := (&Watch{Inbox: w.in}).Look(); err != nil || counts.Dead != 2 || counts.Left < 4 {
+	if counts, err := (&Watch{Inbox: w.in}).Count(); err != nil || counts.Dead != 2 || counts.Waiting < 4 {
 		t.Errorf("counts %+v, %v", counts, err)
 	}
 	for _, path := range []string{"running.json", "sub/running.json", "later.json", "sub/later.json"} {
@@ -223,7 +223,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 	if after := w.dead(); !slices.Equal(before, after) || len(after) != 2 || after[0].Reason != "exit code 65: no such customer" {
 		t.Errorf("dead letters before: %+v, after: %+v", before, after)
 	}
-	if err := (Aside{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
+	if err := (DeadLetters{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
 	wantFiles(t, "inbox", tree(t, w.in), "dead.json=dead.json", "sub/dead%.json=sub/dead%.json")

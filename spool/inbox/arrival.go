@@ -13,10 +13,10 @@ import (
 
 // Begin starts to receive an item and discards any part that was kept of it. The caller owns the
 // Staging and ends it with exactly one of Publish, PublishAll, Keep and Drop. Until then, other
-// calls with the same idempotency key return ErrUnderWay.
+// calls with the same idempotency key return ErrInFlight.
 //
-// Errors: *DeliveredError and *SettledError mean that there is nothing to do. ErrName, ErrKey,
-// ErrTooLarge, ErrDigestConflict and ErrNameTaken are final. ErrFull, ErrUnderWay, ErrUnavailable
+// Errors: *DeliveredError and *SettledError mean that there is nothing to do. ErrName, ErrIdempotencyKey,
+// ErrTooLarge, ErrDigestConflict and ErrNameTaken are final. ErrFull, ErrInFlight, ErrUnavailable
 // and ErrIO can be retried. After Close, the error is ErrClosed.
 func (in *Inbox) Begin(a spool.Arrival) (spool.Staging, error) {
 	return in.receive(a, in.stageNew)
@@ -135,7 +135,7 @@ func (in *Inbox) find(k itemKey) (row, rowState, error) {
 }
 
 // Progress reports the state of the item with the given idempotency key: the number of kept bytes,
-// its receipt, or that it is settled. Errors: ErrUnknown, ErrUnderWay, ErrKey, ErrUnavailable,
+// its receipt, or that it is settled. Errors: ErrUnknown, ErrInFlight, ErrIdempotencyKey, ErrUnavailable,
 // ErrIO, ErrClosed.
 //
 // Progress also starts the commit of pending watermarks. They are normally committed with the next
@@ -180,7 +180,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 // Settle records a sender's watermarks without blocking. With the next group, the inbox drops the
 // rows and parts of the items up to each watermark. From then on it returns *SettledError for them.
 // Settle ignores watermarks of unknown epochs and watermarks below the current one.
-func (in *Inbox) Settle(id spool.SpoolID, marks []spool.Mark) {
+func (in *Inbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
 	for _, m := range marks {
 		in.index.acknowledge(epochKey{spool: id, epoch: m.Epoch}, m.Seq)
 	}

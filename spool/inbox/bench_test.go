@@ -30,7 +30,7 @@ func BenchmarkPublish(b *testing.B) {
 					b.Error(err)
 				}
 				if id%64 == 0 {
-					in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: id - min(id, 8192)}})
+					in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: id - min(id, 8192)}})
 				}
 			})
 			b.StopTimer()

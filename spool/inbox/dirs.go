@@ -136,13 +136,13 @@ func (d *dirs) checkSameFileSystem() error {
 func (d *dirs) probe(mode fs.FileMode, gid int) (chmod bool, err error) {
 	chmod, err = d.tryProbe(mode, gid)
 	if disk.IsFull(err) {
-		return true, errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeMoved))
+		return true, errors.Join(disk.RemoveIfExists(d.stage, probeName), disk.RemoveIfExists(d.stage, probeMoved))
 	}
 	return chmod, err
 }
 
 func (d *dirs) tryProbe(mode fs.FileMode, gid int) (chmod bool, err error) {
-	if err := errors.Join(disk.RemoveIfThere(d.stage, probeName), disk.RemoveIfThere(d.stage, probeMoved)); err != nil {
+	if err := errors.Join(disk.RemoveIfExists(d.stage, probeName), disk.RemoveIfExists(d.stage, probeMoved)); err != nil {
 		return false, err
 	}
 	f, err := d.stage.Create(probeName, stageMode(mode))
@@ -182,7 +182,7 @@ func stageMode(published fs.FileMode) fs.FileMode { return published | 0o600 }
 // would not find files that are published in a directory that has moved. The error is
 // disk.ErrReplaced if usable directories have taken their place.
 func (d *dirs) checkInPlace() error {
-	err := disk.AtPath(d.openDir, d.root, d.wasLink)
+	err := disk.CheckAtPath(d.openDir, d.root, d.wasLink)
 	switch {
 	case errors.Is(err, disk.ErrReplaced) && d.unmounted():
 		return &spool.RemedyError{
@@ -292,7 +292,7 @@ func spaceShortage(d disk.Dir, reserve, n int64) string {
 	if err != nil {
 		return ""
 	}
-	return sp.Lack(reserveOf(sp, reserve), n)
+	return sp.Shortage(reserveOf(sp, reserve), n)
 }
 
 // reserveOf returns the number of bytes to keep free; see Config.ReserveBytes.

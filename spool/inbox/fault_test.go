@@ -124,7 +124,7 @@ func (sc *scenario) run(in *Inbox) {
 	sc.send(in, sc.item("foreign key", "f", "text four"))
 	sc.sendInParts(in, sc.item(testID(3), "large", "a text that comes in two parts"))
 	if sc.items[0].acked {
-		in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+		in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 	}
 	sc.sendTogether(in, sc.item(testID(4), "sub/deep/g", "text five"), sc.item(testID(5), "g", "text six"))
 	sc.send(in, sc.item(testID(6), "empty", ""))

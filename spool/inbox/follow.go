@@ -55,7 +55,7 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 
 // openNext opens what is at the path now.
 func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
-	if in.phase == stopped && disk.LeadsTo(in.dirs.openDir, in.dirs.relay.Path(), in.dirs.relay) == nil {
+	if in.phase == stopped && disk.CheckPathLeadsTo(in.dirs.openDir, in.dirs.relay.Path(), in.dirs.relay) == nil {
 		// Only a subdirectory of .relay was replaced. The new inbox needs the same lock and ledger.
 		if err := in.release(); err != nil {
 			return nil, err
@@ -85,7 +85,7 @@ func (in *Inbox) logUnreadFiles() {
 		return nil
 	})
 	if err == nil && left > 0 {
-		in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.Where(in.dirs.root),
+		in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.CurrentPath(in.dirs.root),
 			"remedy", fmt.Sprintf("process the files where they are, or move them to %s", in.cfg.Dir))
 	}
 }
@@ -109,6 +109,6 @@ func (in *Inbox) dropParts() error {
 		if err != nil || state != rowNone {
 			return err // the file may be complete and prepared
 		}
-		return disk.RemoveIfThere(in.dirs.stage, e.Name)
+		return disk.RemoveIfExists(in.dirs.stage, e.Name)
 	})
 }

@@ -24,7 +24,7 @@ func mustInboxWithDelivery(t *testing.T, change ...func(*Config)) (dir string, i
 	}
 	in = mustInbox(t, dir, change...)
 	mustPut(t, in, testID(1), "a", "text")
-	in.Settle(testSpool, []spool.Mark{{Epoch: 6, Seq: spool.Closed}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 6, Seq: spool.Closed}})
 	return dir, in
 }
 

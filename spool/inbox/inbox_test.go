@@ -51,7 +51,7 @@ func arrival(key, name, text string) spool.Arrival {
 
 // put uploads one item in a single Write, outside a batch.
 func put(in *Inbox, a spool.Arrival, text string) (spool.Receipt, error) {
-	a.Alone = true
+	a.Unbatched = true
 	s, err := in.Begin(a)
 	if err != nil {
 		return spool.Receipt{}, err
@@ -202,8 +202,8 @@ func TestInvalidUploadsAreRejected(t *testing.T) {
 		{"newline", arrival(testID(9), "a\nb", "x"), "x", spool.ErrName},
 		{"bidi", arrival(testID(9), "a\u202eb", "x"), "x", spool.ErrName},
 		{"long", arrival(testID(9), strings.Repeat("n", 256), "x"), "x", spool.ErrName},
-		{"key with control character", arrival("a\x01", "x", "x"), "x", spool.ErrKey},
-		{"key too long", arrival(strings.Repeat("k", 129), "x", "x"), "x", spool.ErrKey},
+		{"key with control character", arrival("a\x01", "x", "x"), "x", spool.ErrIdempotencyKey},
+		{"key too long", arrival(strings.Repeat("k", 129), "x", "x"), "x", spool.ErrIdempotencyKey},
 		{"announced too large", arrival(testID(9), "x", "12345678901"), "", spool.ErrTooLarge},
 		{"too large, not announced", spool.Arrival{Key: testID(9), Name: "x", Size: -1}, "12345678901", spool.ErrTooLarge},
 		{"more than announced", spool.Arrival{Key: testID(9), Name: "x", Size: 3}, "1234", spool.ErrTooLarge},
@@ -220,7 +220,7 @@ func TestInvalidUploadsAreRejected(t *testing.T) {
 		want(t, c.what+": stage", relayEntries(t, dir, stageDir), []string{})
 	}
 	want(t, "files", files(t, dir), "foreign=text taken=text")
-	want(t, "uploads in flight", in.Stats().UnderWay, 0)
+	want(t, "uploads in flight", in.Stats().InFlight, 0)
 	mustPut(t, in, testID(9), "x", "now right")
 }
 
@@ -232,9 +232,9 @@ func TestConcurrentUploadWithTheSameIdempotencyKeyIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = in.Begin(a)
-	wantErr(t, "second begin", err, spool.ErrUnderWay)
+	wantErr(t, "second begin", err, spool.ErrInFlight)
 	_, err = in.Progress(a.Key)
-	wantErr(t, "progress", err, spool.ErrUnderWay)
+	wantErr(t, "progress", err, spool.ErrInFlight)
 	if err := s.Drop(); err != nil {
 		t.Fatal(err)
 	}
@@ -384,7 +384,7 @@ func TestClosedInbox(t *testing.T) {
 	wantErr(t, "write", err, spool.ErrClosed)
 	_, err = s.Publish()
 	wantErr(t, "publish", err, spool.ErrClosed)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 1, Seq: 1}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 1, Seq: 1}})
 	in.Stats()
 }
 

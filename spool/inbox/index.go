@@ -80,7 +80,7 @@ func (x *index) acquire(k itemKey) error {
 		return fmt.Errorf("%w: %s", spool.ErrUnavailable, x.reason)
 	}
 	if _, ok := x.inFlight[k]; ok {
-		return fmt.Errorf("%w: %s", spool.ErrUnderWay, k)
+		return fmt.Errorf("%w: %s", spool.ErrInFlight, k)
 	}
 	x.inFlight[k] = struct{}{}
 	return nil

@@ -44,7 +44,7 @@ func TestDuplicateWhileItsRowIsDropped(t *testing.T) {
 	mustPut(t, in, testID(1), "a", "text")
 	mustPut(t, in, testID(2), "b", "text") // S9 of the first
 	armed.Store(true)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 	mustPut(t, in, testID(3), "c", "text")
 	err := <-late
 	var settled *spool.SettledError

@@ -178,7 +178,7 @@ func TestUnavailableInboxNamesItsCause(t *testing.T) {
 	}
 	_, err = in.Progress(testID(1))
 	wantErr(t, "progress", err, spool.ErrUnavailable)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 	wantErr(t, "cause", in.Err(), ErrLedgerLost)
 	mustClose(t, in)
 }

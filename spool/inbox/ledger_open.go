@@ -114,7 +114,7 @@ func makeLedger(relay disk.Dir, setAside func(from disk.Dir, name, reason string
 func createLedger(relay disk.Dir) error {
 	id := spool.NewSpoolID()
 	tmp := ledgerFile + newSuffix
-	if err := disk.RemoveIfThere(relay, tmp); err != nil {
+	if err := disk.RemoveIfExists(relay, tmp); err != nil {
 		return err
 	}
 	l, err := openBolt(relay, tmp, os.O_CREATE|os.O_EXCL, func(error) {})

@@ -255,8 +255,8 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 	for seq := uint64(1); seq <= 4; seq++ {
 		mustPut(t, in, testID(seq), fmt.Sprint("f", seq), "text")
 	}
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 3}, {Epoch: 99, Seq: spool.Closed}})
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}}) // a stale watermark
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 3}, {Epoch: 99, Seq: spool.Closed}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 2}}) // a stale watermark
 	_, err := put(in, arrival(testID(3), "f3", "text"), "text")
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
 		t.Errorf("before the watermark is committed: %v", err)
@@ -280,7 +280,7 @@ func TestWatermarkIdentifiesSettledItems(t *testing.T) {
 	if _, ok := errors.AsType[*spool.DeliveredError](err); !ok {
 		t.Errorf("above the watermark: %v", err)
 	}
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: spool.Closed}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: spool.Closed}})
 	mustClose(t, in)
 	in = mustInbox(t, dir)
 	check(in, 1, 4, 5, 6, spool.Closed)
@@ -300,7 +300,7 @@ func TestWatermarkIsAcceptedAfterARestart(t *testing.T) {
 	mustPut(t, in, testID(1), "a", "text")
 	mustClose(t, in)
 	in = mustInbox(t, dir)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 	mustPut(t, in, spool.ID{Spool: testSpool, Epoch: 8, Seq: 1}.String(), "b", "text")
 	p, err := in.Progress(testID(1))
 	want(t, "progress", fmt.Sprint(p.Settled, err), "true <nil>")
@@ -313,7 +313,7 @@ func TestWatermarkDropsPartials(t *testing.T) {
 	keepHalf(t, in, arrival(testID(1), "a", longText), longText, 20)
 	keepHalf(t, in, arrival(testID(3), "c", longText), longText, 20)
 	mustPut(t, in, testID(2), "b", "text")
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 2}})
 	mustPut(t, in, testID(4), "d", "text")
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(3)})
 }
@@ -325,7 +325,7 @@ func TestItemPublishedAfterItsWatermarkLeavesNoRow(t *testing.T) {
 	in := mustInbox(t, dir)
 	s := mustBegin(t, in, arrival(testID(1), "a", "text"))
 	mustPut(t, in, testID(2), "b", "text")
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 2}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 2}})
 	mustPut(t, in, testID(3), "c", "text")
 	mustFill(t, s, "text")
 	_, err := s.Publish()

@@ -93,7 +93,7 @@ func (m *inboxModel) checkRejection(seq uint64, err error) bool {
 	var want string
 	switch {
 	case busy:
-		want = spool.ErrUnderWay.Error()
+		want = spool.ErrInFlight.Error()
 	case seq <= m.watermark:
 		want = "settled"
 	case known:
@@ -109,8 +109,8 @@ func (m *inboxModel) checkRejection(seq uint64, err error) bool {
 		}
 	} else if _, ok := errors.AsType[*spool.SettledError](err); ok {
 		got = "settled"
-	} else if errors.Is(err, spool.ErrUnderWay) {
-		got = spool.ErrUnderWay.Error()
+	} else if errors.Is(err, spool.ErrInFlight) {
+		got = spool.ErrInFlight.Error()
 	}
 	if got != want {
 		m.t.Fatalf("item %d: %v (%s), want %s", seq, err, got, want)
@@ -257,7 +257,7 @@ func TestInboxAgainstModel(t *testing.T) {
 				_, busy := m.open[seq]
 				_, known := m.delivered[seq]
 				switch {
-				case busy && errors.Is(err, spool.ErrUnderWay), !busy && seq <= m.watermark && p.Settled:
+				case busy && errors.Is(err, spool.ErrInFlight), !busy && seq <= m.watermark && p.Settled:
 				case !busy && seq > m.watermark && known && p.Receipt != nil:
 				case !busy && seq > m.watermark && !known && p.Offset == int64(len(m.kept[seq])) && (p.Offset > 0) == (err == nil):
 				case !busy && seq > m.watermark && !known && m.kept[seq] == "" && err == nil:
@@ -274,7 +274,7 @@ func TestInboxAgainstModel(t *testing.T) {
 				for m.delivered[m.pendingWatermark+1].ID != "" && rapid.Bool().Draw(rt, "one more") {
 					m.pendingWatermark++
 				}
-				m.in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: m.pendingWatermark}})
+				m.in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: m.pendingWatermark}})
 			},
 			"read": func(rt *rapid.T) {
 				for _, name := range slices.Sorted(maps.Keys(m.files)) {

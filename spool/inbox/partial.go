@@ -51,7 +51,7 @@ func (s *staging) drop() error {
 // removeStage removes the stage file of an item that the caller owns. The item must not have a
 // PREPARED row, because only S6 may remove a prepared file.
 func (in *Inbox) removeStage(k itemKey) error {
-	err := disk.RemoveIfThere(in.dirs.stage, k.stageName())
+	err := disk.RemoveIfExists(in.dirs.stage, k.stageName())
 	in.index.recordRemoval(k, err == nil)
 	in.publisher.spare.stale.Store(true)
 	return err

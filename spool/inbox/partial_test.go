@@ -24,7 +24,7 @@ func TestWatermarkDropsThePartialOfAnEpochWithoutRows(t *testing.T) {
 		case "reopen":
 			forceReopen(t, in, fd)
 		}
-		in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+		in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 		mustPut(t, in, testID(2), "a", longText)
 		want(t, "stage "+again, relayEntries(t, dir, stageDir), []string{})
 		want(t, "partials "+again, in.Stats().Partials, 0)
@@ -41,7 +41,7 @@ func TestKeepDropsASettledPartial(t *testing.T) {
 		if c.reopened {
 			forceReopen(t, in, fd)
 		}
-		in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+		in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 		if c.written { // commits the watermark
 			mustPut(t, in, testID(2), "a", longText)
 		}

@@ -73,7 +73,7 @@ func TestConcurrentSendersAndReader(t *testing.T) {
 	want(t, "distinct files", len(seen), items)
 	s := in.Stats()
 	want(t, "published", s.Published, items)
-	want(t, "uploads in flight", s.UnderWay, 0)
+	want(t, "uploads in flight", s.InFlight, 0)
 }
 
 func readInbox(t *testing.T, dir string, seen map[string]int) {
@@ -111,7 +111,7 @@ func deliverWithRetries(in *Inbox, n uint64, text string, sender int) error {
 		if _, ok := errors.AsType[*spool.DeliveredError](err); ok {
 			return nil
 		}
-		if _, ok := errors.AsType[*spool.OffsetError](err); ok || errors.Is(err, spool.ErrUnderWay) {
+		if _, ok := errors.AsType[*spool.OffsetError](err); ok || errors.Is(err, spool.ErrInFlight) {
 			runtime.Gosched()
 			continue
 		}

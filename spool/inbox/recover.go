@@ -37,7 +37,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		return nil, err
 	}
 	for _, r := range published {
-		in.dirs.root.Doubt(r.publishedAs)
+		in.dirs.root.MarkUnsynced(r.publishedAs)
 	}
 	if err := errors.Join(in.publisher.dropSpare(), in.dirs.root.Sync()); err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w 
 			return err
 		}
 		if e.Name == probeName {
-			return disk.RemoveIfThere(in.dirs.stage, e.Name)
+			return disk.RemoveIfExists(in.dirs.stage, e.Name)
 		}
 		k, ours := parseStageName(e.Name)
 		st, err := in.dirs.stage.Stat(e.Name)

@@ -132,7 +132,7 @@ func TestOrphansInStage(t *testing.T) {
 	dir := disktest.MemDir(t)
 	in := mustInbox(t, dir, resumeSmallFiles)
 	mustPut(t, in, testID(9), "x", "makes the epoch known")
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 9}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 9}})
 	mustClose(t, in)
 	stage := filepath.Join(dir, relayDir, stageDir)
 	plain, err := parseKey("")
@@ -188,7 +188,7 @@ func TestRecoveredNameIsDurableBeforeItsRowIsDropped(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	mustLeavePrepared(t, dir, fd, testID(1), "a", "text")
 	in := mustFaultInbox(t, dir, fd)
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}}) // the sender got its receipt from a progress request
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}}) // the sender got its receipt from a progress request
 	fd.FailWhen(faultOnce("committed", "", func() error { return disktest.ErrPowerCut }))
 	_, err := put(in, arrival(testID(2), "b", "text"), "text")
 	wantErr(t, "put", err, spool.ErrInDoubt)

@@ -41,7 +41,7 @@ type itemKey struct {
 }
 
 // parseKey reads the idempotency key of an arrival, which may have a scope. For "" it returns a
-// random key. Errors wrap ErrKey.
+// random key. Errors wrap ErrIdempotencyKey.
 func parseKey(scoped string) (itemKey, error) {
 	s := spool.BareKey(scoped)
 	if s == "" {
@@ -53,11 +53,11 @@ func parseKey(scoped string) (itemKey, error) {
 		return idKey(id), nil
 	}
 	if len(s) > maxKeyBytes {
-		return itemKey{}, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrKey, len(s), maxKeyBytes)
+		return itemKey{}, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrIdempotencyKey, len(s), maxKeyBytes)
 	}
 	for i := range len(s) {
 		if s[i] < 0x20 || s[i] > 0x7e {
-			return itemKey{}, fmt.Errorf("%w: byte %#02x is not printable ASCII", spool.ErrKey, s[i])
+			return itemKey{}, fmt.Errorf("%w: byte %#02x is not printable ASCII", spool.ErrIdempotencyKey, s[i])
 		}
 	}
 	return foreignKey(scoped), nil

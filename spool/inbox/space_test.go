@@ -119,7 +119,7 @@ func TestSettledPartialsAreRemovedToFreeSpace(t *testing.T) {
 		}
 		return sp
 	})
-	in.Settle(testSpool, []spool.Mark{{Epoch: 7, Seq: 1}})
+	in.Settle(testSpool, []spool.Watermark{{Epoch: 7, Seq: 1}})
 	mustPut(t, in, testID(2), "a", "x")
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }

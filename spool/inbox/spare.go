@@ -74,7 +74,7 @@ type spare struct {
 // reserve does not use the spare. Its commit may fail for lack of space, and a file from the spare
 // is already visible by then, so it would be in doubt. The normal path can still reject the file.
 func (s *staging) mayUseSpare() bool {
-	return s.arrival.Alone && s.arrival.Size > 0 && s.arrival.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
+	return s.arrival.Unbatched && s.arrival.Size > 0 && s.arrival.Size <= spareBytes && s.in.cfg.ReserveBytes >= 0
 }
 
 // fillSpare performs S2 to S5 with the complete content of a file. It reports whether it used the
@@ -271,7 +271,7 @@ func (p *publisher) dropSpare() error {
 	if err := p.in.dirs.dropAhead(); err != nil {
 		return err
 	}
-	if err := disk.RemoveIfThere(p.in.dirs.stage, spareName); err != nil {
+	if err := disk.RemoveIfExists(p.in.dirs.stage, spareName); err != nil {
 		return err
 	}
 	p.spare.state = spareGone

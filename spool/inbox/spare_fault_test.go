@@ -28,7 +28,7 @@ func (in *spareInbox) sendThree() (acked map[string]bool) {
 	_, errB := put(in.Inbox, arrival(testID(2), "sub/b", "two"), "two")
 	in.steps()
 	a := arrival(testID(3), "c", "three")
-	a.Alone = true
+	a.Unbatched = true
 	if s, err := in.Begin(a); err == nil {
 		_, _ = s.Write([]byte("three"))
 		_ = s.Keep()

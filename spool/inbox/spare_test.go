@@ -56,7 +56,7 @@ func (in *spareInbox) waitIdle() {
 func (in *spareInbox) fill(seq uint64, name, text string) spool.Staging {
 	in.t.Helper()
 	a := arrival(testID(seq), name, text)
-	a.Alone = true
+	a.Unbatched = true
 	s := mustBegin(in.t, in.Inbox, a)
 	mustFill(in.t, s, text)
 	return s
@@ -233,7 +233,7 @@ func TestUnavailableInboxNeitherFillsNorPublishesItsSpare(t *testing.T) {
 	for _, filled := range []bool{false, true} {
 		withSpare(t, func(t *testing.T, in *spareInbox) {
 			a := arrival(testID(2), "b", "two")
-			a.Alone = true
+			a.Unbatched = true
 			s := mustBegin(t, in.Inbox, a)
 			if filled {
 				mustFill(t, s, "two")
@@ -272,7 +272,7 @@ func TestCloseKeepsTheWriteAheadRowOfAFileInDoubt(t *testing.T) {
 // The collector reuses its buffer for another request as soon as Write returns.
 func TestSpareCopiesTheWriteBuffer(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
-		s, buffer := mustBegin(t, in.Inbox, spool.Arrival{Name: "b", Size: 3, Alone: true}), []byte("two")
+		s, buffer := mustBegin(t, in.Inbox, spool.Arrival{Name: "b", Size: 3, Unbatched: true}), []byte("two")
 		_, err := s.Write(buffer)
 		wantErr(t, "write", err, nil)
 		copy(buffer, "xxx")

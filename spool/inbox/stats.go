@@ -20,8 +20,8 @@ type Stats struct {
 	Unwritable string
 	// LedgerReset is a warning if the inbox had to replace a missing ledger, and "" otherwise.
 	LedgerReset string
-	// UnderWay counts the items being received.
-	UnderWay int
+	// InFlight counts the items being received.
+	InFlight int
 	// Partials counts the interrupted uploads that are kept for a resume.
 	Partials int
 	// Dead counts the entries of .relay/dead.
@@ -61,7 +61,7 @@ func (in *Inbox) Stats() Stats {
 		Dead: int(c.dead.Load()), Published: c.published.Load(), Renamed: c.renamed.Load(),
 		Duplicates: c.duplicates.Load(), SyncFailures: c.syncFailures.Load(), Unread: c.report(),
 	}
-	s.Reason, s.UnderWay, s.Partials = in.index.count()
+	s.Reason, s.InFlight, s.Partials = in.index.count()
 	if l := c.diskStatus.Load(); l != nil {
 		s.Full, s.Unwritable = l.full, l.unwritable
 		s.FreeBytes, s.SizeBytes, s.ReserveBytes = l.free, l.size, l.reserve
@@ -78,7 +78,7 @@ func (in *Inbox) updateDiskStatus() {
 	var l diskStatus
 	if sp, err := in.dirs.stage.Space(); err == nil {
 		l.free, l.size, l.reserve = sp.FreeBytes, sp.TotalBytes, reserveOf(sp, in.cfg.ReserveBytes)
-		if shortage := sp.Lack(l.reserve, 0); shortage != "" {
+		if shortage := sp.Shortage(l.reserve, 0); shortage != "" {
 			l.full = "the disk is full: " + shortage
 		}
 	}

@@ -61,7 +61,7 @@ func (in *Inbox) confirmLedger() error {
 		return err
 	}
 	for _, r := range rows { // sync the rename first: recovery cannot repeat a rename from the spare
-		in.dirs.root.Doubt(r.publishedAs)
+		in.dirs.root.MarkUnsynced(r.publishedAs)
 		if err := in.dirs.root.Sync(); err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func readAhead(relay disk.Dir) ([]byte, error) {
 
 // dropAhead removes the write-ahead file and syncs stage/.
 func (d *dirs) dropAhead() error {
-	if err := disk.RemoveIfThere(d.stage, aheadName); err != nil {
+	if err := disk.RemoveIfExists(d.stage, aheadName); err != nil {
 		return err
 	}
 	return d.stage.Sync()

@@ -64,7 +64,7 @@ func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File
 		}
 	}
 	for _, q := range o.claiming.v1Queues {
-		items, err := q.Take(ctx, deadBatch)
+		items, err := q.Dequeue(ctx, deadBatch)
 		if len(items) > 0 {
 			return true, errors.Join(err, o.adopt(q, items, admit))
 		}
@@ -78,7 +78,7 @@ func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File
 func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.File) error {
 	c := o.newRequeueBatch(q)
 	for _, it := range items {
-		candidate := intake.File{Name: it.Name, Stat: it.stat, Old: true}
+		candidate := intake.File{Name: it.Name, Stat: it.stat, FromVersion1: true}
 		if q.name != "" {
 			candidate.Only = []string{q.name[1:]}
 		}
@@ -94,7 +94,7 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 	return nil
 }
 
-// reset clears the queue's in-memory state, so that Take returns every file again.
+// reset clears the queue's in-memory state, so that Dequeue returns every file again.
 func (q *Queue) reset() {
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
@@ -205,7 +205,7 @@ func (o *Outbox) finishV1Retry(files []*claim) error {
 		return err
 	}
 	for _, f := range files {
-		if err := disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(f.fromName)); err != nil {
+		if err := disk.RemoveIfExists(o.dirs.dead, version1.ReasonName(f.fromName)); err != nil {
 			return err
 		}
 	}
@@ -219,9 +219,9 @@ func (o *Outbox) removeV1Dead(ds []Dead) (int, error) {
 	for _, d := range ds {
 		// Remove the file first, because only its reason records which collectors have it.
 		name := d.item.fileName()
-		err := disk.RemoveIfThere(o.dirs.dead, name)
+		err := disk.RemoveIfExists(o.dirs.dead, name)
 		if err == nil {
-			err = disk.RemoveIfThere(o.dirs.dead, version1.ReasonName(name))
+			err = disk.RemoveIfExists(o.dirs.dead, version1.ReasonName(name))
 			done++
 		}
 		errs = append(errs, err)

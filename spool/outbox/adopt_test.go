@@ -91,7 +91,7 @@ func TestV1RetryOfUndeliveredFileFollowsRules(t *testing.T) {
 	o := d.mustOpen()
 	mustRetry(t, o, 1)
 	it := mustPick(t, o, 1)[0]
-	if it.Old() || it.Name != "a" || mustRead(t, o, it) != "text" {
+	if it.FromVersion1() || it.Name != "a" || mustRead(t, o, it) != "text" {
 		t.Errorf("retried as %+v", it)
 	}
 	want(t, "dead after the retry", d.names(".relay", "dead"), []string(nil))
@@ -110,7 +110,7 @@ func TestV1RetryGoesToPendingCollectors(t *testing.T) {
 	for _, name := range []string{"c@y", "c@z"} {
 		want(t, "archive", archive.names(), []string(nil))
 		q := mustQueue(t, o, name)
-		items, err := q.Take(t.Context(), 2)
+		items, err := q.Dequeue(t.Context(), 2)
 		if err != nil || len(items) != 1 || !items[0].Fixed {
 			t.Fatalf("%s has %+v, %v", name, items, err)
 		}
@@ -204,14 +204,14 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	want(t, "collector", bound, "x")
 	x, y := mustQueue(t, o, "c@x"), mustQueue(t, o, "c@y")
 	for q, ids := range map[*Queue][]spool.ID{x: files[:2], y: files[:1]} {
-		items, err := q.Take(t.Context(), 8)
+		items, err := q.Dequeue(t.Context(), 8)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []spool.ID
 		for _, it := range items {
 			got = append(got, it.ID)
-			if !it.Old() || !it.Earlier {
+			if !it.FromVersion1() || !it.FromEarlierRun {
 				t.Errorf("%+v is not flagged as a claim of version 1 from an earlier run", it)
 			}
 		}
@@ -228,11 +228,11 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 	}
 	admit = func(intake.File) intake.File { return routeTo("c@y") }
 	adopt(false)
-	if got, err := y.Take(t.Context(), 8); err != nil || len(got) > 0 {
+	if got, err := y.Dequeue(t.Context(), 8); err != nil || len(got) > 0 {
 		t.Errorf("a waiting claim was routed again without restart: %v, %v", itemNames(got), err)
 	}
 	adopt(true)
-	items, err := y.Take(t.Context(), 8)
+	items, err := y.Dequeue(t.Context(), 8)
 	if err != nil || len(items) != 1 || items[0].ID != files[2] {
 		t.Fatalf("adopted %+v, %v", items, err)
 	}

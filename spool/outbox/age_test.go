@@ -33,7 +33,7 @@ func openAging(t *testing.T, d outboxDir) agingOutbox {
 func (o agingOutbox) wantAges(t *testing.T, ages ...time.Duration) {
 	t.Helper()
 	q := mustQueue(t, o.Outbox, testQueue)
-	items, err := q.Take(t.Context(), 100)
+	items, err := q.Dequeue(t.Context(), 100)
 	if err != nil || len(items) != len(ages) {
 		t.Fatalf("%d files, %v", len(items), err)
 	}

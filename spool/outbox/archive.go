@@ -66,7 +66,7 @@ func archiveNeedsCopy(shared, archive disk.Dir) (bool, error) {
 func (a *archive) acquire(shared disk.Dir) error {
 	for {
 		a.mu.RLock()
-		err := disk.AtPath(a.openDir, a.dir, a.wasLink)
+		err := disk.CheckAtPath(a.openDir, a.dir, a.wasLink)
 		if err == nil {
 			return nil
 		}
@@ -196,7 +196,7 @@ func (a *archive) copy(q *Queue, it Item) error {
 	if len(part) > spool.MaxNameBytes {
 		part = "." + bodyName(it.ID) + ".part"
 	}
-	if err := disk.RemoveIfThere(a.dir, part); err != nil {
+	if err := disk.RemoveIfExists(a.dir, part); err != nil {
 		return err
 	}
 	for _, name := range archiveNames(it) {
@@ -205,12 +205,12 @@ func (a *archive) copy(q *Queue, it Item) error {
 		}
 	}
 	if sp, err := a.dir.Space(); err == nil { // leave the reserve for other users of the disk
-		if reason := sp.Lack(sp.Reserve(), it.Size); reason != "" {
+		if reason := sp.Shortage(sp.Reserve(), it.Size); reason != "" {
 			return fmt.Errorf("%w: the disk of archive %s: %s", spool.ErrFull, a.path, reason)
 		}
 	}
 	if err = copyFile(src, a.dir, part); err != nil {
-		return errors.Join(err, disk.RemoveIfThere(a.dir, part))
+		return errors.Join(err, disk.RemoveIfExists(a.dir, part))
 	}
 	for _, name := range archiveNames(it) {
 		if err = putNew(a.dir, a.dir.Dir, part, name); !isNameTaken(err) {
@@ -218,7 +218,7 @@ func (a *archive) copy(q *Queue, it Item) error {
 		}
 	}
 	if err != nil {
-		return errors.Join(err, disk.RemoveIfThere(a.dir, part))
+		return errors.Join(err, disk.RemoveIfExists(a.dir, part))
 	}
 	return nil
 }

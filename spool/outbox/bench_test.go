@@ -36,7 +36,7 @@ func pickAndFinish(b *testing.B, o *Outbox, files int, queues []string) {
 			b.Fatal(err)
 		}
 		for _, q := range o.Queues() {
-			items, err := q.Take(b.Context(), 256)
+			items, err := q.Dequeue(b.Context(), 256)
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -72,7 +72,7 @@ func BenchmarkOpenWithManyFiles(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		items, err := mustQueue(b, o, testQueue).Take(b.Context(), 1)
+		items, err := mustQueue(b, o, testQueue).Dequeue(b.Context(), 1)
 		if err != nil || len(items) != 1 {
 			b.Fatal(items, err)
 		}

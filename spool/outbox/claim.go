@@ -201,7 +201,7 @@ func (o *Outbox) abandonClaim(c *claimBatch, f *claim, err error) {
 	o.removeFromQueues(f)
 	if !c.requeued {
 		o.restoreDoneFile(f)
-		o.finder.NotTaken(f.File, err)
+		o.finder.ClaimFailed(f.File, err)
 		return
 	}
 	o.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
@@ -260,7 +260,7 @@ func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	now := time.Now()
 	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.o.isUrgent(f.Name),
 		Fixed: fixed, Note: f.sourceItem.Note, queue: in, body: body}
-	if fixed && !it.Old() {
+	if fixed && !it.FromVersion1() {
 		it.ID.Seq |= fixedBit
 	}
 	return it
@@ -278,12 +278,12 @@ func (c *claimBatch) addItem(f *claim, it Item) {
 func (o *Outbox) removeFromQueues(f *claim) {
 	for _, it := range f.items {
 		if it.Shared() && !o.claiming.needsCopies {
-			_ = disk.RemoveIfThere(it.queue.dir, it.fileName()) // a marker without a body is harmless
+			_ = disk.RemoveIfExists(it.queue.dir, it.fileName()) // a marker without a body is harmless
 		}
 		it.queue.unexpect(it)
 	}
 	if o.claiming.needsCopies && len(f.items) > 1 {
-		_ = disk.RemoveIfThere(o.dirs.shared, planName(f.id)) // a plan without a body is harmless
+		_ = disk.RemoveIfExists(o.dirs.shared, planName(f.id)) // a plan without a body is harmless
 	}
 	f.items = nil
 }

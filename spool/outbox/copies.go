@@ -110,7 +110,7 @@ func (o *Outbox) distributeCopies(c *claimBatch) error {
 		}
 	}
 	for _, f := range spread {
-		if err := disk.RemoveIfThere(o.dirs.shared, planName(f.id)); err != nil {
+		if err := disk.RemoveIfExists(o.dirs.shared, planName(f.id)); err != nil {
 			return err
 		}
 	}
@@ -190,11 +190,11 @@ func (o *Outbox) copyInto(q *Queue, body, name string) error {
 	}
 	defer func() { _ = src.Close() }()
 	part := body + partSuffix
-	if err := disk.RemoveIfThere(o.dirs.shared, part); err != nil {
+	if err := disk.RemoveIfExists(o.dirs.shared, part); err != nil {
 		return err
 	}
 	if err := copyFile(src, o.dirs.shared, part); err != nil {
-		return errors.Join(err, disk.RemoveIfThere(o.dirs.shared, part))
+		return errors.Join(err, disk.RemoveIfExists(o.dirs.shared, part))
 	}
 	return o.dirs.shared.Rename(part, q.dir.Dir, name)
 }
@@ -212,7 +212,7 @@ func (o *Outbox) restoreCopies() error {
 		return nil
 	})
 	for _, name := range parts {
-		err = errors.Join(err, disk.RemoveIfThere(o.dirs.shared, name))
+		err = errors.Join(err, disk.RemoveIfExists(o.dirs.shared, name))
 	}
 	if err != nil || len(plans) == 0 {
 		return err
@@ -232,7 +232,7 @@ func (o *Outbox) restoreCopies() error {
 
 func (o *Outbox) restorePlan(c *claimBatch, body string) error {
 	if _, err := o.dirs.shared.Stat(body); errors.Is(err, fs.ErrNotExist) {
-		return disk.RemoveIfThere(o.dirs.shared, body+planSuffix)
+		return disk.RemoveIfExists(o.dirs.shared, body+planSuffix)
 	} else if err != nil {
 		return err
 	}

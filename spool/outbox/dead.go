@@ -49,7 +49,7 @@ type Dead struct {
 	item Item
 }
 
-// SetAside turns items that the caller owns into dead letters, with one reason each. They are not
+// DeadLetter turns items that the caller owns into dead letters, with one reason each. They are not
 // sent again until they are retried. No file is deleted. The steps are:
 //
 //	B1 durably write the reasons     a crash leaves orphaned reasons, removed later
@@ -58,7 +58,7 @@ type Dead struct {
 //
 // A reason without a time gets the current time. The caller still owns the returned items. If B3
 // fails, the files are dead letters nevertheless, and the outbox retries the sync.
-func (q *Queue) SetAside(ctx context.Context, items []Item, reasons []Reason) ([]Item, error) {
+func (q *Queue) DeadLetter(ctx context.Context, items []Item, reasons []Reason) ([]Item, error) {
 	if err := q.o.beginCall(); err != nil {
 		return items, err
 	}
@@ -91,7 +91,7 @@ func (q *Queue) SetAside(ctx context.Context, items []Item, reasons []Reason) ([
 			m.before, m.after = append(m.before, it), append(m.after, it)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forget(it)
-			errs = append(errs, disk.RemoveIfThere(to.dir, reasonName(it.ID, it.Name)))
+			errs = append(errs, disk.RemoveIfExists(to.dir, reasonName(it.ID, it.Name)))
 		default:
 			left, errs = append(left, it), append(errs, err)
 		}
@@ -131,7 +131,7 @@ func writeReasons(d disk.Dir, items []Item, reasons []Reason) error {
 // writeSyncedFile writes a small file and syncs its content. The name is durable after the next sync of
 // the directory.
 func writeSyncedFile(d disk.Dir, name string, text []byte) error {
-	if err := disk.RemoveIfThere(d, name); err != nil {
+	if err := disk.RemoveIfExists(d, name); err != nil {
 		return err
 	}
 	f, err := d.Create(name, 0o640)
@@ -172,7 +172,7 @@ func (o *Outbox) deadQueue(queue string, create bool) (*Queue, error) {
 // first, so that no dead letter loses its reason. The next Open removes any reason that remains.
 func (q *Queue) removeReasons(items []Item) {
 	for _, it := range items {
-		if err := disk.RemoveIfThere(q.dir, reasonName(it.ID, it.Name)); err != nil {
+		if err := disk.RemoveIfExists(q.dir, reasonName(it.ID, it.Name)); err != nil {
 			q.o.log.Warn("cannot remove the reason file of a former dead letter", "item", it.ID, "name", it.Name, "err", err)
 		}
 	}
@@ -200,12 +200,12 @@ func (o *Outbox) EachDead(ctx context.Context, visit func(Dead) error) error {
 // EachSelectedDead is EachDead for the selected dead letters.
 func (o *Outbox) EachSelectedDead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	o.setAsideMu.Lock()
-	//lint:ignore SA2001 waits until earlier calls of SetAside have stored their dead letters
+	//lint:ignore SA2001 waits until earlier calls of DeadLetter have stored their dead letters
 	o.setAsideMu.Unlock()
 	return o.eachDeadNoWait(ctx, selects, visit)
 }
 
-// eachDeadNoWait is EachSelectedDead without the wait for calls of SetAside.
+// eachDeadNoWait is EachSelectedDead without the wait for calls of DeadLetter.
 func (o *Outbox) eachDeadNoWait(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
 	if err := o.beginCall(); err != nil {
 		return err

@@ -28,7 +28,7 @@ func outboxWithDeadLetter(t *testing.T, name string, reason Reason) (outboxDir, 
 
 func mustSetAside(t *testing.T, q *Queue, reason Reason, items ...Item) {
 	t.Helper()
-	left, err := q.SetAside(t.Context(), items, slices.Repeat([]Reason{reason}, len(items)))
+	left, err := q.DeadLetter(t.Context(), items, slices.Repeat([]Reason{reason}, len(items)))
 	if err != nil || len(left) > 0 {
 		t.Fatalf("left %v: %v", itemNames(left), err)
 	}
@@ -92,7 +92,7 @@ func TestListingWaitsForConcurrentSetAside(t *testing.T) {
 	if at := mustListDead(t, o)[0].Reason.At; at.IsZero() {
 		t.Error("the dead letter has no timestamp")
 	}
-	o.setAsideMu.RLock() // simulates a SetAside in progress
+	o.setAsideMu.RLock() // simulates a DeadLetter in progress
 	listed := make(chan error)
 	go func() { listed <- o.EachDead(t.Context(), func(Dead) error { return nil }) }()
 	select {
@@ -127,7 +127,7 @@ func TestSetAsideWithCanceledContextReturnsItems(t *testing.T) {
 	items := mustPick(t, o, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	left, err := mustQueue(t, o, testQueue).SetAside(ctx, items, []Reason{{Code: "x"}})
+	left, err := mustQueue(t, o, testQueue).DeadLetter(ctx, items, []Reason{{Code: "x"}})
 	if !errors.Is(err, context.Canceled) || len(left) != 1 {
 		t.Errorf("left %v: %v", itemNames(left), err)
 	}
@@ -186,7 +186,7 @@ func TestRetrySkipsCollectorsThatHaveTheFile(t *testing.T) {
 	}
 	mustRetry(t, o, 2)
 	for i, n := range []int{0, 1, 1} {
-		got, err := queues[i].Take(t.Context(), 2)
+		got, err := queues[i].Dequeue(t.Context(), 2)
 		if err != nil || len(got) != n {
 			t.Fatalf("%s has %v, %v", queues[i].Name(), itemNames(got), err)
 		}

@@ -175,7 +175,7 @@ func (s digestStore) put(id digestID, r digestRecord) error {
 		name, text := id.name(), r.String()
 		err := d.Symlink(text, name)
 		if errors.Is(err, fs.ErrExist) {
-			if err = disk.RemoveIfThere(d, name); err == nil {
+			if err = disk.RemoveIfExists(d, name); err == nil {
 				err = d.Symlink(text, name)
 			}
 		}
@@ -242,7 +242,7 @@ func (s digestStore) removeOrphans(ctx context.Context) error {
 			if st, err := d.Stat(e.Name); err != nil || st.MTime.After(s.o.ids.opened) {
 				return ctx.Err()
 			}
-			return disk.RemoveIfThere(d, e.Name)
+			return disk.RemoveIfExists(d, e.Name)
 		})
 	}))
 }

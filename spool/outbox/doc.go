@@ -2,7 +2,7 @@
 // which a service puts files. Below it is one queue for each collector that has pending files.
 //
 // A queue is a directory, so ls shows which files wait for which collector. [Outbox.Pick] claims
-// complete files by moving them into the queues of their recipients. [Queue.Take] dequeues files in
+// complete files by moving them into the queues of their recipients. [Queue.Dequeue] dequeues files in
 // order, and [Queue.Finish] removes them after delivery. Every other transition is a rename:
 // fail-over, a new id for a modified file, dead-lettering and retry. There is no database that
 // could disagree with the directories, and a change to the table cannot discard a queue.

@@ -35,7 +35,7 @@ func (o *Outbox) claimDoneFiles(c *claimBatch) error {
 	var taken []*claim
 	for _, f := range c.files {
 		if err := o.dirs.root.Rename(f.Name+intake.DoneSuffix, o.dirs.done, f.doneRecordName()); err != nil {
-			o.finder.NotTaken(f.File, err)
+			o.finder.ClaimFailed(f.File, err)
 			continue
 		}
 		taken = append(taken, f)
@@ -59,7 +59,7 @@ func (o *Outbox) removeDoneRecords(claimed []*claim) error {
 	disk.Crash(disk.PointDoneMarker)
 	var errs []error
 	for _, f := range claimed {
-		errs = append(errs, disk.RemoveIfThere(o.dirs.done, f.doneRecordName()))
+		errs = append(errs, disk.RemoveIfExists(o.dirs.done, f.doneRecordName()))
 	}
 	return errors.Join(append(errs, o.dirs.done.Sync())...)
 }

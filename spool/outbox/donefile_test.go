@@ -50,7 +50,7 @@ func TestDoneFilesAfterACrash(t *testing.T) {
 		want(t, "records of completed claims", d.names(".relay", "done"), []string(nil))
 		for _, name := range queues {
 			q := mustQueue(t, o, name)
-			items, err := q.Take(t.Context(), 2)
+			items, err := q.Dequeue(t.Context(), 2)
 			if err != nil || len(items) != 1 {
 				t.Fatalf("%s has %v, %v", name, itemNames(items), err)
 			}

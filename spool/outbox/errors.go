@@ -24,7 +24,7 @@ var (
 	ErrBusy = errors.New("file is still open for writing")
 )
 
-// Errors from InPlace and Whole.
+// Errors from CheckLocation and CheckIntact.
 var (
 	// ErrMoved is returned when a different directory is at the path of the outbox. This Outbox can
 	// still send its files while another Outbox is opened for the new directory.

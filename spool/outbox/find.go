@@ -10,34 +10,34 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Wanted is a query for a file by name or by id. For an id, Name holds the text of the id.
-type Wanted struct {
+// Query is a query for a file by name or by id. For an id, Name holds the text of the id.
+type Query struct {
 	Name   string
 	suffix string // suffix of the matching queue entries; "" in a query by id
 	prefix string // prefix of the matching queue entries; "" in a query by name
 	id     spool.ID
 }
 
-// Want parses a query. Text that is a valid id is treated as an id, even if a file has that name.
-func Want(text string) Wanted {
+// ParseQuery parses a query. Text that is a valid id is treated as an id, even if a file has that name.
+func ParseQuery(text string) Query {
 	if id, err := spool.ParseID(text); err == nil {
-		return Wanted{Name: text, prefix: id.FileName(""), id: id}
+		return Query{Name: text, prefix: id.FileName(""), id: id}
 	}
-	return Wanted{Name: text, suffix: "." + spool.FlatName(text)}
+	return Query{Name: text, suffix: "." + spool.FlatName(text)}
 }
 
-// Is reports whether a file matches the query.
-func (w Wanted) Is(id spool.ID, name string) bool {
+// Matches reports whether a file matches the query.
+func (w Query) Matches(id spool.ID, name string) bool {
 	return w.prefix != "" && id == w.id || w.suffix != "" && name == w.Name
 }
 
 // mayMatch is a cheap pre-filter on the name of a directory entry.
-func (w Wanted) mayMatch(name string) bool {
+func (w Query) mayMatch(name string) bool {
 	return strings.HasPrefix(name, w.prefix) && strings.HasSuffix(name, w.suffix)
 }
 
-// Place is the location of a queued file.
-type Place struct {
+// QueuedFile is the location of a queued file.
+type QueuedFile struct {
 	Queue string
 	ID    spool.ID
 	Name  string
@@ -45,8 +45,8 @@ type Place struct {
 }
 
 // Find calls visit for each queue entry that matches want, and stops if visit returns an error. It
-// scans all queues without blocking Take, so it may miss a file that is moved during the call.
-func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error) error {
+// scans all queues without blocking Dequeue, so it may miss a file that is moved during the call.
+func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) error) error {
 	if err := o.beginCall(); err != nil {
 		return err
 	}
@@ -61,10 +61,10 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 			}
 			epoch, seq, name, ok := spool.CutFileName(e.Name)
 			id := spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}
-			if !ok || !want.Is(id, name) {
+			if !ok || !want.Matches(id, name) {
 				return ctx.Err()
 			}
-			return visit(Place{q.name, id, name, o.ids.claimedAt(epoch, seq)})
+			return visit(QueuedFile{q.name, id, name, o.ids.claimedAt(epoch, seq)})
 		})
 		if err != nil {
 			return fmt.Errorf("search queue %s: %w", q.name, err)
@@ -74,11 +74,11 @@ func (o *Outbox) Find(ctx context.Context, want Wanted, visit func(Place) error)
 }
 
 // FindDead calls visit for each dead letter that matches want.
-func (o *Outbox) FindDead(ctx context.Context, want Wanted, visit func(Dead) error) error {
-	return o.eachDeadNoWait(ctx, func(e DeadEntry) bool { return want.Is(e.ID, e.Name) }, visit)
+func (o *Outbox) FindDead(ctx context.Context, want Query, visit func(Dead) error) error {
+	return o.eachDeadNoWait(ctx, func(e DeadEntry) bool { return want.Matches(e.ID, e.Name) }, visit)
 }
 
-// Why returns the reason why a file in the outbox has not been claimed. See [intake.Finder.Why].
-func (o *Outbox) Why(name string) (reason string, rejected bool, since time.Time) {
-	return o.finder.Why(name)
+// WaitReason returns the reason why a file in the outbox has not been claimed. See [intake.Finder.WaitReason].
+func (o *Outbox) WaitReason(name string) (reason string, rejected bool, since time.Time) {
+	return o.finder.WaitReason(name)
 }

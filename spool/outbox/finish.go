@@ -12,7 +12,7 @@ import (
 )
 
 // Finish removes delivered files from the queue. The last queue that has a file also removes or
-// archives its content. The batch is synced together, and Marks advances only after that sync.
+// archives its content. The batch is synced together, and Watermarks advances only after that sync.
 //
 // The first result has one entry per item. It is nil on success, ErrChanged if the file no longer
 // matches what was delivered, ErrBusy if a process has the file open for writing, or a disk error.
@@ -176,7 +176,7 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 	disk.Crash(disk.PointBodyRemoved)
 	for i, it := range items {
 		if last[i] && errs[i] == nil && it.Shared() {
-			errs[i] = disk.RemoveIfThere(q.dir, it.fileName())
+			errs[i] = disk.RemoveIfExists(q.dir, it.fileName())
 		}
 	}
 	return nil

@@ -154,13 +154,13 @@ func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
 	return time.Now().Add(-age)
 }
 
-// Marks returns a watermark for each epoch that may still matter to the queue's collector. All
+// Watermarks returns a watermark for each epoch that may still matter to the queue's collector. All
 // files up to a watermark are settled for that collector: they were delivered and durably removed,
 // or moved elsewhere. Files that enter the queue later have higher ids.
 //
 // The watermark of this run comes last. Watermarks of earlier runs are included only if earlier is set.
 // closed reports that the watermarks permanently close all earlier runs.
-func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
+func (q *Queue) Watermarks(earlier bool) (marks []spool.Watermark, closed bool) {
 	settled := q.o.ids.watermark() // read before the queue, so that later files have higher ids
 	oldest, newest := q.lowestSeqs()
 	if earlier {
@@ -170,14 +170,14 @@ func (q *Queue) Marks(earlier bool) (marks []spool.Mark, closed bool) {
 		settled = min(settled, newest-1)
 	}
 	if settled >= firstSeq {
-		marks = append(marks, spool.Mark{Epoch: q.o.ids.epoch, Seq: settled})
+		marks = append(marks, spool.Watermark{Epoch: q.o.ids.epoch, Seq: settled})
 	}
 	return marks, closed
 }
 
 // earlierMarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
 // is oldest. If oldest is 0, the queue has no such files, and all earlier runs are closed.
-func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
+func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Watermark, closed bool) {
 	o.registry.mu.Lock()
 	defer o.registry.mu.Unlock()
 	if o.registry.v1Remaining || oldest == 1 {
@@ -187,9 +187,9 @@ func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Mark, closed bool) {
 	if oldest > 0 {
 		last = oldest - 1
 	}
-	marks = make([]spool.Mark, 0, len(o.ids.earlier)+1)
+	marks = make([]spool.Watermark, 0, len(o.ids.earlier)+1)
 	for _, epoch := range o.ids.earlier {
-		marks = append(marks, spool.Mark{Epoch: epoch, Seq: last})
+		marks = append(marks, spool.Watermark{Epoch: epoch, Seq: last})
 	}
 	return marks, oldest == 0
 }

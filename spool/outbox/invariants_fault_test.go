@@ -47,7 +47,7 @@ func (m *simulation) take(queue string, n int) ([]Item, []string) {
 	m.t.Helper()
 	q, err := m.o.Queue(queue)
 	m.must(err)
-	items, err := q.Take(m.t.Context(), n)
+	items, err := q.Dequeue(m.t.Context(), n)
 	m.must(err)
 	var names []string
 	for _, it := range items {
@@ -75,7 +75,7 @@ func (m *simulation) finishAll(queue string, items []Item) {
 func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 	m := newSimulation(t, 0)
 	today := time.Now()
-	var reported []spool.Mark
+	var reported []spool.Watermark
 	var all []string
 	for run, clock := range []time.Time{time.Unix(5, 0), today, time.Unix(9, 0), today.Add(-time.Hour)} {
 		m.must(m.open())
@@ -92,7 +92,7 @@ func TestClockJumpAffectsNeitherOrderNorWatermarks(t *testing.T) {
 			m.wantNames("in a run", names, all...)
 		}
 		for _, it := range items {
-			if age := time.Since(it.Since); !it.Earlier && (age < -time.Second || age > time.Minute) {
+			if age := time.Since(it.Since); !it.FromEarlierRun && (age < -time.Second || age > time.Minute) {
 				t.Errorf("%s is %v old", it.Name, age)
 			}
 			for _, mark := range reported {
@@ -292,7 +292,7 @@ func TestMoveSyncsTargetFirst(t *testing.T) {
 	items, _, err = a.Move(t.Context(), items, b)
 	m.must(err)
 	wantSyncs("move", "queues/c@b", "queues/c@a")
-	_, err = b.SetAside(t.Context(), items, make([]Reason, 1))
+	_, err = b.DeadLetter(t.Context(), items, make([]Reason, 1))
 	m.must(err)
 	wantSyncs("set aside", "dead/c@b", "queues/c@b")
 	_, err = m.o.Retry(t.Context(), func(Dead) bool { return true }, nil)
@@ -390,7 +390,7 @@ func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 				q, _ := m.o.Queue(queue)
 				items, _ := m.take(queue, 10)
 				last := items[len(items)-1:]
-				_, err := q.SetAside(t.Context(), last, make([]Reason, 1))
+				_, err := q.DeadLetter(t.Context(), last, make([]Reason, 1))
 				m.must(err)
 			}
 			m.close()

@@ -28,10 +28,10 @@ type Item struct {
 	// Urgent reports that the file has high priority; see [Outbox.SetUrgent].
 	Urgent bool
 	// Fixed reports that no other collector may take over the file. Version 1 did not store this
-	// flag; see Old.
+	// flag; see FromVersion1.
 	Fixed bool
-	// Earlier reports that an earlier run claimed the file and may have sent it.
-	Earlier bool
+	// FromEarlierRun reports that an earlier run claimed the file and may have sent it.
+	FromEarlierRun bool
 	// Note is for use by the item's owner. It follows the file to another queue. It is lost at a
 	// restart and when the item is evicted from memory.
 	Note any
@@ -60,9 +60,9 @@ func (it Item) entry() queueEntry {
 	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), urgent: it.Urgent, item: &it, note: it.Note}
 }
 
-// Old reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
+// FromVersion1 reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
 // it from its knowledge of the collector.
-func (it Item) Old() bool { return it.ID.Seq < firstSeq }
+func (it Item) FromVersion1() bool { return it.ID.Seq < firstSeq }
 
 // Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }
@@ -211,7 +211,7 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	epoch, seq, name, _ := spool.CutFileName(w.name)
 	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(epoch, seq),
 		AgedFrom: q.o.ages.agedFrom(w.fileKey), Urgent: w.urgent,
-		Fixed: seq >= firstSeq && seq&fixedBit != 0, Earlier: epoch != q.o.ids.epoch, Note: w.note, queue: q}
+		Fixed: seq >= firstSeq && seq&fixedBit != 0, FromEarlierRun: epoch != q.o.ids.epoch, Note: w.note, queue: q}
 	if w.shared {
 		it.body, err = q.bodyOf(w.name)
 	}

@@ -196,7 +196,7 @@ func mustTake(t testing.TB, o *Outbox) []Item {
 	t.Helper()
 	var items []Item
 	for _, q := range o.Queues() {
-		got, err := q.Take(t.Context(), 1<<20)
+		got, err := q.Dequeue(t.Context(), 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,15 +9,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// InPlace returns nil if the outbox is still at its path and has all its directories. It restores a
+// CheckLocation returns nil if the outbox is still at its path and has all its directories. It restores a
 // missing spool-id file. It returns ErrMoved, ErrRemoved, or another error if nothing is at the
 // path.
-func (o *Outbox) InPlace() error {
+func (o *Outbox) CheckLocation() error {
 	if err := o.beginCall(); err != nil {
 		return err
 	}
 	defer o.endCall()
-	err := disk.AtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
+	err := disk.CheckAtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
 	if errors.Is(err, disk.ErrReplaced) {
 		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
 			return fmt.Errorf("outbox %s: %w", o.cfg.Dir, ErrMoved)
@@ -46,9 +46,9 @@ func (o *Outbox) restoreIDFile() {
 	}
 }
 
-// Whole returns nil if the outbox has all its directories, even if it was moved. Otherwise it
+// CheckIntact returns nil if the outbox has all its directories, even if it was moved. Otherwise it
 // returns ErrGone or ErrRemoved.
-func (o *Outbox) Whole() error {
+func (o *Outbox) CheckIntact() error {
 	if err := o.beginCall(); err != nil {
 		return err
 	}
@@ -63,9 +63,9 @@ func (o *Outbox) Whole() error {
 	return nil
 }
 
-// IDAt returns the id of the outbox at path without locking or changing the outbox. It returns
+// ReadSpoolID returns the id of the outbox at path without locking or changing the outbox. It returns
 // fs.ErrNotExist if there is no id.
-func IDAt(path string) (id spool.SpoolID, err error) {
+func ReadSpoolID(path string) (id spool.SpoolID, err error) {
 	root, err := disk.Open(path)
 	if err != nil {
 		return id, err
@@ -113,7 +113,7 @@ func (o *Outbox) IsAt(path string) bool {
 		return false
 	}
 	defer o.endCall()
-	return disk.LeadsTo(o.cfg.OpenDir, path, o.dirs.root) == nil
+	return disk.CheckPathLeadsTo(o.cfg.OpenDir, path, o.dirs.root) == nil
 }
 
 // Removed returns the number of known entries in queues whose directories were removed.
@@ -130,11 +130,11 @@ func (o *Outbox) Removed() (deliveries int) {
 	return deliveries
 }
 
-// Where returns the current path of the outbox directory, or "" if it is unknown.
-func (o *Outbox) Where() string {
+// CurrentPath returns the current path of the outbox directory, or "" if it is unknown.
+func (o *Outbox) CurrentPath() string {
 	if o.beginCall() != nil {
 		return ""
 	}
 	defer o.endCall()
-	return disk.Where(o.dirs.root)
+	return disk.CurrentPath(o.dirs.root)
 }

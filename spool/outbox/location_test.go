@@ -35,13 +35,13 @@ func TestReplacedOutboxIsDetected(t *testing.T) {
 			d.path = d.join("out")
 			o := d.mustOpen()
 			mustQueue(t, o, testQueue)
-			if err := o.InPlace(); err != nil {
+			if err := o.CheckLocation(); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.change(d); err != nil {
 				t.Fatal(err)
 			}
-			if err := o.InPlace(); !errors.Is(err, c.want) {
+			if err := o.CheckLocation(); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 			whole := map[string]error{"moved": nil, "a link": nil, "gone": nil, "recreated": ErrGone}
@@ -49,11 +49,11 @@ func TestReplacedOutboxIsDetected(t *testing.T) {
 			if !listed {
 				want = ErrRemoved
 			}
-			if err := o.Whole(); !errors.Is(err, want) {
+			if err := o.CheckIntact(); !errors.Is(err, want) {
 				t.Errorf("Whole: got %v, want %v", err, want)
 			}
 			mustClose(t, o)
-			if err := o.InPlace(); !errors.Is(err, spool.ErrClosed) {
+			if err := o.CheckLocation(); !errors.Is(err, spool.ErrClosed) {
 				t.Errorf("closed: %v", err)
 			}
 		})
@@ -74,7 +74,7 @@ func TestRetargetedSymlinkCountsAsMove(t *testing.T) {
 	if err := errors.Join(os.Remove(d.path), os.Symlink(second, d.path)); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.InPlace(); !errors.Is(err, ErrMoved) {
+	if err := o.CheckLocation(); !errors.Is(err, ErrMoved) {
 		t.Errorf("got %v, want %v", err, ErrMoved)
 	}
 }
@@ -93,10 +93,10 @@ func TestMovedOutboxIsRecognized(t *testing.T) {
 	if o.IsAt(d.path) || !o.IsAt(d.path+".1") {
 		t.Error("IsAt does not report the new path")
 	}
-	if id, err := IDAt(d.path + ".1"); err != nil || id != o.SpoolID() {
+	if id, err := ReadSpoolID(d.path + ".1"); err != nil || id != o.SpoolID() {
 		t.Errorf("id %s, %v", id, err)
 	}
-	if _, err := IDAt(d.path); !errors.Is(err, os.ErrNotExist) {
+	if _, err := ReadSpoolID(d.path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("IDAt of a missing outbox: %v, want ErrNotExist", err)
 	}
 }
@@ -126,11 +126,11 @@ func TestRemovedSpoolIDFileIsRestored(t *testing.T) {
 	o := d.mustOpen()
 	d.write("a", "1")
 	mustPick(t, o, 1)
-	for _, check := range []func() error{o.Whole, o.InPlace} {
+	for _, check := range []func() error{o.CheckIntact, o.CheckLocation} {
 		if err := errors.Join(os.Remove(d.join(relayName, spoolIDName)), check()); err != nil {
 			t.Fatal(err)
 		}
-		if id, err := IDAt(d.path); err != nil || id != o.SpoolID() {
+		if id, err := ReadSpoolID(d.path); err != nil || id != o.SpoolID() {
 			t.Errorf("id %s, %v", id, err)
 		}
 	}

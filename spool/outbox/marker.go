@@ -55,7 +55,7 @@ func (o *Outbox) createMarker(f *claim, it Item) error {
 		err = fmt.Errorf("%w: link counts are not reported", errNoMarkers)
 	}
 	if err != nil {
-		return errors.Join(err, disk.RemoveIfThere(q.dir, it.fileName()))
+		return errors.Join(err, disk.RemoveIfExists(q.dir, it.fileName()))
 	}
 	o.claiming.countsLinks = true
 	return nil
@@ -96,5 +96,5 @@ func (q *Queue) removeStaleMarker(it Item) error {
 	if _, err := q.o.dirs.shared.Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
 		return err // the claim has completed in the meantime and adds the file
 	}
-	return disk.RemoveIfThere(q.dir, it.fileName())
+	return disk.RemoveIfExists(q.dir, it.fileName())
 }

@@ -65,7 +65,7 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 // renameTo renames one file into the target's directory under a new id.
 func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	is := it
-	is.ID, is.Earlier, is.queue = o.ids.next(it.Fixed), false, m.target
+	is.ID, is.FromEarlierRun, is.queue = o.ids.next(it.Fixed), false, m.target
 	carried, err := o.digests().carry(it.digestID(), is.digestID())
 	if err != nil {
 		return it, err

@@ -65,7 +65,7 @@ func TestReturnedFilesKeepTheirPositions(t *testing.T) {
 		}
 	}
 	q := mustQueue(t, o, testQueue)
-	items, err := q.Take(t.Context(), 2)
+	items, err := q.Dequeue(t.Context(), 2)
 	if err != nil {
 		t.Fatal(err)
 	}

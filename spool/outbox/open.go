@@ -324,7 +324,7 @@ func (o *Outbox) countDeadIn(queue string) error {
 	})
 	for _, name := range reasons {
 		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; !exists && err == nil {
-			err = disk.RemoveIfThere(dq.dir, name)
+			err = disk.RemoveIfExists(dq.dir, name)
 		}
 	}
 	if len(files) > 0 {

@@ -19,13 +19,13 @@ func TestFileIsClaimedReadAndFinished(t *testing.T) {
 	d.write("a.json", "hello")
 	o := d.mustOpen()
 	it := mustPick(t, o, 1)[0]
-	if it.Name != "a.json" || it.Size != 5 || it.ID.Spool != o.SpoolID() || it.Earlier || it.Old() || it.Shared() {
+	if it.Name != "a.json" || it.Size != 5 || it.ID.Spool != o.SpoolID() || it.FromEarlierRun || it.FromVersion1() || it.Shared() {
 		t.Errorf("item %+v", it)
 	}
 	want(t, "outbox", d.names(), []string(nil))
 	want(t, "queue", d.names(".relay", "queues", testQueue), []string{it.ID.FileName("a.json")})
 	want(t, "text", mustRead(t, o, it), "hello")
-	if s := o.Stats(); s.Claimed != 1 || s.Ahead != 0 || s.Oldest.IsZero() {
+	if s := o.Stats(); s.Claimed != 1 || s.Unclaimed != 0 || s.Oldest.IsZero() {
 		t.Errorf("stats %+v", s)
 	}
 	mustFinish(t, o, it)
@@ -65,7 +65,7 @@ func TestReopenKeepsSpoolIDAndChangesEpoch(t *testing.T) {
 	o = d.mustOpen()
 	items := mustPick(t, o, 2)
 	want(t, "files, the oldest first", []string{items[0].Name, items[1].Name}, []string{"a", "b"})
-	if items[0].ID != first.ID || !items[0].Earlier {
+	if items[0].ID != first.ID || !items[0].FromEarlierRun {
 		t.Errorf("after a reopen %+v, was %+v", items[0], first)
 	}
 	if items[1].ID.Spool != first.ID.Spool {
@@ -272,12 +272,12 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 		"Queue":      func() error { _, err := o.Queue("c@z"); return err },
 		"Adopt":      func() error { _, err := o.Adopt(ctx, true, nil); return err },
 		"Reroute":    func() error { _, _, err := o.Reroute(ctx, q, items, nil); return err },
-		"Take":       func() error { _, err := q.Take(ctx, 1); return err },
+		"Take":       func() error { _, err := q.Dequeue(ctx, 1); return err },
 		"Open":       func() error { _, err := q.Open(it); return err },
 		"Move":       func() error { _, _, err := q.Move(ctx, items, q); return err },
 		"Finish":     func() error { _, err := q.Finish(ctx, items); return err },
 		"Drop":       func() error { _, err := q.Drop(ctx, items); return err },
-		"SetAside":   func() error { _, err := q.SetAside(ctx, items, []Reason{{}}); return err },
+		"SetAside":   func() error { _, err := q.DeadLetter(ctx, items, []Reason{{}}); return err },
 		"EachDead":   func() error { return o.EachDead(ctx, func(Dead) error { return nil }) },
 		"Retry":      func() error { _, err := o.Retry(ctx, all, nil); return err },
 		"RemoveDead": func() error { _, err := o.RemoveDead(ctx, all); return err },

@@ -58,7 +58,7 @@ func TestLargeBacklogIsPickedInBatches(t *testing.T) {
 			seen[it.Name] = true
 		}
 		if picks == 3 {
-			if n := o.Stats().Ahead; n < files-5*256 || n > files {
+			if n := o.Stats().Unclaimed; n < files-5*256 || n > files {
 				t.Errorf("%d files wait after 3 picks", n)
 			}
 		}

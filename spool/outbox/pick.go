@@ -36,7 +36,7 @@ func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) inta
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	defer func() { o.finder.Arm(o.writers.due(o.cfg.Grace)) }()
+	defer func() { o.finder.ScheduleWake(o.writers.due(o.cfg.Grace)) }()
 	if err := o.retryUnsyncedMoves(); err != nil {
 		return false, err
 	}
@@ -57,9 +57,9 @@ func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) inta
 // ScanOnSchedule is Rescan at a scheduled time. See [intake.Finder.ScanOnSchedule].
 func (o *Outbox) ScanOnSchedule() { o.finder.ScanOnSchedule() }
 
-// Quiet reports whether every unclaimed file has been checked since its last change.
-func (o *Outbox) Quiet() bool {
+// IsUpToDate reports whether every unclaimed file has been checked since its last change.
+func (o *Outbox) IsUpToDate() bool {
 	o.claiming.mu.Lock()
 	defer o.claiming.mu.Unlock()
-	return o.finder.Quiet()
+	return o.finder.IsUpToDate()
 }

@@ -179,8 +179,8 @@ func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 }
 
 func TestDescriptorExhaustionHasItsOwnRemedy(t *testing.T) {
-	reason := intake.Unreadable + disk.ErrWords(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
-	if got := intake.Remedy(reason, true); got != intake.MoreOpenFiles {
+	reason := intake.Unreadable + disk.RootCauseText(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
+	if got := intake.Remedy(reason, true); got != intake.RemedyOpenFiles {
 		t.Errorf("%s: %s", reason, got)
 	}
 }

@@ -18,8 +18,8 @@ import (
 // keeps a bounded number of its oldest files in memory. The others are only on disk until a scan
 // loads them.
 //
-// Take, or a Move into this queue, gives each item to one owner. The owner keeps it until it calls
-// Finish, Drop, Return, Move or SetAside. All methods are safe for concurrent use with different
+// Dequeue, or a Move into this queue, gives each item to one owner. The owner keeps it until it calls
+// Finish, Drop, Return, Move or DeadLetter. All methods are safe for concurrent use with different
 // items.
 type Queue struct {
 	o    *Outbox
@@ -194,7 +194,7 @@ func (o *Outbox) perQueue(limit int) int {
 // Name returns the name of the queue's directory.
 func (q *Queue) Name() string { return q.name }
 
-// Wake returns a channel of capacity one that receives a value when files become available to Take.
+// Wake returns a channel of capacity one that receives a value when files become available to Dequeue.
 func (q *Queue) Wake() <-chan struct{} { return q.wake }
 
 func (q *Queue) signal() {
@@ -306,7 +306,7 @@ func (q *Queue) aboveLocked(upTo uint64) []fileKey {
 	return slices.DeleteFunc(q.aboveWatermark, func(k fileKey) bool { return k.seq <= upTo })
 }
 
-// hold records a file that is in the directory but not yet available to Take.
+// hold records a file that is in the directory but not yet available to Dequeue.
 func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -350,10 +350,10 @@ func (q *Queue) putBack(ws []queueEntry) {
 	}
 }
 
-// Take dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
+// Dequeue dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
 // items together with a disk error, and the caller then owns those items. Files that could not be
 // examined keep their positions. An urgent file may precede older files that are only on disk.
-func (q *Queue) Take(ctx context.Context, n int) ([]Item, error) {
+func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
 	return q.take(ctx, n, q.pop, q.continueScan)
 }
 
@@ -464,7 +464,7 @@ func (q *Queue) depthLocked() (d Depth, first fileKey, found bool) {
 	return d, first, found
 }
 
-// Count is like Depth, but first completes the initial scan of the directory. It blocks Take during
+// Count is like Depth, but first completes the initial scan of the directory. It blocks Dequeue during
 // the scan, so the caller should keep it from running long.
 func (q *Queue) Count(ctx context.Context) (Depth, error) {
 	if err := q.o.beginCall(); err != nil {

@@ -34,7 +34,7 @@ func TestLongQueueIsDequeuedInOrder(t *testing.T) {
 		var last Item
 		seen := map[string]bool{}
 		for len(seen) < files {
-			items, err := q.Take(t.Context(), 7)
+			items, err := q.Dequeue(t.Context(), 7)
 			if err != nil || len(items) == 0 {
 				t.Fatalf("%d of %d files, %v", len(seen), files, err)
 			}

@@ -29,7 +29,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 		done := make(chan struct{})
 		serve := func(q *Queue) error {
 			for {
-				items, err := q.Take(t.Context(), 5)
+				items, err := q.Dequeue(t.Context(), 5)
 				if err != nil {
 					return err
 				}

@@ -199,7 +199,7 @@ func TestEventsFindFilesWithoutPass(t *testing.T) {
 	d := newOutboxDir(t)
 	o := d.mustOpen(watched)
 	mustPickNothing(t, o)
-	if !o.Quiet() {
+	if !o.IsUpToDate() {
 		t.Fatal("a pass is still pending")
 	}
 	d.write("written", "1")

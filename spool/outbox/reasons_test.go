@@ -27,12 +27,12 @@ func TestIgnoredEntriesAreNeitherTakenNorReported(t *testing.T) {
 		d.write("old.bak", "1")
 		for range 2 { // by events, then by a pass
 			mustPickNothing(t, o)
-			if s := o.Stats(); len(s.Rejected)+len(s.Waiting)+s.Ahead > 0 {
+			if s := o.Stats(); len(s.Rejected)+len(s.Waiting)+s.Unclaimed > 0 {
 				t.Errorf("subdirectories %v: %+v", tree, s)
 			}
 			o.Rescan()
 		}
-		reason, _, _ := o.Why("old.bak")
+		reason, _, _ := o.WaitReason("old.bak")
 		want(t, "reason", reason, intake.Ignored)
 		d.write("@eaDir.txt", "1")
 		want(t, "taken", itemNames(mustPick(t, o, 1)), []string{"@eaDir.txt"})
@@ -47,7 +47,7 @@ func TestScheduledOutboxCountsFilesAndTakesThemOnlyOnSchedule(t *testing.T) {
 		mustStay(t, o, "a", intake.Scheduled)
 		o.Rescan() // as after a reload
 		mustPickNothing(t, o)
-		want(t, "waiting", o.Stats().Ahead, 1)
+		want(t, "waiting", o.Stats().Unclaimed, 1)
 		o.ScanOnSchedule()
 		mustFinish(t, o, mustPick(t, o, 1)...)
 		d.write("b", "1")

@@ -63,8 +63,8 @@ func TestRejectedFilesStayWithReason(t *testing.T) {
 			t.Errorf("rejected %+v", s.Rejected)
 		}
 		if s.Waiting["no cluster"].N != 3 || s.Waiting["no cluster"].Sample != "filtered" ||
-			s.Waiting[intake.AwaitsRename].N != 4 || s.Ahead != 7 {
-			t.Errorf("%d files wait: %+v", s.Ahead, s.Waiting)
+			s.Waiting[intake.AwaitsRename].N != 4 || s.Unclaimed != 7 {
+			t.Errorf("%d files wait: %+v", s.Unclaimed, s.Waiting)
 		}
 		must(o.Close())
 	}
@@ -91,7 +91,7 @@ func TestReasonIsDroppedWhenFileIsRemoved(t *testing.T) {
 	}
 	o.Rescan()
 	mustPickNothing(t, o)
-	if s := o.Stats(); len(s.Waiting) != 0 || s.Ahead != 0 || !s.Oldest.IsZero() {
+	if s := o.Stats(); len(s.Waiting) != 0 || s.Unclaimed != 0 || !s.Oldest.IsZero() {
 		t.Errorf("stats after the file was removed: %+v", s)
 	}
 }
@@ -111,14 +111,14 @@ func TestPassOverUnroutedFilesIsIncremental(t *testing.T) {
 		if more, err = o.Pick(t.Context(), 8, refuse); err != nil {
 			t.Fatal(err)
 		}
-		if n := o.Stats().Ahead; picks > 6 && n != 300 {
+		if n := o.Stats().Unclaimed; picks > 6 && n != 300 {
 			t.Errorf("pick %d: %d files wait", picks, n)
 		}
 	}
 	if picks < 6 || picks > 12 {
 		t.Errorf("%d picks for 300 files, 50 checks each", picks)
 	}
-	if s := o.Stats(); s.Waiting["no cluster"].N != 300 || s.Ahead != 300 || s.Claimed != 0 {
+	if s := o.Stats(); s.Waiting["no cluster"].N != 300 || s.Unclaimed != 300 || s.Claimed != 0 {
 		t.Errorf("stats %+v", s)
 	}
 }

@@ -176,7 +176,7 @@ func (o *Outbox) relink(d disk.Dir, q *Queue, name, body string) error {
 		err = o.copyInto(q, body, name)
 	}
 	// A rename does nothing if the directory scan returned the marker a second time.
-	return errors.Join(err, disk.RemoveIfThere(d, next))
+	return errors.Join(err, disk.RemoveIfExists(d, next))
 }
 
 // reportOrphans reports the shared files that have no new marker in d. Their names and recipients
@@ -254,5 +254,5 @@ func (o *Outbox) clearDir(name string) error {
 }
 
 func removeEntries(d disk.Dir) error {
-	return disk.Each(d, func(e disk.Entry) error { return disk.RemoveIfThere(d, e.Name) })
+	return disk.Each(d, func(e disk.Entry) error { return disk.RemoveIfExists(d, e.Name) })
 }

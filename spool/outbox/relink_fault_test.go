@@ -28,7 +28,7 @@ func outboxWithMarkers(t *testing.T) outboxDir {
 		case "c@za":
 			mustMove(t, it.queue, mustQueue(t, o, "c@moved"), it)
 		case "c@zb":
-			_, err := it.queue.SetAside(t.Context(), []Item{it}, []Reason{{Code: "test"}})
+			_, err := it.queue.DeadLetter(t.Context(), []Item{it}, []Reason{{Code: "test"}})
 			want(t, "set aside", err, nil)
 		}
 	}
@@ -72,7 +72,7 @@ func wantAllDelivered(t *testing.T, d outboxDir) {
 	deliveries := 0
 	for range 2 {
 		for _, q := range o.Queues() {
-			items, err := q.Take(t.Context(), 10)
+			items, err := q.Dequeue(t.Context(), 10)
 			want(t, "take", err, nil)
 			for _, it := range items {
 				want(t, "content", mustReadIn(t, q, it), it.Name)

@@ -72,7 +72,7 @@ func CheckArchive(path string) error {
 // error that wraps spool.ErrUnsafe if the file system has no hard links either.
 func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 	second := name + ".2"
-	clean := func() error { return errors.Join(disk.RemoveIfThere(d, name), disk.RemoveIfThere(d, second)) }
+	clean := func() error { return errors.Join(disk.RemoveIfExists(d, name), disk.RemoveIfExists(d, second)) }
 	if err := clean(); err != nil {
 		return false, err
 	}
@@ -91,7 +91,7 @@ func probeRenameNew(d disk.Dir, name string) (supported bool, err error) {
 		_ = clean()
 		return false, &spool.RemedyError{
 			Err: fmt.Errorf("%w: the file system of the archive %s supports neither renaming without overwriting nor hard links (%s), "+
-				"so an archived file could be overwritten", spool.ErrUnsafe, d.Path(), disk.ErrWords(err)),
+				"so an archived file could be overwritten", spool.ErrUnsafe, d.Path(), disk.RootCauseText(err)),
 			Remedy: "put the archive on a local file system or on NFS",
 		}
 	}

@@ -377,7 +377,7 @@ func (s *sealer) report(ctx context.Context, q *Queue, err error) {
 
 // fail shows an error in Stats, logs it unless the previous attempt failed too, and schedules a retry.
 func (s *sealer) fail(q *Queue, err error) {
-	if s.o.sealing.failure.Swap(new(disk.ErrWords(err))) == nil {
+	if s.o.sealing.failure.Swap(new(disk.RootCauseText(err))) == nil {
 		s.o.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
 	}
 	q.requestScan(scanRequest{since: time.Now().Add(sealRetry)})

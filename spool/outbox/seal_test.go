@@ -108,7 +108,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			items = mustTake(t, o)
 			wantCorrupt(t, "after a restart", items...)
 
-			if _, err := items[0].queue.SetAside(t.Context(), items, []Reason{{Code: CodeCorrupt}}); err != nil {
+			if _, err := items[0].queue.DeadLetter(t.Context(), items, []Reason{{Code: CodeCorrupt}}); err != nil {
 				t.Fatal(err)
 			}
 			sealAt(t, o, time.Minute)

@@ -60,9 +60,9 @@ func (m *simulation) send(q *Queue, p *fakeCollector, it Item) (sendResult, erro
 		return resultDead, nil
 	case roll == 0:
 		return resultRetry, nil
-	case roll == 1 && !it.Fixed && n == 0 && !it.Earlier:
+	case roll == 1 && !it.Fixed && n == 0 && !it.FromEarlierRun:
 		return resultRejected, nil
-	case roll == 2 && !it.Fixed && (n > 0 || it.Earlier):
+	case roll == 2 && !it.Fixed && (n > 0 || it.FromEarlierRun):
 		m.inDoubt[cluster+"/"+it.Name] = true
 		return resultRejected, nil
 	}
@@ -91,7 +91,7 @@ func read(q *Queue, it Item) (string, error) {
 	return string(text), errors.Join(err, f.Unchanged(), f.Close())
 }
 
-func (p *fakeCollector) settle(marks []spool.Mark) {
+func (p *fakeCollector) settle(marks []spool.Watermark) {
 	for _, m := range marks {
 		p.watermarks[m.Epoch] = max(p.watermarks[m.Epoch], m.Seq)
 	}

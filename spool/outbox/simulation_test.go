@@ -254,7 +254,7 @@ func (m *simulation) pick() (busy bool, err error) {
 // failOver moves files from a queue to other collectors of its cluster.
 func (m *simulation) failOver(q *Queue) (bool, error) {
 	ctx := context.Background()
-	items, err := q.Take(ctx, 4)
+	items, err := q.Dequeue(ctx, 4)
 	if len(items) == 0 {
 		return false, err
 	}
@@ -300,7 +300,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 	sent := m.sent[q.name]
 	delete(m.sent, q.name)
 	err := m.finish(q, sent)
-	items, takeErr := q.Take(ctx, 3)
+	items, takeErr := q.Dequeue(ctx, 3)
 	marks := marksOf(q, true)
 	if m.stopped.Load() {
 		return false, errStopped
@@ -317,7 +317,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 			err = errors.Join(err, dropErr)
 			continue
 		}
-		if it.Old() {
+		if it.FromVersion1() {
 			it.Fixed = strings.HasPrefix(q.name, "all@")
 		}
 		switch what, sendErr := m.send(q, p, it); what {
@@ -333,7 +333,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 			}
 			err = errors.Join(err, m.move(q, []Item{it}, to))
 		case resultDead:
-			left, setAsideErr := q.SetAside(ctx, []Item{it}, []Reason{{Code: "never", Collector: q.name}})
+			left, setAsideErr := q.DeadLetter(ctx, []Item{it}, []Reason{{Code: "never", Collector: q.name}})
 			q.Return(left...)
 			m.happened["dead "+it.Name] = len(left) == 0
 			err = errors.Join(err, setAsideErr)

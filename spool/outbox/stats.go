@@ -23,7 +23,7 @@ const maxForeign = 16384
 // Stats returns the current state of the outbox. It never waits for the disk.
 func (o *Outbox) Stats() Stats {
 	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // read in the order in which files move, to miss none
-	s.Ahead += int(o.counts.claims.Load())
+	s.Unclaimed += int(o.counts.claims.Load())
 	if reason := o.sealing.failure.Load(); reason != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*reason+"); check the disk and its free space")
 	}

@@ -58,7 +58,7 @@ func TestQueuedFileKeepsItsSubdirectoryPath(t *testing.T) {
 	}
 	_ = f.Close()
 	var found []string
-	if err := o.Find(t.Context(), Want("2026/12/100%.json"), func(p Place) error {
+	if err := o.Find(t.Context(), ParseQuery("2026/12/100%.json"), func(p QueuedFile) error {
 		found = append(found, p.Name)
 		return nil
 	}); err != nil || len(found) != 1 {
@@ -73,13 +73,13 @@ func TestSubdirectoryFileIsDeadLetteredAndRetried(t *testing.T) {
 	d.write("sub/a.json", "text")
 	o := d.mustOpen(withSubdirectories)
 	q := mustQueue(t, o, testQueue)
-	if left, err := q.SetAside(t.Context(), mustPick(t, o, 1), []Reason{{Code: "test", Reason: "why"}}); err != nil || len(left) > 0 {
+	if left, err := q.DeadLetter(t.Context(), mustPick(t, o, 1), []Reason{{Code: "test", Reason: "why"}}); err != nil || len(left) > 0 {
 		t.Fatal(left, err)
 	}
 	mustClose(t, o)
 	o = d.mustOpen(withSubdirectories)
 	var dead []Dead
-	if err := o.FindDead(t.Context(), Want("sub/a.json"), func(one Dead) error {
+	if err := o.FindDead(t.Context(), ParseQuery("sub/a.json"), func(one Dead) error {
 		dead = append(dead, one)
 		return nil
 	}); err != nil || len(dead) != 1 || dead[0].Name != "sub/a.json" || dead[0].Reason.Code != "test" {

@@ -15,8 +15,8 @@ func TestTemporaryNameWaitsForRename(t *testing.T) {
 			d.write("a"+ending, "1")
 			o.Rescan()
 			mustStay(t, o, "a"+ending, intake.AwaitsRename)
-			if s := o.Stats(); s.Ahead != 1 {
-				t.Errorf("%s: %d files wait", ending, s.Ahead)
+			if s := o.Stats(); s.Unclaimed != 1 {
+				t.Errorf("%s: %d files wait", ending, s.Unclaimed)
 			}
 			d.rename("a"+ending, "a")
 			o.Rescan()
@@ -59,7 +59,7 @@ func TestTemporaryNameLeavesStatsAfterRename(t *testing.T) {
 	mustStay(t, o, "a.part", intake.AwaitsRename)
 	d.rename("a.part", "a")
 	mustPick(t, o, 1)
-	for deadline := time.After(time.Minute); o.Stats().Ahead > 0; {
+	for deadline := time.After(time.Minute); o.Stats().Unclaimed > 0; {
 		select {
 		case <-o.Wake():
 			mustPickNothing(t, o)

@@ -67,7 +67,7 @@ func (u *unpacker) finishClaims() error {
 func (u *unpacker) returnFiles() error {
 	for _, q := range append(u.o.Queues(), u.o.claiming.v1Queues...) {
 		for {
-			items, err := q.Take(u.ctx, deadBatch)
+			items, err := q.Dequeue(u.ctx, deadBatch)
 			if err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ func (u *unpacker) putBackIntact(q *Queue, it Item) error {
 		return u.putBack(q, it)
 	}
 	cluster, collector, _ := CutQueueName(q.name)
-	_, err := q.SetAside(u.ctx, []Item{it}, []Reason{{Code: CodeCorrupt, Reason: ErrCorrupt.Error(), Cluster: cluster, Collector: collector}})
+	_, err := q.DeadLetter(u.ctx, []Item{it}, []Reason{{Code: CodeCorrupt, Reason: ErrCorrupt.Error(), Cluster: cluster, Collector: collector}})
 	return err
 }
 
@@ -99,7 +99,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	d, at := q.locate(it)
 	st, err := d.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
-		return disk.RemoveIfThere(q.dir, it.fileName()) // the marker's file was already returned
+		return disk.RemoveIfExists(q.dir, it.fileName()) // the marker's file was already returned
 	}
 	if err != nil {
 		return err
@@ -125,11 +125,11 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		if errors.Is(err, fs.ErrExist) {
 			if it.Shared() && isSameInode(u.o.dirs.root, name, d, at) { // putNew was interrupted
 				u.result.Again++
-				return errors.Join(d.Remove(at), disk.RemoveIfThere(q.dir, it.fileName()))
+				return errors.Join(d.Remove(at), disk.RemoveIfExists(q.dir, it.fileName()))
 			}
 			if !it.Shared() && isLinkOrCopy(u.o.dirs.root, name, d, at, it) { // an identical copy was already returned
 				u.result.Again++
-				return disk.RemoveIfThere(d, at)
+				return disk.RemoveIfExists(d, at)
 			}
 			continue
 		}
@@ -144,7 +144,7 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 	}
 	if it.Shared() {
 		u.result.Again++
-		return disk.RemoveIfThere(q.dir, it.fileName())
+		return disk.RemoveIfExists(q.dir, it.fileName())
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (u *unpacker) convertDeadLetter(d Dead, pending []string) error {
 		}
 		u.result.Dead++
 	}
-	return errors.Join(u.o.dirs.dead.Sync(), disk.RemoveIfThere(dq.dir, name), disk.RemoveIfThere(dq.dir, reasonName(d.ID, d.Name)))
+	return errors.Join(u.o.dirs.dead.Sync(), disk.RemoveIfExists(dq.dir, name), disk.RemoveIfExists(dq.dir, reasonName(d.ID, d.Name)))
 }
 
 // removeLockout removes the file that locks out version 1, provided that the queues are empty. It must
@@ -241,7 +241,7 @@ func (u *unpacker) removeLockout() error {
 	if some, err := hasClaimedFiles(u.o.dirs.queues, 1); some || err != nil {
 		return errors.Join(errLeftInQueues, err)
 	}
-	return errors.Join(disk.RemoveIfThere(u.o.dirs.relay, version1.ClaimedName), u.o.dirs.relay.Sync())
+	return errors.Join(disk.RemoveIfExists(u.o.dirs.relay, version1.ClaimedName), u.o.dirs.relay.Sync())
 }
 
 // errLeftInQueues is returned by Unpack when some file could not be put back.

@@ -37,16 +37,16 @@ func (o *Outbox) markUrgent(ws []queueEntry) {
 	}
 }
 
-// HasUrgent reports whether TakeUrgent would find a file. It never waits for the disk.
+// HasUrgent reports whether DequeueUrgent would find a file. It never waits for the disk.
 func (q *Queue) HasUrgent() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.urgent > 0
 }
 
-// TakeUrgent is like Take, but dequeues only urgent files. It does not scan the directory, so it
-// finds the files of earlier runs only after the first Take.
-func (q *Queue) TakeUrgent(ctx context.Context, n int) ([]Item, error) {
+// DequeueUrgent is like Dequeue, but dequeues only urgent files. It does not scan the directory, so it
+// finds the files of earlier runs only after the first Dequeue.
+func (q *Queue) DequeueUrgent(ctx context.Context, n int) ([]Item, error) {
 	return q.take(ctx, n, q.popUrgent, func(context.Context) (bool, error) { return false, nil })
 }
 

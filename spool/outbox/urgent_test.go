@@ -43,21 +43,21 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 			o.SetUrgent(isAlarm)
 		}
 		q := mustQueue(t, o, testQueue)
-		first, err := q.Take(t.Context(), 1)
+		first, err := q.Dequeue(t.Context(), 1)
 		want(t, "error", err, nil)
 		q.Return(first...)
-		urgent, err := q.TakeUrgent(t.Context(), 100)
+		urgent, err := q.DequeueUrgent(t.Context(), 100)
 		if err != nil || len(urgent) != limits.Names || !urgent[0].Urgent || !isAlarm(urgent[0].Name) || q.HasUrgent() {
 			t.Fatalf("restart %t: urgent files %v, %v", restart, itemNames(urgent), err)
 		}
 		mustFinishIn(t, q, urgent...)
-		marks, _ := q.Marks(true)
+		marks, _ := q.Watermarks(true)
 		for _, m := range marks {
 			if id := first[0].ID; m.Epoch == id.Epoch && m.Seq >= id.Seq {
 				t.Errorf("watermark %v has passed %s", m, id)
 			}
 		}
-		rest, err := q.Take(t.Context(), 1000)
+		rest, err := q.Dequeue(t.Context(), 1000)
 		want(t, "error", err, nil)
 		want(t, "other files", len(rest), 220-len(urgent))
 		want(t, "files known", q.Len(), len(rest))
@@ -71,7 +71,7 @@ func TestRetriedDeadLetterIsUrgentAgain(t *testing.T) {
 	o.SetUrgent(isAlarm)
 	mustClaim(t, d, o, "alarm", 1)
 	q := mustQueue(t, o, testQueue)
-	_, err := q.SetAside(t.Context(), mustTake(t, o), []Reason{{Code: "test"}})
+	_, err := q.DeadLetter(t.Context(), mustTake(t, o), []Reason{{Code: "test"}})
 	want(t, "error", err, nil)
 	_, err = o.Retry(t.Context(), func(Dead) bool { return true }, admitAll)
 	want(t, "error", err, nil)

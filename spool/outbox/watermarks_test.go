@@ -10,7 +10,7 @@ import (
 
 // isSettled reports whether a watermark of the queue has passed the item.
 func isSettled(q *Queue, it Item) bool {
-	return slices.ContainsFunc(marksOf(q, true), func(m spool.Mark) bool {
+	return slices.ContainsFunc(marksOf(q, true), func(m spool.Watermark) bool {
 		return m.Epoch == it.ID.Epoch && m.Seq >= it.ID.Seq
 	})
 }
@@ -88,8 +88,8 @@ func TestEarlierWatermarksAreReturnedOnlyOnRequest(t *testing.T) {
 	want(t, "marks of earlier runs", len(marksOf(q, true))-len(marksOf(q, false)), 1)
 }
 
-// marksOf returns the first result of Marks.
-func marksOf(q *Queue, earlier bool) []spool.Mark {
-	marks, _ := q.Marks(earlier)
+// marksOf returns the first result of Watermarks.
+func marksOf(q *Queue, earlier bool) []spool.Watermark {
+	marks, _ := q.Watermarks(earlier)
 	return marks
 }

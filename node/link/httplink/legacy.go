@@ -29,7 +29,7 @@ func (l legacyLink) Send(ctx context.Context, offers []link.Offer) []spool.Resul
 func (l legacyLink) Probe(ctx context.Context) error { return l.client.Connect(ctx, l.to) }
 
 // Settle implements link.Link. It does nothing, because the collector has no ledger.
-func (legacyLink) Settle(context.Context, spool.SpoolID, []spool.Mark) error { return nil }
+func (legacyLink) Settle(context.Context, spool.SpoolID, []spool.Watermark) error { return nil }
 
 func (l legacyLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) {
 	if r.Err = checkName(l.Capabilities(), o.Name); r.Err == nil {

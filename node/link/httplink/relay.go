@@ -55,7 +55,7 @@ func (l *relayLink) Probe(ctx context.Context) error {
 }
 
 // Settle implements link.Link.
-func (l *relayLink) Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Mark) error {
+func (l *relayLink) Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Watermark) error {
 	if !l.Capabilities().Receipts() {
 		return nil
 	}
@@ -144,10 +144,10 @@ func (l *relayLink) putBatch(ctx context.Context, offers []link.Offer) []spool.R
 func (l *relayLink) recordReceipt(r spool.Receipt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.Original != l.caps.Legacy { // other software than assumed
+	if r.Legacy != l.caps.Legacy { // other software than assumed
 		l.caps, l.identifiedAt = link.Capabilities{}, time.Time{}
 	}
-	l.caps.Known, l.caps.Legacy, l.caps.Batches = true, r.Original, !r.Original && !l.batchRejected
+	l.caps.Known, l.caps.Legacy, l.caps.Batches = true, r.Legacy, !r.Legacy && !l.batchRejected
 }
 
 // identifyCached is identify, unless the last response is younger than identityTTL.

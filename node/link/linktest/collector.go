@@ -147,11 +147,11 @@ func (c *Collector) Files(t *testing.T) map[string]string {
 // recordingInbox is an inbox that remembers the last watermarks that it received.
 type recordingInbox struct {
 	*inbox.Inbox
-	marks atomic.Pointer[[]spool.Mark]
+	marks atomic.Pointer[[]spool.Watermark]
 }
 
 // Settle implements transfer.Inbox.
-func (in *recordingInbox) Settle(id spool.SpoolID, marks []spool.Mark) {
+func (in *recordingInbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
 	in.marks.Store(&marks)
 	in.Inbox.Settle(id, marks)
 }

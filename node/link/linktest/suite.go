@@ -151,7 +151,7 @@ func testProbe(f *fixture) {
 }
 
 func testSettle(f *fixture) {
-	marks := []spool.Mark{{Epoch: 7, Seq: 42}}
+	marks := []spool.Watermark{{Epoch: 7, Seq: 42}}
 	if err := f.link.Settle(f.Context(), spool.SpoolID{1}, marks); err != nil || f.collector.Requests() > 0 {
 		f.Errorf("Settle before the first file: %v after %d requests, want nil and none", err, f.collector.Requests())
 	}

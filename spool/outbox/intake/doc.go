@@ -6,5 +6,5 @@
 // arrived. A pass over the whole directory finds the files that had no event.
 //
 // The package changes nothing in the directory. The caller claims a file by renaming it away, and
-// calls [Finder.NotTaken] if that fails or [Finder.PutBack] if it undoes the claim.
+// calls [Finder.ClaimFailed] if that fails or [Finder.PutBack] if it undoes the claim.
 package intake

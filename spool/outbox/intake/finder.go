@@ -20,11 +20,11 @@ import (
 type File struct {
 	Name string
 	Stat disk.Stat // as of the last check that found a change
-	// Old reports that version 1 claimed the file. The file keeps its id, so its recipients must be
+	// FromVersion1 reports that version 1 claimed the file. The file keeps its id, so its recipients must be
 	// final. Only lists the collectors that still lack the file, if others have it or it was bound
 	// to one collector.
-	Old  bool
-	Only []string
+	FromVersion1 bool
+	Only         []string
 
 	// To lists the file's queues, without duplicates. The file is taken as soon as it is ready. If
 	// To is empty, the file stays, and Reason explains why.
@@ -51,7 +51,7 @@ type Recipient struct {
 	Fixed bool   `json:"fixed,omitempty"` // no other collector may take over the file
 }
 
-// Finder finds the complete files in one directory. Find, Arm, Quiet, Rests, PutBack and NotTaken
+// Finder finds the complete files in one directory. Find, ScheduleWake, IsUpToDate, PassPaused, PutBack and ClaimFailed
 // must be called by one goroutine at a time. The other methods are safe for concurrent use.
 type Finder struct {
 	cfg           Config
@@ -123,10 +123,10 @@ func (f *Finder) Rescan() {
 // Stats returns the numbers of waiting files and their reasons. It never waits for the disk.
 func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 
-// Why returns the reason why a file is not taken, in the form that [Remedy] accepts, and the time
+// WaitReason returns the reason why a file is not taken, in the form that [Remedy] accepts, and the time
 // since which it applies. The reason is "" if the file was taken, has not been checked yet, or
 // exceeds Bounds.Reasons.
-func (f *Finder) Why(name string) (text string, rejected bool, since time.Time) {
+func (f *Finder) WaitReason(name string) (text string, rejected bool, since time.Time) {
 	if filepath.IsLocal(name) && f.ignores(name, false) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
 			return Ignored, false, time.Time{}
@@ -136,11 +136,11 @@ func (f *Finder) Why(name string) (text string, rejected bool, since time.Time) 
 	return why.text, why.rejected, since
 }
 
-// Quiet reports whether every file in the directory has been checked since its last change.
-func (f *Finder) Quiet() bool { return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 }
+// IsUpToDate reports whether every file in the directory has been checked since its last change.
+func (f *Finder) IsUpToDate() bool { return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 }
 
-// Rests reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
-func (f *Finder) Rests() bool { return f.pass != nil && f.pass.paused }
+// PassPaused reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
+func (f *Finder) PassPaused() bool { return f.pass != nil && f.pass.paused }
 
 // findState is the state of one Find call.
 type findState struct {
@@ -198,9 +198,9 @@ func (f *Finder) more() bool {
 	return f.events.len() > 0 || ((f.pass != nil && !f.pass.paused || f.wantPass.Load()) && !f.observed.full())
 }
 
-// Arm schedules a signal on Wake for the next due check, or for other if that is earlier and not
+// ScheduleWake schedules a signal on Wake for the next due check, or for other if that is earlier and not
 // zero. If nothing is due, it stops the timer.
-func (f *Finder) Arm(other time.Time) {
+func (f *Finder) ScheduleWake(other time.Time) {
 	due := earlier(earlier(f.observed.next(), f.recountAt), other)
 	switch {
 	case due.IsZero() && f.timer != nil:
@@ -278,7 +278,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		movedIn = false // on some file systems a rename changes the inode number
 	}
 	to := r.admit(File{Name: name, Stat: st})
-	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.UnfinishedEnding(name) != ""
+	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.IncompleteSuffix(name) != ""
 	switch {
 	case to.InTempDir && f.cfg.Ready != DoneFile:
 		f.leaveInPlace(r, name, st, reason{text: AwaitsDirRename})
@@ -330,7 +330,7 @@ func (f *Finder) rejectReason(name string, st disk.Stat, err error) reason {
 	if err != nil {
 		return unreadable(err)
 	}
-	return reason{disk.TypeWords(st.Mode), true}
+	return reason{disk.DescribeType(st.Mode), true}
 }
 
 // observe records why a file is not ready, and observes the file if it needs another check.
@@ -357,11 +357,11 @@ func (f *Finder) forget(name string) {
 	f.records.forget(name)
 }
 
-// Taken removes a file from Stats after the caller has renamed it away.
-func (f *Finder) Taken(file *File) { f.records.forget(file.Name) }
+// Claimed removes a file from Stats after the caller has renamed it away.
+func (f *Finder) Claimed(file *File) { f.records.forget(file.Name) }
 
-// ClaimStarted is Taken for a claim that may still be undone. It is followed by ClaimSucceeded, PutBack or
-// NotTaken. A file whose last claim failed keeps its reason meanwhile, so its status does not flap.
+// ClaimStarted is Claimed for a claim that may still be undone. It is followed by ClaimSucceeded, PutBack or
+// ClaimFailed. A file whose last claim failed keeps its reason meanwhile, so its status does not flap.
 func (f *Finder) ClaimStarted(file *File) { file.retried = f.records.forgetUnlessFailed(file.Name) }
 
 // ClaimSucceeded records that a claim succeeded.
@@ -371,14 +371,14 @@ func (f *Finder) ClaimSucceeded(file *File) {
 	}
 }
 
-// NotTaken records why a ready file could not be claimed. After a transient error, such as a full
+// ClaimFailed records why a ready file could not be claimed. After a transient error, such as a full
 // disk, the file is retried automatically. Otherwise the next event or pass retries it.
-func (f *Finder) NotTaken(file *File, err error) {
+func (f *Finder) ClaimFailed(file *File, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		f.records.forget(file.Name)
 		return
 	}
-	why, after := reason{text: ClaimFailed + disk.ErrWords(err)}, f.cfg.Settle
+	why, after := reason{text: ClaimFailed + disk.RootCauseText(err)}, f.cfg.Settle
 	if disk.IsNotPermitted(err) || disk.IsCrossDevice(err) {
 		why.rejected, after = true, 0
 	}

@@ -113,12 +113,12 @@ func TestRenameEventsAreDistrustedAfterOverflow(t *testing.T) {
 	if len(ready) != 1 || err != nil {
 		t.Fatalf("%d files, %v", len(ready), err)
 	}
-	f.NotTaken(ready[0], errors.New("disk full")) // makes the Finder observe the file
+	f.ClaimFailed(ready[0], errors.New("disk full")) // makes the Finder observe the file
 	f.events.overflow()
 	for _, file := range f.observed.files {
 		file.due = time.Now()
 	}
-	if got := find(t, f); len(got) > 0 || f.Stats().Ahead != 1 {
+	if got := find(t, f); len(got) > 0 || f.Stats().Unclaimed != 1 {
 		t.Errorf("found %v, %+v", got, f.Stats())
 	}
 }

@@ -59,7 +59,7 @@ func find(t *testing.T, f *Finder) (names []string) {
 			names = append(names, file.Name)
 		}
 	}
-	f.Arm(time.Time{})
+	f.ScheduleWake(time.Time{})
 	return names
 }
 

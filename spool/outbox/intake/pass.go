@@ -141,7 +141,7 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{UnreadableDir, true})
 		return
 	}
-	if text := disk.TypeWords(e.Type); text != "" {
+	if text := disk.DescribeType(e.Type); text != "" {
 		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{text, true})
 		return
 	}

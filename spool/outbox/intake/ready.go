@@ -85,7 +85,7 @@ func (s *observedSet) clearMovedIn() {
 	}
 }
 
-func unreadable(err error) reason { return reason{Unreadable + disk.ErrWords(err), true} }
+func unreadable(err error) reason { return reason{Unreadable + disk.RootCauseText(err), true} }
 
 // checkReady applies the readiness rule. An empty reason means that the file is ready. Otherwise the
 // file is checked again after the returned time or, if that is 0, with the next event or pass.
@@ -133,7 +133,7 @@ func (f *Finder) checkDoneFile(name string) reason {
 	if err != nil {
 		return unreadable(err)
 	}
-	if text := disk.TypeWords(st.Mode); text != "" {
+	if text := disk.DescribeType(st.Mode); text != "" {
 		return reason{"its .done file " + text, true}
 	}
 	return reason{}

@@ -43,8 +43,8 @@ const (
 // Deprecated: Such files are taken like any other.
 const HasLinks = "has more than one hard link"
 
-// MoreOpenFiles is the remedy when the process has run out of file descriptors.
-const MoreOpenFiles = "raise the open file limit (LimitNOFILE or ulimit -n) and restart the node"
+// RemedyOpenFiles is the remedy when the process has run out of file descriptors.
+const RemedyOpenFiles = "raise the open file limit (LimitNOFILE or ulimit -n) and restart the node"
 
 // Remedy returns the action that an operator must take for a reason from Stats. It returns "" if
 // the files will proceed without intervention.
@@ -64,14 +64,14 @@ func Remedy(reason string, rejected bool) string {
 	case reason == UnreadableDir:
 		return fmt.Sprintf("give the node's user read access to the directories, and nest them at most %d levels deep", spool.MaxDepth)
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
-		return MoreOpenFiles
+		return RemedyOpenFiles
 	case strings.HasPrefix(reason, Unreadable):
 		return "give the node's user read access to the files"
 	case strings.HasPrefix(reason, ClaimFailed):
 		return "give the node's user permission to move the files, and check the disk for errors and free space"
 	case reason == spool.ErrNameEncoding.Error():
 		return "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
-	case rejected && reason == disk.TypeWords(fs.ModeDir):
+	case rejected && reason == disk.DescribeType(fs.ModeDir):
 		return "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere"
 	case rejected:
 		return "move these entries away, or replace them with regular files that have valid names"

@@ -18,7 +18,7 @@ func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 		}
 		write(t, dir, name)
 		find(t, f)
-		why, rejected, _ := f.Why(name)
+		why, rejected, _ := f.WaitReason(name)
 		if remedy := Remedy(why, rejected); why != spool.ErrNameEncoding.Error() || !rejected || !strings.Contains(remedy, "convmv -r") {
 			t.Errorf("%q: reason %q, rejected %v, remedy %q", name, why, rejected, remedy)
 		}

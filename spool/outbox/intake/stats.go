@@ -18,9 +18,9 @@ type Count struct {
 // Stats describes the files in the directory. It is derived from the directory's contents, so the
 // next pass corrects any drift.
 type Stats struct {
-	// Ahead is the number of files that wait in the directory. Files that have not been checked
+	// Unclaimed is the number of files that wait in the directory. Files that have not been checked
 	// since the last pass count as that pass found them.
-	Ahead int
+	Unclaimed int
 	// Oldest is the time since which the oldest file has been waiting, or zero if there is none.
 	Oldest time.Time
 	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
@@ -193,7 +193,7 @@ func (rs *reasonRecords) setFallback(feature, text string) bool {
 func (rs *reasonRecords) stats(now time.Time) Stats {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	s := Stats{Ahead: rs.ahead, Waiting: map[string]Count{}, Rejected: map[string]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	s := Stats{Unclaimed: rs.ahead, Waiting: map[string]Count{}, Rejected: map[string]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
 	for name, n := range rs.files {
 		why := n.asOf(now)
 		s.add(why, Count{1, name, n.at})
@@ -205,7 +205,7 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 		s.add(why, Count{N: n})
 	}
 	for _, c := range s.Waiting {
-		s.Ahead += c.N
+		s.Unclaimed += c.N
 	}
 	return s
 }

@@ -70,7 +70,7 @@ func DropOrphan(dead disk.Dir, reason string) error {
 	if _, err := dead.Stat(strings.TrimSuffix(reason, reasonSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return disk.RemoveIfThere(dead, reason)
+	return disk.RemoveIfExists(dead, reason)
 }
 
 // retry is the record that version 1 wrote before the first claim of a retry. Each claim is a hard
@@ -122,7 +122,7 @@ func finishRetry(dead, claimed disk.Dir, name string) error {
 			}
 		}
 	}
-	return errors.Join(disk.RemoveIfThere(dead, ReasonName(r.Dead)), disk.RemoveIfThere(dead, name), dead.Sync())
+	return errors.Join(disk.RemoveIfExists(dead, ReasonName(r.Dead)), disk.RemoveIfExists(dead, name), dead.Sync())
 }
 
 func (r retry) claim(dead, claimed disk.Dir, c retryClaim, last bool) error {
