@@ -242,7 +242,7 @@ func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 		}
 	}
 	if b.State != current {
-		return problemf(ErrConflict, "the field state is read-only and is currently %s: change it with POST …/%s/drain", current, id)
+		return problemf(ErrConflict, "the field `state` is read-only and is currently %s: change it with POST …/%s/drain", current, id)
 	}
 	return nil
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// waitBriefly waits until finished is closed or 200 ms have passed. It gives an operation that should
-// be blocked the time to finish wrongly.
+// waitBriefly waits until finished is closed or 200 ms have passed. Tests call it for an operation
+// that should be blocked. If a bug lets the operation proceed, it has time to finish.
 func waitBriefly(finished <-chan struct{}) {
 	select {
 	case <-finished:

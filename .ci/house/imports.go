@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"node/link/linktest":     {"=node/link", "httpapi", "spool"},
 	"node/delivery/schedule": {},
 	"node/delivery":          {"node/history", "=node/link", "node/routing", "spool", "fsm"},
-	"node/direct":            {"node/config", "node/link", "node/routing", "httpapi", "=spool", "spool/disk", "spool/disk", "fsm"},
+	"node/direct":            {"node/config", "node/link", "node/routing", "httpapi", "=spool", "spool/disk", "fsm"},
 	"node/consensus/voters":  {"fsm"},
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},

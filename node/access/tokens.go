@@ -74,7 +74,7 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	}
 	caller := peerOf(ctx).caller
 	if caller == "" {
-		return out, fmt.Errorf("%w: creating a token requires a token; run the command on a node's machine, as a user who can read its data directory",
+		return out, fmt.Errorf("%w: creating a token requires authentication; run the command on a node's machine, as a user who can read the local token in its data directory",
 			httpapi.ErrNoToken)
 	}
 	valid, err := time.ParseDuration(req.Valid)

@@ -69,7 +69,8 @@ func (o *Outboxes) openFormers() {
 	}
 }
 
-// openFormer starts to empty a former outbox. A nil error means that its entry is no longer needed.
+// openFormer opens a former outbox and starts to send its remaining files. A nil error means that the
+// outbox is open or has nothing to send, so the caller can remove it from the waiting list.
 func (o *Outboxes) openFormer(c config.Uploader, key string, p formerRecord) error {
 	path := cmp.Or(p.Path, key)
 	is, err := outbox.ReadSpoolID(path)

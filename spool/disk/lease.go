@@ -5,9 +5,10 @@ import "fmt"
 // GuardLeases returns d, wrapped if necessary so that [File.Writer] gives only answers that are
 // meaningful on its file system. The wrapper also covers the directories below d.
 //
-// On FUSE a lease sees the writers that use this mount and no others, so only "has a writer" is
-// reliable. NFS 4 and SMB refuse a lease whenever the server granted no delegation, so neither
-// answer is reliable. Every unreliable answer becomes ErrNoLease.
+// Writer requests a lease: a refusal means "has a writer", and a grant means "has no writer". On
+// FUSE a lease detects only the writers that use this mount, so only "has a writer" is reliable.
+// NFS 4 and SMB refuse a lease whenever the server granted no delegation, so neither answer is
+// reliable. The wrapper returns ErrNoLease instead of an unreliable answer.
 func GuardLeases(d Dir, on FileSystem) Dir {
 	if on.IsLocal() {
 		return d

@@ -18,8 +18,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-// spareSteps exceeds the number of disk operations of sendThree and Close. startSteps exceeds the
-// number from the start of Open through its first commit and the removal of the spare.
+// These constants bound the steps at which the tests inject a fault. spareSteps exceeds the number
+// of disk operations of sendThree and Close. startSteps exceeds the number of disk operations that
+// Open needs to make its first commit and remove the spare.
 const spareSteps, startSteps = 51, 14
 
 // sendThree uploads three files, but does not publish the second. It reports which files have a

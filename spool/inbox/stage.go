@@ -176,7 +176,8 @@ func (s *staging) Write(p []byte) (int, error) {
 	return n, s.syncInBackground()
 }
 
-// checkLimits checks the limits for n more bytes.
+// checkLimits returns an error if n more bytes would exceed the announced size. If no size was
+// announced, it checks Config.MaxFileBytes instead, and checks the free space at intervals.
 func (s *staging) checkLimits(n int64) error {
 	size, limit := s.n+n, s.in.cfg.MaxFileBytes
 	switch {

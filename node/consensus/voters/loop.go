@@ -151,9 +151,9 @@ func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 	return chosen, found
 }
 
-// act executes one action. A persistent failure is logged once per distinct error. A successful
-// action gets a backoff too. If it had no effect, decide returns it again, and the loop would
-// otherwise repeat it without a pause.
+// act executes one action and starts a backoff for it. A persistent failure is logged once per
+// distinct error. The backoff also follows a success, because decide returns the action again if it
+// had no effect. Without the backoff, the loop would repeat that action without a pause.
 func (l *Loop) act(ctx context.Context, a Action, subject string, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

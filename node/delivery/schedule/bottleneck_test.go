@@ -122,7 +122,8 @@ func (b *bottleneck) run(t *testing.T, d time.Duration) {
 	b.runUntil(t, func() bool { return !b.now.Before(end) })
 }
 
-// A backlog of a minute keeps the link busy, with a few seconds of it in flight and few connections.
+// The schedule keeps the link busy with a backlog that takes a minute to send. Only a few seconds of
+// traffic are in flight at a time, and a slow link gets at most three connections.
 func TestBacklogOverABottleneck(t *testing.T) {
 	for _, p := range paths {
 		for seed := range uint64(8) {

@@ -12,8 +12,8 @@ const (
 	minBackoff = 250 * time.Millisecond
 
 	// minPoll and maxPoll bound the delay for a collector that is unreachable or not ready yet.
-	// Probes are cheap, and queued files should arrive within a second of its return. The delay
-	// grows with the length of the outage.
+	// Probes are cheap, and queued files should arrive within a second of the collector's return.
+	// The delay grows with the length of the outage.
 	minPoll = 150 * time.Millisecond
 	maxPoll = 900 * time.Millisecond
 
