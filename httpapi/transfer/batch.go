@@ -97,9 +97,10 @@ func (b *batch) body() io.Reader {
 }
 
 // filesStarted returns how many files have been at least partly read after read bytes of the body.
+// An empty file of a compact batch is complete as soon as its record is.
 func (b *batch) filesStarted(read int64) int {
 	for i, o := range b.offers {
-		if read -= int64(b.ends[i]); read <= 0 {
+		if read -= int64(b.ends[i]); read < 0 || read == 0 && (o.Size > 0 || !b.isCompact()) {
 			return i
 		}
 		read += int64(b.ends[i]) - o.Size

@@ -287,3 +287,17 @@ func BenchmarkBatch(b *testing.B) {
 		}
 	}
 }
+
+// A collector publishes an empty file as soon as it has the file's record. Reporting that file as
+// unsent would let another collector publish it too.
+func TestEveryCompleteFileOfACutCompactBatchCountsAsStarted(t *testing.T) {
+	t.Parallel()
+	large := numberedOffers(1, maxGroupedBytes+1)
+	offers := slices.Concat(numberedOffers(1, 0), large, numberedOffers(2, 10), numberedOffers(1, 0), large)
+	b, body := newCompactBatch(slices.Clone(offers)), compactBody(t, offers)
+	for read := range len(body) + 1 {
+		if complete, _ := readCompact(body[:read]); b.filesStarted(int64(read)) < len(complete) {
+			t.Errorf("after %d bytes, %d files are complete but only %d count as started", read, len(complete), b.filesStarted(int64(read)))
+		}
+	}
+}
