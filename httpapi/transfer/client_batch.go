@@ -53,6 +53,11 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 	req, offers := c.newRequest(http.MethodPost, to, ""), b.offers
 	req.Header.Set("Content-Type", b.contentType())
 	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access, peer: c.peers.get(to.Address)}
+	for _, o := range offers {
+		if paced, ok := o.Body.(link.PacedBody); ok {
+			x.maxRead = paced.MaxRead()
+		}
+	}
 	if err := x.send(ctx, c.pooled, req); err != nil {
 		return b.failed(x, err)
 	}

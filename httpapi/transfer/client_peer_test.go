@@ -3,6 +3,7 @@ package transfer
 import (
 	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -107,4 +109,34 @@ func TestDeclinedCompressionLeavesNoDoubt(t *testing.T) {
 	defer c.Close()
 	_, err := c.Put(t.Context(), serveFunc(t, newTestCollector(in).ServeHTTP), offerOf("a", []byte("a")))
 	wantLinkError(t, err, link.Refused, "full")
+}
+
+// pacedBody is a link.PacedBody that records its longest read.
+type pacedBody struct {
+	io.ReaderAt
+	longest *atomic.Int64
+}
+
+func (pacedBody) MaxRead() int { return 4 << 10 }
+
+func (b pacedBody) ReadAt(p []byte, offset int64) (int, error) {
+	b.longest.Store(max(b.longest.Load(), int64(len(p))))
+	return b.ReaderAt.ReadAt(p, offset)
+}
+
+// Under a low rate, filling a large buffer takes so long that the collector sees a stalled sender.
+func TestRateLimitedBatchIsReadInShortPieces(t *testing.T) {
+	t.Parallel()
+	c, to := newTestClient(t), serveCompressed(t, newTestCollector(newFakeInbox(t)))
+	all := numberedOffers(4, expectAbove)
+	for i, format := range []string{"multipart", "compact"} {
+		offers, body := all[2*i:2*i+2], pacedBody{longest: new(atomic.Int64)}
+		for j := range offers {
+			body.ReaderAt = offers[j].Body
+			offers[j].Body = body
+		}
+		if _, err := c.PutBatch(t.Context(), to, offers); err != nil || body.longest.Load() > int64(body.MaxRead()) {
+			t.Errorf("%s: read %d bytes at once, want at most %d: %v", format, body.longest.Load(), body.MaxRead(), err)
+		}
+	}
 }
