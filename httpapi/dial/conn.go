@@ -34,13 +34,13 @@ const (
 type Conn struct {
 	net.Conn
 	to       netip.Addr
-	near     bool
 	observed bool          // the kernel reports the socket's state
 	stall    time.Duration // 0 for no limit
 	paths    *paths
 	peer     *peer
 
 	mu         sync.Mutex  // guards the fields below
+	near       bool        // once set, it stays set
 	state      socketState // the latest sample; without kernel support, an estimate from the handshake
 	progressAt time.Time   // when the peer last acknowledged data or completed MinProgress bytes
 	heardAt    time.Time   // when the peer last acknowledged or sent any data
@@ -292,6 +292,7 @@ func (c *Conn) sampleLocked() bool {
 	}
 	progressed := s.delivered != c.state.delivered
 	s.least = cmp.Or(s.least, c.state.least)
+	c.near = c.near || isNear(c.to, s.least) // a busy LAN may have delayed the handshake
 	if c.state = s; progressed {
 		acknowledgedAt := time.Now().Add(-s.sinceAck)
 		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
