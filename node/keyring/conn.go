@@ -194,7 +194,7 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	secured := tls.Client(conn, config)
 	if err = secured.HandshakeContext(ctx); err == nil {
 		i.plain.Delete(address)
-		dialed := &tlsConn{Conn: secured}
+		dialed := &tlsConn{Conn: secured, ownToken: s.ownToken()}
 		if name == memberName && s.own != nil {
 			dialed.onExpired = func() { i.ownCertificateExpired(s.own.Leaf) }
 		}
@@ -209,6 +209,15 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	}
 	i.plain.Store(address, time.Now())
 	return dial(ctx)
+}
+
+// ownToken returns the id of the token for which a client node's certificate was issued. It returns ""
+// on a member and without a certificate.
+func (s *state) ownToken() string {
+	if s.ring != nil || s.own == nil {
+		return ""
+	}
+	return tokenOf(s.own.Leaf)
 }
 
 // clientCertificateFor returns the certificate to present when a server requests one. A client node
@@ -233,6 +242,7 @@ func speaksPlain(err error) bool {
 type tlsConn struct {
 	*tls.Conn
 	onExpired func() // if not nil, called when the peer rejects this node's certificate as expired
+	ownToken  string // state.ownToken when the connection was dialled
 }
 
 func (q *tlsConn) Read(p []byte) (int, error) {

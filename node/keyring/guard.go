@@ -223,6 +223,8 @@ type trackedConn struct {
 	net.Conn
 	guard  *Guard
 	client *x509.Certificate // the peer's certificate, if the peer is a client node
+	// ownToken is the id of the token for which this node's certificate on the connection was issued.
+	ownToken string
 }
 
 // track registers a connection for Cut. On error it closes the connection.
@@ -230,7 +232,7 @@ func (g *Guard) track(conn net.Conn) (net.Conn, error) {
 	k := &trackedConn{Conn: conn, guard: g}
 	if secured, ok := conn.(*tlsConn); ok {
 		if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 && peerOf(certs[0]).Client != "" {
-			k.client = certs[0]
+			k.client, k.ownToken = certs[0], secured.ownToken
 		}
 	}
 	g.mu.Lock()
@@ -274,12 +276,12 @@ func (g *Guard) checkTrust(conn net.Conn) error {
 }
 
 // MayReuse reports whether a dialled connection may carry another request. A connection to a client
-// node may not once that node's certificate has expired. A plain connection may not once Rules.From
-// no longer has its address. Cut leaves plain connections open, because the legacy collector never
-// removes a partial file.
+// node may not once that node's certificate has expired, or once this node has a certificate for
+// another token. A plain connection may not once Rules.From no longer has its address. Cut leaves
+// plain connections open, because the legacy collector never removes a partial file.
 func (g *Guard) MayReuse(conn net.Conn) bool {
 	if cert := clientCertificate(conn); cert != nil {
-		return !g.Now().After(cert.NotAfter)
+		return !g.Now().After(cert.NotAfter) && conn.(*trackedConn).ownToken == g.state.Load().ownToken()
 	}
 	_, cut := conn.(*trackedConn)
 	return cut || g.Rules().Plain || g.IsPlainFrom(conn.RemoteAddr().String())

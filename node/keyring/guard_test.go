@@ -273,3 +273,36 @@ func TestBothSidesReportDifferentNetworkKey(t *testing.T) {
 		}
 	}
 }
+
+// A client node knows a sender only by the certificate of the connection. If the old token is revoked,
+// it would reject every retry on that connection, and the retries would keep the connection open.
+func TestConnectionToAClientNodeEndsWithTheSendersToken(t *testing.T) {
+	ring := NewRing(newKey())
+	receiver, id := newClient(t, ring)
+	address := listenAs(t, receiver)
+	sender, key := new(Identity), NewClientKey()
+	use := func(token *Token, text string) {
+		c, err := ring.Issue(key.Public(), *token, time.Now())
+		if _, useErr := sender.UseToken(text, key, c); err != nil || useErr != nil {
+			t.Fatal(err, useErr)
+		}
+	}
+	first := &Token{Scopes: []string{"send:a"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+	second := &Token{Scopes: []string{"send:*"}, Made: first.Made, Expires: first.Expires}
+	text := ring.Sign(first, KeyID{})
+	use(first, text)
+	g := NewGuard(sender, Rules{}, nil, slog.New(slog.DiscardHandler))
+	conn, err := g.DialNamed(t.Context(), address, NameOf(id), func(ctx context.Context) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	if use(first, text); !g.MayReuse(conn) {
+		t.Error("a renewal for the same token ended the connection")
+	}
+	if use(second, ring.Sign(second, KeyID{})); g.MayReuse(conn) {
+		t.Error("the connection is reused with the certificate of the previous token")
+	}
+}
