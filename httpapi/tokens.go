@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 )
 
@@ -131,6 +132,9 @@ func (a *admin) revokeToken(t Tokens, w http.ResponseWriter, r *http.Request) er
 func (a *admin) logRejectedToken(r *http.Request, p Problem) {
 	if !errors.Is(&p, ErrNoToken) && !errors.Is(&p, ErrForbidden) || r.Header.Get("Authorization") == "" {
 		return
+	}
+	if errors.Is(&p, ErrNoToken) && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ~") {
+		return // the short form of a token, which the client now repeats in full
 	}
 	last, now := a.tokenWarned.Load(), time.Now().UnixNano()
 	if now-last >= int64(tokenWarningInterval) && a.tokenWarned.CompareAndSwap(last, now) {

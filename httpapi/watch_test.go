@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -155,5 +156,23 @@ func TestClientLearnsAndReportsAnotherClock(t *testing.T) {
 	_, err := c.Status(t.Context())
 	if !errors.Is(err, ErrNoToken) || !strings.Contains(err.Error(), "the clock of this machine shows 2") || !learned.Equal(member) {
 		t.Errorf("got %v and the time %v, want the local clock in the error and the time %v", err, learned, member)
+	}
+}
+
+// A reload empties a member's token cache. Its client nodes then repeat their polls with the whole token.
+func TestUnknownShortTokenIsNotLogged(t *testing.T) {
+	t.Parallel()
+	for token, want := range map[string]bool{"~short": false, "whole": true} {
+		var log strings.Builder
+		h := NewAdmin(AdminConfig{
+			Node: newFakeNode(), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Authorize: func(*http.Request, Right, string) error { return ErrNoToken },
+		})
+		r := httptest.NewRequest(http.MethodPost, "http://localhost"+pathWatch, nil)
+		r.Header.Set("Authorization", "Bearer "+token)
+		h.ServeHTTP(httptest.NewRecorder(), r)
+		if got := strings.Contains(log.String(), "token rejected"); got != want {
+			t.Errorf("%s: logged %q", token, log.String())
+		}
 	}
 }

@@ -63,3 +63,35 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 }
+
+// A client node knows a sender only by the certificate of the connection, which names the old token.
+func TestSenderReplacesItsTokenWhileConnectedToAClientNode(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, in := w.outbox("out", "a"), w.netInbox("in", "a")
+	home := w.member("home")
+	withKey(w.networkKey("key"), home)
+	home.startReady()
+	collectToken, sendToken := filepath.Join(w.dir, "collect"), filepath.Join(w.dir, "send")
+	_, collect := home.newToken("--collect", "a")
+	oldID, old := home.newToken("--send", "a")
+	_, next := home.newToken("--send", "a")
+	w.writeFile(collectToken, collect)
+	w.writeFile(sendToken, old)
+	far, site := w.closedClient("far", collectToken, []*node{home}, in), w.closedClient("site", sendToken, []*node{home}, out)
+	far.startReady()
+	home.awaitListed("in")
+	site.startReady()
+	mustRelay(t, out, []*inbox{in}, 5)
+
+	w.writeFile(sendToken, next)
+	site.sighup("configuration reloaded")
+	home.mustChange("token", "revoke", oldID)
+	nodetest.Within(t, waitLimit, "the collector to learn of the revocation", func() (bool, string) {
+		_, text := far.httpDo(http.MethodGet, "/v1/clusters", "")
+		return strings.Contains(text, oldID), text
+	})
+	s := newSamples(82)
+	newProducer(t, out.dir, s).drop(5)
+	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
+}
