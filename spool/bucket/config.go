@@ -22,7 +22,8 @@ const (
 const (
 	minUnit = time.Millisecond
 	maxUnit = 24 * time.Hour
-	// numberBytes is the length that a name reserves for day, slot and ~n.
+	// numberBytes is the space that a file name reserves for its numbers: the day, the slot, and
+	// the ~2, ~3 and so on that mark further files of a slot.
 	numberBytes = 32
 )
 

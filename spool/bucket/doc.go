@@ -7,6 +7,9 @@
 // file. If a write fails, the Maker keeps the entries and retries. With [Config.Journal], entries
 // also survive SIGKILL, and each entry appears in exactly one file.
 //
+// A slot is the number of a time slice within its day. The stage is a private directory in which a
+// Maker prepares its files.
+//
 // The package does not inspect or compress entries, and never removes a published file.
 //
 // # Layout
@@ -22,7 +25,7 @@
 //	      <day>.<slot>.<seq>.whole     content, complete and durable
 //	      <day>.<slot>.<seq>.damaged   a journal that contains invalid records
 //
-// The seq numbers the slices in a stage. A slice is written in these steps:
+// <seq> is a counter that numbers the slices in a stage. A slice is written in these steps:
 //
 //	1 write .new, sync it       4 remove .journal
 //	2 rename it to .whole       5 rename .whole to <dir>/<name>, if that is free

@@ -25,14 +25,14 @@ import (
 // Maker without entries runs no timer.
 type Maker struct {
 	cfg  Config
-	lock *os.File // of the stage; nil when there is none
+	lock *os.File // the stage's lock file; nil if the Maker uses no stage
 
 	loop  sync.WaitGroup
 	close func() error // runs closeOnce at most once
 
 	// mu guards the fields below. It is held while a record is written to the journal, because
-	// records must be in the order of the entries, and a slice must not end between the record and
-	// its entry.
+	// records must be in the order of the entries, and a slice must not end after an entry is in
+	// the journal but before it is in slice.entries.
 	mu         sync.Mutex
 	timer      *time.Timer   // wakes writeLoop to check for due slices
 	current    *slice        // the slice that receives entries; nil if there is none
@@ -53,7 +53,8 @@ const entryOverhead = 32
 //
 // Errors: any from Config.Validate; ErrLocked; spool.ErrUnsafe if .bucket or the stage is not a
 // directory; others if Dir is missing or not writable. A full disk is an error only for the first
-// Open in Dir, because space may become free later.
+// Open in Dir, which has to create the stage. A later Open succeeds, because space may become free
+// before the slices are retried.
 func Open(cfg Config) (*Maker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err

@@ -49,7 +49,8 @@ func (w *model) put(rt *rapid.T) {
 // After any sequence of faults, restarts and kills, every accepted entry appears exactly once.
 func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// rapid would ask a *testing.T for its deadline, and a bubble has none.
+		// rapid would ask a *testing.T for its deadline, which is not available inside a synctest
+		// bubble. The wrapper hides the type.
 		rapid.Check(struct{ testing.TB }{t}, func(rt *rapid.T) {
 			dir := disktest.MemDir(t)
 			w := &model{t: t, rt: rt, disk: disktest.New(t)}

@@ -12,8 +12,8 @@ type slot struct{ day, n int64 }
 
 const oneDay = 24 * time.Hour
 
-// slotAt returns the slot that contains t. Slot n of a day starts just after n-1 units past
-// midnight and includes n units past midnight. Midnight itself is slot 0.
+// slotAt returns the slot that contains t. Slot n covers the times t for which (n-1)*unit <
+// t-midnight <= n*unit. Midnight itself is slot 0.
 func slotAt(unit time.Duration, t time.Time) slot {
 	midnight := t.Truncate(oneDay)
 	return slot{midnight.Unix() / int64(oneDay/time.Second), int64((t.Sub(midnight) + unit - 1) / unit)}

@@ -22,7 +22,7 @@ type slice struct {
 	// The remaining work, in the order in which write performs it.
 	entries   [][]byte // not in any file yet, except the journal
 	journaled bool     // the journal exists, and must be removed before publishing
-	damaged   bool     // the journal must be set aside instead
+	damaged   bool     // the journal must be renamed to .damaged instead of removed
 	whole     bool     // the content is in the stage, complete and durable
 	unsynced  bool     // published, but the name may not be durable
 }
@@ -32,7 +32,7 @@ const (
 	suffixJournal = ".journal" // the entries
 	suffixWhole   = ".whole"   // the content, complete and durable
 	suffixDamaged = ".damaged" // a journal that contains invalid records
-	suffixPart    = ".part"    // content that an older version was writing
+	suffixPart    = ".part"    // content that version 0.2.0 was writing
 )
 
 func (s *slice) file(suffix string) string { return fmt.Sprintf("%s.%d%s", s.slot, s.seq, suffix) }
@@ -74,14 +74,14 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	defer func() { _, _ = dir.Close(), stage.Close() }()
 	if len(s.entries) > 0 {
 		if err := disk.ReplaceFile(stage, s.file(suffixWhole), content, 0o666); err != nil { // the umask restricts the mode
-			// Remove the file, so that Close does not report entries as lost that the next Open
-			// publishes.
+			// The .whole file may exist despite the error. Remove it: otherwise Close could report
+			// the entries as lost although the next Open publishes them.
 			return errors.Join(err, disk.RemoveIfExists(stage, s.file(suffixWhole)))
 		}
 		s.whole, s.entries = true, nil
 	}
-	// Remove the journal before the file becomes visible, because recovery rewrites a journal that
-	// has no .whole file.
+	// Remove the journal before the file becomes visible, because recovery treats a journal without
+	// a .whole file as unwritten and would publish its entries a second time.
 	if s.journaled && s.damaged {
 		err = stage.Rename(s.file(suffixJournal), stage, s.file(suffixDamaged))
 	} else if s.journaled {
@@ -99,7 +99,8 @@ func (m *Maker) commit(s *slice, content []byte) error {
 		s.whole, s.unsynced = err != nil, err == nil
 	}
 	if s.unsynced {
-		// A failed sync drops file data but not directory entries, so it can be retried.
+		// After a failed sync of a file, the kernel may drop the unwritten data. It does not drop
+		// directory entries, so the sync of a directory can be retried.
 		if err := dir.Sync(); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnsynced, err)
 		}
