@@ -5,7 +5,10 @@ package disk
 type CrashPoint string
 
 // The crash points of an outbox (U) and an inbox (C, S), in the order of the steps. Package inbox
-// defines the steps S1–S9. Each crash point comes right after its step.
+// defines the steps S1–S9. Each crash point comes right after its step. In the comments below, a
+// row is a file's record in the inbox's ledger, and a group is a set of files that the inbox
+// publishes together. Package outbox explains markers and shared/, and package inbox explains spare
+// files and rows that are written ahead.
 const (
 	PointClaimRenamed  CrashPoint = "U0.claim-renamed"  // renamed into its queue, or marked there, not yet synced
 	PointClaimed       CrashPoint = "U1.claimed"        // claim durable, nothing offered

@@ -22,7 +22,9 @@ type osDir struct {
 // Open opens a directory by path. It follows symbolic links, because the operator chose the path.
 func Open(path string) (Dir, error) {
 	var fd int
-	err := retry(func() (e error) { // os.OpenFile would try to register it with the poller, at four more system calls
+	// Call open(2) directly. os.OpenFile would try to register the descriptor with the runtime's
+	// poller, which costs four more system calls.
+	err := retry(func() (e error) {
 		fd, e = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		return e
 	})
@@ -205,13 +207,14 @@ func spaceOf(st *unix.Statfs_t) Space {
 	}
 }
 
-// SyncAll calls syncfs(2) if that reports all errors. Linux reports writeback errors since 5.8
-// (errseq_t of the superblock) and failed journal commits since 5.17. The file system must record
-// both.
+// SyncAll calls syncfs(2) on systems where that call reports every write error, and returns
+// errors.ErrUnsupported elsewhere. Linux reports writeback errors since 5.8 (errseq_t of the
+// superblock) and failed journal commits since 5.17. The file system must record both kinds of
+// error, so only ext4, XFS and Btrfs qualify.
 //
-// If an error has made the file system read-only, syncfs may do nothing and report success. The
-// ledger commit that precedes every receipt then fails, so the ledger must be on the same file
-// system.
+// If an error has made the file system read-only, syncfs may do nothing and report success. An
+// inbox still notices the error, because it commits to its ledger before every receipt and that
+// commit fails. This works only if the ledger is on the same file system as the files.
 func (d *osDir) SyncAll() error {
 	var st unix.Statfs_t
 	if err := retry(func() error { return unix.Fstatfs(d.fd(), &st) }); err != nil {

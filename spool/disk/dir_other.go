@@ -121,7 +121,7 @@ func (d *osDir) Link(name string, to Dir, newName string) error {
 		return err
 	}
 	from, as := filepath.Join(d.path, name), filepath.Join(t.path, newName)
-	if target, err := os.Readlink(from); err == nil { // link(2) follows it on some systems
+	if target, err := os.Readlink(from); err == nil { // on some systems link(2) follows symbolic links
 		return os.Symlink(target, as)
 	}
 	return os.Link(from, as)
@@ -179,7 +179,8 @@ func (d *osDir) Sync() error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// SyncAll is unsupported, because these systems have no such call that reports errors.
+// SyncAll is unsupported, because these systems have no call that syncs a whole file system and
+// reports errors.
 func (d *osDir) SyncAll() error { return errors.ErrUnsupported }
 
 // Space is unsupported on these systems. A full disk is detected when a write fails.

@@ -41,7 +41,7 @@ type Dir interface {
 	Stat(name string) (Stat, error)
 	// Rename moves name to another open directory, replacing what is there.
 	Rename(name string, to Dir, newName string) error
-	// RenameNew is Rename that fails with fs.ErrExist when newName is taken.
+	// RenameNew is like Rename, but fails with fs.ErrExist if newName exists.
 	RenameNew(name string, to Dir, newName string) error
 	// Link creates a hard link. It fails if newName exists. If name is a symbolic link, the link
 	// itself gets the second name, not its target.
@@ -62,9 +62,10 @@ type Dir interface {
 	// Sync makes the directory's entries durable.
 	Sync() error
 	// SyncAll makes all entries and data on the file system durable, including those of other
-	// programs. An error means that some data has been lost since the previous call. It is reported
-	// only once, so calls must not overlap, and after an error every file written earlier needs its
-	// own Sync. SyncAll returns errors.ErrUnsupported if the system cannot report errors this way.
+	// programs. An error means that some data has been lost since the previous call. The kernel
+	// reports each error to only one call, so calls must not overlap. After an error, only a file's
+	// own Sync shows whether that file was affected, so call Sync on every file written earlier.
+	// SyncAll returns errors.ErrUnsupported if the system cannot report errors this way.
 	SyncAll() error
 	// Space returns the free and total space of the file system.
 	Space() (Space, error)
@@ -144,7 +145,7 @@ func (a Stat) Same(b Stat) bool {
 }
 
 // Changed returns the approximate time of the file's last change: its ctime, which a producer
-// cannot set, or else its mtime. Use it for ages, not to detect changes.
+// cannot set, or else its mtime. Use it to compute a file's age, not to detect changes.
 func (a Stat) Changed() time.Time {
 	if a.CTime.IsZero() {
 		return a.MTime

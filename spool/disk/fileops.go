@@ -7,8 +7,8 @@ import (
 	"io/fs"
 )
 
-// NewPrefix is the prefix of the temporary files of ReplaceFile. It cannot collide with a claim or
-// a relayed file, whose names never begin with a dot.
+// NewPrefix is the prefix of the temporary files of ReplaceFile. Such a name cannot collide with a
+// file in a queue, an outbox or an inbox, because the names of those files never begin with a dot.
 const NewPrefix = ".new."
 
 // ReplaceFile atomically and durably writes a small file. After a crash the file has either the old
@@ -82,8 +82,8 @@ func DescribeType(mode fs.FileMode) string {
 	return "is a device"
 }
 
-// RootCauseText returns the text of the innermost cause of err. It contains no paths, so many files can
-// share it as a reason.
+// RootCauseText returns the text of the innermost cause of err. That text contains no paths, so all
+// files that fail for the same cause get the same text.
 func RootCauseText(err error) string {
 	for {
 		next := errors.Unwrap(err)
@@ -105,7 +105,8 @@ func RemoveIfExists(d Dir, name string) error {
 // ProbeName is the file that ProbeMove moves.
 const ProbeName = ".relay-probe"
 
-// ProbeMove moves an empty file from one directory to another.
+// ProbeMove tests whether files can be renamed from one directory into another. It creates an empty
+// file, moves the file and removes it.
 func ProbeMove(from, to Dir) error {
 	for _, d := range []Dir{from, to} { // remove the leftovers of a killed process
 		if err := RemoveIfExists(d, ProbeName); err != nil {

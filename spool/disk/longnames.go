@@ -20,7 +20,7 @@ const (
 	longPrefix   = "long~"
 	recordPrefix = "." + longPrefix
 	hashBytes    = 32  // hexadecimal digits of the name's SHA-256
-	headBytes    = 100 // of the name, kept in the entry for people who run ls
+	headBytes    = 100 // leading bytes of the name that the entry keeps, for ls
 )
 
 // WithLongNames returns a view of d, and of the directories below it, in which a name
@@ -50,8 +50,10 @@ type longDir struct {
 	naming sync.Mutex
 
 	mu       sync.Mutex
-	removals int            // guarded by mu: counts calls of release
-	released map[string]int // guarded by mu: hash of a record → its latest removal
+	removals int // guarded by mu: counts calls of release
+	// released holds the hashes of the records that the next Sync may remove, each with the value
+	// of d.removals at its latest release. It is guarded by mu.
+	released map[string]int
 }
 
 // Unwrap returns the directory below the view.
@@ -127,8 +129,9 @@ func (d *longDir) Sync() error {
 	return nil
 }
 
-// createIn calls create with the directory and the stored name for a new entry of to,
-// which may or may not be a view with long names.
+// createIn adds an entry to the directory "to" by calling create. If that directory is or wraps a
+// view with long names, create gets the underlying directory and the stored form of the name.
+// Otherwise it gets both arguments unchanged.
 func createIn(to Dir, name string, create func(to Dir, stored string) error) error {
 	for at := to; ; {
 		switch d := at.(type) {
@@ -180,9 +183,9 @@ func (d *longDir) release(hash string) {
 	d.released[hash] = d.removals
 }
 
-// dropRecord removes a record whose file is gone, unless the name was used again since
-// the given removal. The caller holds naming. Errors are ignored: a leftover record is
-// harmless, and a later List finds it again.
+// dropRecord removes a record whose file is gone, unless the name has been used or released again.
+// removal is the value that d.released held for the hash when Sync began. The caller holds
+// d.naming. Errors are ignored: a leftover record is harmless, and a later List finds it again.
 func (d *longDir) dropRecord(hash string, removal int) {
 	orphan := d.isOrphan(hash)
 	d.mu.Lock()

@@ -11,8 +11,10 @@ import (
 // mount. An operation costs two atomic additions and reads no clock. The zero value is ready to
 // use. Safe for concurrent use.
 type Monitor struct {
-	// Operations are counted in two generations. Stalled switches to the other generation when that
-	// is empty, so every operation in the older generation began before the last switch.
+	// running holds two counters of unfinished operations, and a new operation increments the
+	// counter that current selects. Stalled switches current to the other counter whenever that
+	// counter is zero. An operation in the counter that is not current therefore began before the
+	// last switch, and has been running at least since then.
 	current atomic.Uint32
 	running [2]atomic.Int64
 

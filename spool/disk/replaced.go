@@ -22,8 +22,9 @@ func IsLink(path string) bool {
 }
 
 // CheckAtPath returns nil if the path of d still leads to d, ErrReplaced if it leads to another
-// directory, and otherwise the error from open. If the path has become a symbolic link to another
-// directory and wasLink is false, it returns ErrLink.
+// directory, and otherwise the error from open. wasLink says whether the path was a symbolic link
+// when d was opened. If it was not, and the path is now a symbolic link to another directory,
+// CheckAtPath returns ErrLink.
 func CheckAtPath(open func(path string) (Dir, error), d Dir, wasLink bool) error {
 	err := CheckPathLeadsTo(open, d.Path(), d)
 	if errors.Is(err, ErrReplaced) && !wasLink && IsLink(d.Path()) {

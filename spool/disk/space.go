@@ -13,8 +13,8 @@ const (
 // MiB.
 func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, maxReserveBytes) }
 
-// Shortage describes why n more bytes do not fit in addition to reserve, or that inodes are running
-// out. It returns "" if they fit or if the space is unknown.
+// Shortage returns a message if writing n more bytes would leave fewer than reserve bytes free, or
+// if inodes are running out. It returns "" if there is enough space or if the space is unknown.
 func (s Space) Shortage(reserve, n int64) string {
 	if s.TotalBytes > 0 && max(n, 0)+reserve > s.FreeBytes {
 		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))

@@ -38,11 +38,13 @@ func NewTree(top Dir) *Tree { return &Tree{Dir: top, Group: -1, changed: map[str
 // Unwrap returns the root directory.
 func (t *Tree) Unwrap() Dir { return t.Dir }
 
-// maxPutAttempts limits the attempts of Put when another process keeps removing the empty directories.
+// maxPutAttempts limits the attempts of Put when another process keeps removing the parent
+// directories that Put has just created and that are still empty.
 const maxPutAttempts = 8
 
-// Put moves an entry of from to path, and creates missing parent directories. If the path exists,
-// Put replaces it when replace is set and returns fs.ErrExist otherwise.
+// Put moves the entry called name out of the directory "from" to the given path in the tree, and
+// creates missing parent directories. If the path exists, Put replaces it when replace is set and
+// returns fs.ErrExist otherwise.
 func (t *Tree) Put(from Dir, name, path string, replace bool) error {
 	move := from.RenameNew
 	if replace {
@@ -96,7 +98,8 @@ func isChangedByOthers(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrUnsafe) || errors.Is(err, fs.ErrPermission)
 }
 
-// withParent calls do with the parent directory of path and the last component of path.
+// withParent calls the function "do" with the open parent directory of path and the last component
+// of path. If create is set, it first creates missing parent directories.
 func (t *Tree) withParent(path string, create bool, do func(d Dir, name string) error) error {
 	slash := strings.LastIndexByte(path, '/')
 	if slash < 0 {
@@ -166,7 +169,9 @@ func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
 	if err == nil {
 		t.inheritPermissions(d, st)
 		if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
-			err = parent.Rename(fresh, parent, name) // NFS and FUSE; this replaces at most an empty directory
+			// NFS and FUSE may not support RenameNew. A plain rename is safe here, because it can
+			// replace only an empty directory.
+			err = parent.Rename(fresh, parent, name)
 		}
 	}
 	if err := errors.Join(err, d.Close()); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -192,7 +192,7 @@ func TestSyncSkipsInaccessibleDirectories(t *testing.T) {
 	}
 }
 
-// forbidden denies access to its subdirectories while now is set.
+// forbidden denies access to its subdirectories while its field "now" is true.
 type forbidden struct {
 	disk.Dir
 	now bool
@@ -207,7 +207,7 @@ func (s *forbidden) Sub(name string, create bool) (disk.Dir, error) {
 	return s.Dir.Sub(name, create)
 }
 
-// removing calls the function before at the start of each RenameNew.
+// removing calls the function in its field "before" at the start of each RenameNew.
 type removing struct {
 	disk.Dir
 	before func()

@@ -38,6 +38,7 @@ func futimens(fd int, mtime time.Time) error {
 }
 
 // sysUtimensatTime64 is the number of utimensat_time64, which x/sys defines only for 32-bit
-// architectures. It is at the same distance from pidfd_send_signal on all of them, because system
-// calls from 403 up share one numbering.
+// architectures. This file must compile everywhere, so the number is derived from that of
+// pidfd_send_signal. System calls from 403 up have the same numbers on all architectures, apart
+// from a fixed offset: utimensat_time64 is 412 and pidfd_send_signal is 424.
 const sysUtimensatTime64 = unix.SYS_PIDFD_SEND_SIGNAL - 424 + 412

@@ -58,7 +58,7 @@ type Disk struct {
 	undo     []*undoStep           // not durable yet, oldest first
 	inodes   map[uint64]*faultNode // files created through the Disk
 	limboed  int
-	hidden   map[uint64]uint64 // names in limbo by inode, which Stat does not count
+	hidden   map[uint64]uint64 // links in limbo per inode; Stat leaves them out of Links
 }
 
 // faultNode is the simulated durability state of a file.
@@ -102,8 +102,8 @@ func (d *Disk) FailWhen(f func(Op) error) {
 	d.fail = f
 }
 
-// FailAt fails the n-th change from now with err. The optional more is the number of following
-// changes that fail too.
+// FailAt fails the n-th change from now with err. An optional third argument gives the number of
+// following changes that fail too.
 func (d *Disk) FailAt(n int, err error, more ...int) {
 	last := n
 	for _, m := range more {
@@ -296,7 +296,7 @@ func (d *Disk) adjustLinksLocked(st disk.Stat) disk.Stat {
 	return st
 }
 
-// finish ends steps that have become durable.
+// finish calls the done function of each step, once the steps have become durable.
 func finish(steps []*undoStep) {
 	for _, s := range steps {
 		if s.done != nil {
@@ -305,7 +305,8 @@ func finish(steps []*undoStep) {
 	}
 }
 
-// moveBack renames to back to from if it is still the file with that inode.
+// moveBack undoes a rename from the path "from" to the path "to", and reports whether it did. It
+// does nothing if "to" no longer has the inode ino, or if "from" exists again.
 func moveBack(to, from string, ino uint64) bool {
 	fi, err := os.Lstat(to)
 	if err != nil || inodeOf(fi) != ino {
