@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownedByRoot reports whether root owns a file. Root grants access to such a file through its
-// group.
+// ownedByRoot reports whether root owns a file. hasPrivateMode allows group access to such a file,
+// because that is how root shares a secret with a service's user.
 func ownedByRoot(info fs.FileInfo) bool {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	return ok && owner.Uid == 0

@@ -11,5 +11,6 @@ func checkWritable(string) error { return nil }
 // ownerOf returns -1: files have no numeric owner.
 func ownerOf(string) (uid, gid int) { return -1, -1 }
 
-// checkReadable returns nil: Load has read the file as the only user that can be tested.
+// checkReadable returns nil: on Windows only the current user can be tested, and Load has already
+// read the file as that user.
 func checkReadable(string) error { return nil }

@@ -60,7 +60,8 @@ func (c Config) Advertised(address string) string {
 	return host
 }
 
-// Reach returns the address that other nodes use to reach a collector.
+// Reach returns the host that other nodes use to reach a collector: its listen address or, if it
+// listens on every interface, Advertise or else 127.0.0.1.
 func (c Config) Reach(col Collector) string {
 	switch {
 	case !isEveryInterface(col.Address):

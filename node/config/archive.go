@@ -7,7 +7,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// checkArchives rejects archives on network or FUSE file systems that cannot hold them.
+// checkArchives rejects an archive on a network or FUSE file system that is unsuitable according to
+// outbox.CheckArchive. That test creates and removes a hidden file in the archive.
 func (c Config) checkArchives(ps *Problems) {
 	for _, u := range c.directories() {
 		if u.role != roleArchive {

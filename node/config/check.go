@@ -15,7 +15,7 @@ const (
 )
 
 // check validates the settings, individually and against each other. It inspects directories but
-// changes nothing.
+// changes nothing, apart from the temporary file of checkArchives.
 func (c Config) check() Problems {
 	ps := &Problems{}
 	c.checkNode(ps)

@@ -52,8 +52,8 @@ func (r *reader) clusterNames(to *[]fsm.ClusterName) decodeFunc {
 	}
 }
 
-// cluster reads a cluster's mode, routing key and fail-over time, and the additional fields in
-// more. It reports whether n is a mapping.
+// cluster reads a cluster's mode, routing key and fail-over time, and any additional fields that
+// the caller passes. It reports whether n is a mapping.
 func (r *reader) cluster(c *fsm.Cluster, n ast.Node, path string, more ...field) bool {
 	keyed := false
 	isMapping := r.mapping(n, path, append([]field{

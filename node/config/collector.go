@@ -97,8 +97,9 @@ func (c *Config) completeCollectors() {
 	}
 }
 
-// staticEntry finds a collector in the table. For a collector without an id, exactly one entry of its
-// cluster must match its address and port, not counting the entries in named.
+// staticEntry finds a collector in the table. For a collector without an id, exactly one entry of
+// its cluster must match its address and port, not counting entries that other collectors already
+// use. The map "named" holds the ids of those entries.
 func (c *Config) staticEntry(col Collector, named map[fsm.CollectorID]bool) (found fsm.Collector, ok bool) {
 	if col.ID != "" {
 		return c.Table.Collector(col.ID)

@@ -54,8 +54,9 @@ type Config struct {
 	Uploaders []Uploader
 	// Collectors are the inboxes, in the order of the file.
 	Collectors []Collector
-	// Clusters are created without collectors, in the order of the file, if the network lacks them.
-	// Existing clusters are not changed.
+	// Clusters lists the clusters of the clusters section, in the order of the file. The node
+	// creates each of them, without collectors, if the network lacks it. Existing clusters are not
+	// changed.
 	Clusters []fsm.Cluster
 	// Tests state where files with given names should be routed. RunTests checks them.
 	Tests []RouteTest

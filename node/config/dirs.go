@@ -145,8 +145,9 @@ func checkInboxFileSystem(ps *Problems, u directory) {
 	}
 }
 
-// checkExists rejects a path that is not a directory. A known directory may be unavailable: its
-// file system may not be mounted yet, and the node waits for it.
+// checkExists rejects a path that is not a directory. known says that the node has opened the
+// directory before. Such a directory may be missing without an error: its file system may not be
+// mounted yet, and the node waits for it.
 func checkExists(ps *Problems, u directory, known bool) {
 	info, err := os.Stat(u.path)
 	switch {

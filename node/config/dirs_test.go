@@ -173,7 +173,8 @@ func TestDataDirNeedNotExistAndIsNotCreated(t *testing.T) {
 	checkOneProblem(t, dir, "data_dir: static.yaml\n", "is not a directory; use the path of a directory")
 }
 
-// Every stat allocates, so the allocations show whether directories are read once or once per pair.
+// The checks compare every pair of directories, but must stat each directory only once. Every stat
+// allocates, so the test counts allocations.
 func TestDirectoriesAreReadOnceEach(t *testing.T) {
 	allocations := func(collectors int) float64 {
 		dir := t.TempDir()

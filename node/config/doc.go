@@ -8,5 +8,6 @@
 // validation: network.go, uploader.go, collector.go, clusters.go, and routetests.go for the tests
 // section. config.go has the top-level settings, and static.go reads the table of a static network.
 //
-// The package starts no part of a node and writes no files.
+// The package starts no part of a node and writes no files, apart from a temporary file with which
+// it tests an archive on a network or FUSE file system.
 package config

@@ -122,8 +122,9 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 // variable counts as unset.
 //
 // The error has type [Problems] and lists all problems. The Config is unusable after an error. Load
-// reads files and inspects directories, but does not create, open for writing or change anything. A
-// reload calls [Config.Again] and applies the result of [InForce].
+// reads files and inspects directories, but changes nothing, except that it tests an archive on a
+// network or FUSE file system by creating and removing a hidden file. A reload calls [Config.Again]
+// and applies the result of [InForce].
 func Load(path string, env func(string) string, flags Overrides) (Config, error) {
 	if path == "" {
 		path = env("BUCKET_RELAY_CONFIG")

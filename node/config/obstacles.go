@@ -15,8 +15,10 @@ func (c Config) Obstacles(ctx context.Context, running func() bool) Problems {
 
 // ObstaclesFor returns what would keep a node with this configuration from working on this machine
 // now: missing directories, files that the account may not use, and unavailable addresses. A nil
-// account is the caller's own. If an address is in use, running is called to ask whether the node
-// itself has it. ObstaclesFor changes nothing, but binds each port for a moment.
+// account is the caller's own. If an address is unavailable, ObstaclesFor calls the function
+// "running" to ask whether the node is already running. If so, the node presumably holds its own
+// ports, and no address is reported. ObstaclesFor changes nothing, but binds each port for a
+// moment.
 func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func() bool) Problems {
 	ps := &Problems{}
 	if account == nil {

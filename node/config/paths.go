@@ -38,7 +38,8 @@ func absolute(base, path string) string {
 
 // path is like absolute, but expands a leading ~ or $HOME to the home directory. Any other shell
 // syntax is an error, because the literal path is unlikely to be intended. A path that exists as
-// written is used literally, because earlier versions expanded nothing.
+// written is used literally, because version 0.2.0 expanded nothing and may have created such a
+// directory.
 func (c *Config) path(base, path string) (string, error) {
 	literal := absolute(base, path)
 	if !shellSyntax.MatchString(path) {
@@ -78,8 +79,8 @@ func (f fileReader) setPath(to *string, n ast.Node, path, text string) {
 	*to = full
 }
 
-// pathWarnings warns about directories that are literally named ~ or $HOME, which earlier versions
-// could create.
+// pathWarnings warns about directories that are literally named ~ or $HOME, which version 0.2.0
+// could create because it did not expand paths.
 func (c Config) pathWarnings(ps *Problems) {
 	for _, u := range c.directories() {
 		for part := range strings.SplitSeq(filepath.ToSlash(u.path), "/") {

@@ -25,7 +25,8 @@ func TestPathsExpandHomeAndRejectOtherShellSyntax(t *testing.T) {
 		{"$HOME/data", "$HOME/out", filepath.Join(home, "data"), filepath.Join(home, "out")},
 		{"'${HOME}/data'", "${HOME}/out", filepath.Join(home, "data"), filepath.Join(home, "out")},
 		{"data~1", "$in", filepath.Join(dir, "data~1"), filepath.Join(dir, "$in")},
-		{"~/old", "out", filepath.Join(dir, "~", "old"), filepath.Join(dir, "out")}, // created by an earlier version
+		// created by version 0.2.0
+		{"~/old", "out", filepath.Join(dir, "~", "old"), filepath.Join(dir, "out")},
 	} {
 		c, err := load(tc[0], tc[1])
 		if err != nil {

@@ -72,8 +72,8 @@ func (ps *Problems) add(at position, remedy, format string, args ...any) {
 	})
 }
 
-// sorted sorts the problems in place. The file named first comes first, then other files, and then
-// flags and environment variables, which have no lines.
+// sorted sorts the problems in place. The problems of the file given as the argument come first,
+// then those of other files, and then flags and environment variables, which have no lines.
 func (ps Problems) sorted(first string) Problems {
 	rank := func(p Problem) int {
 		switch {

@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// InForce returns the effective configuration after a reload. Reloadable settings come from next,
-// and all others keep their values from running.
+// InForce returns the effective configuration after a reload. Reloadable settings come from the
+// newly loaded configuration (next), and all others keep their values from the current one
+// (running).
 func InForce(running, next Config) Config {
 	c := next
 	c.Name, c.DataDir, c.Advertise, c.HTTPNames = running.Name, running.DataDir, running.Advertise, running.HTTPNames

@@ -83,7 +83,9 @@ func RunTests(c Config) Problems {
 		got, want := r.clusters(), sortedNames(test.Want)
 		renamedIn := explainComplete(c.Table, c.Uploaders[u], routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})
 		if slices.Equal(got, want) || slices.Equal(renamedIn.clusters(), want) {
-			continue // both results are valid for a name that suggests an unfinished upload
+			// A file whose name suggests an unfinished upload waits if it was written in place, and
+			// is sent if it was renamed into the outbox. A test may expect either.
+			continue
 		}
 		reason := cmp.Or(r.Rule, "no rule")
 		if r.Reason != "" {

@@ -23,8 +23,8 @@ func (s Secret) GoString() string { return "secret" }
 // MarshalText hides the text from JSON and from logs.
 func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 
-// readSecret reads the secret file that the setting key names. It rejects a file that other users
-// can read. remedy is the advice for a missing file.
+// readSecret reads the secret file at path. key is the name of the setting, for messages. It
+// rejects a file that other users can read. remedy is the advice for a missing file.
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
 	if err == nil && !hasPrivateMode(path, info) {
@@ -40,7 +40,8 @@ func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems)
 	return decodeBOM(text), ps
 }
 
-// remedyRead returns the remedy for a permission error, or otherwise for any other read error.
+// remedyRead returns advice on access rights if err is a permission error, and fallback for any
+// other read error.
 func remedyRead(err error, fallback string) string {
 	if errors.Is(err, fs.ErrPermission) {
 		return "give the node's user access to the file and its parent directories, or use a copy that this user owns"

@@ -38,9 +38,10 @@ type Uploader struct {
 	// Ignore matches the paths of files and directories that the node neither sends nor
 	// reports; nil matches none. See intake.Ignores.
 	Ignore *regexp.Regexp
-	// FinalNames matches final names that look like unfinished uploads (see
-	// spool.IncompleteSuffix). Other files with such names wait to be renamed if they were written
-	// in place. The default, nil, matches none. A reload may replace it.
+	// FinalNames matches the names of files that are complete although their suffix suggests an
+	// unfinished upload (see spool.IncompleteSuffix). Any other file with such a suffix waits to be
+	// renamed if it was written in place, that is, directly in the outbox. The default, nil,
+	// matches none. A reload may replace it.
 	FinalNames *regexp.Regexp
 	// Nexthop holds the routing rules. A reload may replace it.
 	Nexthop routing.Rules
@@ -73,8 +74,9 @@ type Uploader struct {
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.
 const minRate = 1000
 
-// SettleUnseen returns how long a file must be unchanged when the node cannot see its writers.
-// An operator who changes Settle chooses this time too.
+// SettleUnseen returns how long a file must be unchanged when the node cannot see its writers. That
+// is intake.DefaultSettleUnseen while Settle has its default value. Otherwise it is Settle, but at
+// least minSettleUnseen.
 func (u Uploader) SettleUnseen() time.Duration {
 	if u.Settle == defaultSettle {
 		return intake.DefaultSettleUnseen
@@ -84,12 +86,14 @@ func (u Uploader) SettleUnseen() time.Duration {
 
 const (
 	defaultSettle = time.Second
-	// minSettleUnseen keeps a short settle, chosen for closed files, from truncating the files of
-	// writers that the node cannot see.
+	// minSettleUnseen is the lower bound of SettleUnseen. An operator may choose a short settle
+	// time for files that are known to be closed. If that time also applied when the node cannot
+	// see the writers, a file would be sent incomplete whenever its writer paused.
 	minSettleUnseen = 10 * time.Second
 )
 
-// minKeep is the interval between two scans of an archive.
+// minKeep is the smallest Keep. An archive is scanned for expired files at this interval, so a
+// shorter time could not be honored.
 const minKeep = time.Hour
 
 func defaultUploader() Uploader {
