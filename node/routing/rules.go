@@ -140,7 +140,8 @@ func (r Rules) Clusters() []fsm.ClusterName {
 
 // Urgent returns a function that reports whether files of a name have high priority, or nil if none
 // has. Priority depends only on the name, so a queue can determine it from a directory listing. An
-// expression may depend on the size and therefore cannot set it.
+// expression may depend on the file's size, which a listing lacks, so an expression cannot set a
+// priority.
 func (r Rules) Urgent() func(name string) bool {
 	list := r.list
 	for len(list) > 0 && !list[len(list)-1].urgent {

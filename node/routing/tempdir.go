@@ -13,8 +13,10 @@ const hadoopTempDir = "_temporary"
 // TempDir returns the first directory in a file's path that has a temporary name, or "". The
 // file waits until that directory is renamed.
 //
-// A directory is exempt if final matches its path, with or without a trailing slash. A file
-// that does not pass filter is exempt, because it stays anyway. Both patterns may be nil.
+// The arguments filter and final are the outbox's settings filter and final_names, and may be nil.
+// A directory does not count as temporary if final_names matches its path, with or without a
+// trailing slash. For a file that the filter excludes, TempDir returns "", because that file stays
+// in the outbox anyway.
 func TempDir(name string, filter, final *regexp.Regexp) string {
 	for i := range len(name) {
 		if name[i] != '/' {
