@@ -32,8 +32,8 @@ type formerRecord struct {
 	Empty bool `json:"empty,omitempty"`
 }
 
-// addFormer adds an entry under its path, or under its path and id if another directory has that
-// path.
+// addFormer adds the record p to entries, with path as the map key. If the record of another
+// directory already has that map key, it uses "<path>#<id>" instead.
 func addFormer(entries map[string]formerRecord, path string, p formerRecord) {
 	if other, taken := entries[path]; taken && other.ID != p.ID {
 		p.Path, path = path, path+"#"+p.ID
@@ -41,8 +41,8 @@ func addFormer(entries map[string]formerRecord, path string, p formerRecord) {
 	entries[path] = p
 }
 
-// setFormerErr records why a former outbox could not be opened. A nil err removes it from the waiting
-// list.
+// setFormerErr records why a former outbox could not be opened. A nil err removes the former outbox
+// from o.waiting.
 func (o *Outboxes) setFormerErr(path string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,7 +157,8 @@ func (o *Outboxes) checkFormer(r *role) {
 	}
 }
 
-// isDrained reports whether an outbox holds only files that are meant to stay.
+// isDrained reports whether an outbox has nothing left to send: it holds no files except those that
+// the configuration leaves there on purpose (see intendedReasons).
 func (r *role) isDrained() bool {
 	quiet := r.outbox.IsUpToDate() // must precede reading the counts
 	sending := inFlight(r.uploader.Status())

@@ -72,7 +72,8 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 }
 
 // pauseIssues reports an outbox that is paused as a whole, even if it has no files. The issue has
-// the same cause as its queues' issues.
+// the same Cause as the issues of the outbox's paused queues, so the log has one line for all of
+// them.
 func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
 	for _, p := range o.pauses.all() {
 		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {
@@ -125,8 +126,8 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 }
 
 // tokenRemedy returns the remedy for a collector whose node's token is rejected, or "" if the table
-// does not list the collector. It names every cluster that the node collects for, because a new token
-// replaces all scopes.
+// does not list the collector. The suggested command names every cluster that the node collects
+// for, because the new token replaces the old one and so needs all of its scopes.
 func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 	failing, listed := table.Collector(id)
 	if !listed {
@@ -158,8 +159,9 @@ func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Co
 	return c
 }
 
-// explainMissingTable corrects the condition of files whose cluster is unknown only because the node
-// has no table yet. cause is empty if it has one.
+// explainMissingTable corrects the condition of files whose cluster is unknown only because the
+// node has no table yet. cause says why the node has no table, and is empty if the node has a
+// table.
 func explainMissingTable(all []Unclaimed, cause string) {
 	for i := range all {
 		if c := &all[i].Condition; cause != "" && delivery.IsUnknownCluster(c.Reason) {
@@ -169,7 +171,8 @@ func explainMissingTable(all []Unclaimed, cause string) {
 	}
 }
 
-// writingTime is how long a file may rest unfinished before it counts as waiting.
+// writingTime is how long an unfinished file may stay unchanged before its status changes from ok
+// to waiting.
 const writingTime = time.Minute
 
 // intendedReasons are the reasons of files that the configuration leaves in the outbox on purpose.

@@ -114,7 +114,9 @@ func (r *role) path() string {
 // responds updates the free space of an outbox and reports whether its disk responded in time.
 func (r *role) responds() bool {
 	return r.check.Run(volume.CheckWait, func() {
-		_ = r.monitor.Run(func() error { // the caller repeats CheckLocation and handles the error
+		// This call only tests whether the disk responds. The caller calls CheckLocation again and
+		// handles its error.
+		_ = r.monitor.Run(func() error {
 			r.sampleSpace()
 			return r.outbox.CheckLocation()
 		})

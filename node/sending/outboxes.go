@@ -57,10 +57,12 @@ type Config struct {
 }
 
 // Outboxes holds the configured outboxes and the former outboxes that are not empty yet. Each open
-// one has a role that drains it. Safe for concurrent use.
+// outbox is represented by a value of type role, whose uploader sends its files. Safe for
+// concurrent use.
 //
-// The lock order is changing, routing, mu. Only changing is held while an outbox is opened or closed,
-// so a hung disk cannot block a status report.
+// The mutexes are locked in the order o.changing, o.routing, o.mu. Only o.changing is held while an
+// outbox is opened or closed. A status report does not need that mutex, so a hung disk cannot block
+// the report.
 type Outboxes struct {
 	life    context.Context // ends when the node closes
 	log     *slog.Logger
@@ -88,8 +90,8 @@ type Outboxes struct {
 	waitingErr map[string]error          // why each of them could not be opened
 }
 
-// New loads the saved state from the data directory. It opens no outbox. life must end when the node
-// begins to close.
+// New loads the saved state from the data directory. It opens no outbox. The context "life" must
+// end when the node begins to close.
 func New(life context.Context, cfg Config) (*Outboxes, error) {
 	saved, err := datadir.OpenIndex[formerRecord](filepath.Join(cfg.DataDir, datadir.FormersFile), "outboxes")
 	if err != nil {
@@ -128,7 +130,8 @@ func (o *Outboxes) Start(ctx context.Context) error {
 }
 
 // Close closes all outboxes concurrently. Requests in flight may finish until ctx ends. An outbox
-// whose disk hangs results in volume.ErrStalled. The loops, Check and Reload must have returned.
+// whose disk hangs results in volume.ErrStalled. Before the call, RouteLoop, PauseLoop, SweepLoop,
+// Check and Reload must have returned.
 func (o *Outboxes) Close(ctx context.Context) error {
 	err := o.closePending(ctx)
 	<-o.rescans.Stop().Done()

@@ -64,7 +64,8 @@ func mustStart(t *testing.T) (*Outboxes, *role) {
 	return o, o.all()[0]
 }
 
-// New directories would make the recursive removal of a large outbox fail.
+// While another program removes a large outbox recursively, the node must not recreate the outbox's
+// directories, or the removal would fail.
 func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
 	t.Parallel()
 	o, r := mustStart(t)

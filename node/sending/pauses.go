@@ -22,7 +22,7 @@ type pauses struct {
 	log     *slog.Logger
 	saved   *datadir.Index[httpapi.Pause] // by pauseKey
 	changed chan struct{}                 // capacity 1
-	mu      sync.Mutex                    // serializes updates of noted
+	mu      sync.Mutex                    // serializes updates of saved
 }
 
 func openPauses(dir string, log *slog.Logger) (*pauses, error) {
@@ -150,7 +150,7 @@ func (p *pauses) rename(names map[string]string) error {
 	return p.saved.Replace(next)
 }
 
-// PauseLoop applies the end of each pause until the node closes.
+// PauseLoop resumes delivery whenever a pause expires. It runs until the node closes.
 func (o *Outboxes) PauseLoop() { o.pauses.loop(o.life.Done(), o.route) }
 
 // Pauses returns the active pauses, sorted by kind and name.

@@ -35,7 +35,7 @@ type outboxAttempt struct {
 // It returns the errors of the outboxes that stay pending. The caller holds o.changing.
 func (o *Outboxes) openPending(timeout time.Duration) error {
 	for path, p := range o.allPending() {
-		_ = o.collect(path, p) // the next attempt decides
+		_ = o.collect(path, p) // if it failed, the new attempt below reports the error
 	}
 	var paths []string
 	for _, c := range o.Configuration() {
@@ -158,8 +158,10 @@ func outboxDirs(c config.Uploader) string {
 	return strings.TrimSuffix(c.Spool+" or "+c.Archive, " or ")
 }
 
-// recordMounts records the file systems of an outbox that has just been opened. A former outbox may be
-// opened in a bare mount point, and must not replace the record of the missing file system.
+// recordMounts records the file systems of an outbox that has just been opened. It records nothing
+// if a file system that was recorded earlier is not mounted. A former outbox may be opened in the
+// directory underneath such a mount point, and recording that directory would overwrite the record
+// of the missing file system.
 func (o *Outboxes) recordMounts(r *role) {
 	if o.checkMounts(r.cfg) != nil {
 		return

@@ -20,7 +20,8 @@ type Reloaded struct {
 // Reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
 // changed settings is closed and reopened. A new outbox that cannot be opened stays pending.
 //
-// between is called after all removed or changed outboxes are closed and before any is opened.
+// Reload calls the function "between" after all removed or changed outboxes are closed and before
+// any is opened.
 func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded) {
 	o.changing.Lock()
 	defer o.changing.Unlock()

@@ -32,8 +32,8 @@ func (o *Outboxes) signal() {
 }
 
 // Check detects outboxes whose directories were replaced, and switches to the new directories. It
-// also opens pending and former outboxes and samples free space. A hung outbox delays it once, by
-// volume.CheckWait.
+// also opens pending and former outboxes and samples free space. An outbox whose disk hangs delays
+// only the first call that finds it hung, by volume.CheckWait.
 func (o *Outboxes) Check() {
 	o.changing.Lock()
 	defer o.changing.Unlock()
@@ -70,7 +70,8 @@ func (o *Outboxes) checkOne(r *role) {
 	}
 	switch {
 	case !r.removed.IsZero() && time.Since(r.removed) < removeTime && r.outbox.IsAt(r.cfg.Spool):
-		// Recreating directories now would make the removal fail.
+		// Another program may still be removing the outbox recursively. Recreating the outbox's
+		// directories now would make that removal fail.
 	case errors.Is(err, outbox.ErrMoved):
 		if next := o.openInPlace(r, err); next != nil {
 			o.replace(r, next, o.formerRole(r.cfg, r))
@@ -121,8 +122,8 @@ func (o *Outboxes) closeSoon(r *role) error {
 	return r.Close(ctx)
 }
 
-// replace swaps the role old for replacement, and adds former, which drains the previous directory.
-// Both replacement and former may be nil.
+// replace removes the role "old" from o.roles. If replacement is not nil, it takes that position.
+// If former is not nil, it is appended; it is the role that drains the outbox's previous directory.
 func (o *Outboxes) replace(old, replacement, former *role) {
 	o.locked(func() {
 		roles := slices.Clone(o.roles)

@@ -8,7 +8,8 @@ import (
 )
 
 // RouteLoop gives the uploaders every new table until the node closes. It also ends their backoffs
-// when the network may work again.
+// after a reload and when a client node reaches a server again, because the cause of the failures
+// may then be gone.
 func (o *Outboxes) RouteLoop() {
 	resumed := o.network.Resumed()
 	for {

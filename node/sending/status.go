@@ -153,8 +153,8 @@ func unclaimed(byReason map[string]intake.Count, rejected bool) (all []Unclaimed
 	return all
 }
 
-// nameCache holds the names of the known nodes. An uploader needs them while it holds its lock, when
-// it must not call the network. Statuses refreshes the cache.
+// nameCache holds the names of the known nodes. An uploader needs the names while it holds its own
+// lock, and must not call into package network at that time. Statuses refreshes the cache.
 type nameCache struct {
 	load func() map[string]string
 	byID atomic.Pointer[map[string]string]

@@ -12,8 +12,8 @@ import (
 const (
 	// sweepInterval is the interval between sweeps of the archives.
 	sweepInterval = time.Hour
-	// sweepDelay is the delay after a failed sweep, and after the start, when the clock may still be
-	// wrong.
+	// sweepDelay is the delay after a failed sweep, and before the first sweep. Right after a boot
+	// the clock may still be wrong, and files could then seem expired.
 	sweepDelay = 10 * time.Minute
 )
 
