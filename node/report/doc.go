@@ -5,5 +5,6 @@
 // the node's own [State]. One list of issues determines every status, so the outputs cannot
 // contradict each other. No method of a Reporter waits for a disk.
 //
-// wire.go is the only file that builds the released JSON shapes of spools and queues.
+// wire.go is the only file that builds the admin API's JSON objects for spools and queues, whose
+// fields must stay compatible.
 package report

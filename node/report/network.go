@@ -58,8 +58,8 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 	return append(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), issue)
 }
 
-// registrationIssue describes a collector that is not registered. connected reports that the node's
-// network works, so that other nodes are not the cause.
+// registrationIssue describes a collector that is not registered. The argument "connected" is true
+// if the node's network works. In that case the cause cannot be that other nodes are unreachable.
 func (r *Reporter) registrationIssue(reg network.Registration, connected bool) health.Issue {
 	collector := "collector " + string(reg.ID)
 	reason := collector + ": " + reg.Why

@@ -66,7 +66,8 @@ func New(cfg Config) *Reporter {
 	return &Reporter{cfg: cfg, node: health.Subject{Kind: health.KindNode, Name: cfg.Name}, log: health.NewLog(cfg.Logger)}
 }
 
-// LogLoop logs the node's issues until ctx ends. Its polls also detect hung disks.
+// LogLoop logs the node's issues until ctx ends. It polls the status of every spool, and a spool
+// relies on those periodic calls to detect a hung disk.
 func (r *Reporter) LogLoop(ctx context.Context) {
 	r.log.Loop(ctx, func() []health.Issue {
 		_, issues := r.status()

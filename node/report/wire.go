@@ -87,7 +87,8 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 	return queues
 }
 
-// poolsOf returns the pools that hold files, which belong to no target.
+// poolsOf returns the pools that hold files. A pool is a queue whose files may go to any collector
+// of a cluster, so targetsOf, which lists collectors, does not cover it.
 func poolsOf(s sending.Status) []httpapi.Queue {
 	if pools := slices.DeleteFunc(queuesOf(s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
 		return pools
