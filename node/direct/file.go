@@ -16,8 +16,8 @@ import (
 // errChanged is the error for a file that is still being written.
 var errChanged = errors.New("the file changed while it was being sent; send it again when it is complete")
 
-// file is an open file that is being sent. It is immutable after openFile, so all copies may use it
-// concurrently.
+// file is an open file that is being sent. It is immutable after openFile, so the transmissions to
+// several collectors may use it concurrently.
 type file struct {
 	*os.File
 	stat   fs.FileInfo // taken before the file was opened

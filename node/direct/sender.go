@@ -195,7 +195,8 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	return r
 }
 
-// linkTo returns the link to a collector. All files share it, and so share what it has learned.
+// linkTo returns the link to a collector. All files share the link, so it has to learn the
+// collector's capabilities only once.
 func (s *Sender) linkTo(c fsm.Collector) link.Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,8 +234,9 @@ func (s *Sender) refreshLocked(ctx context.Context) error {
 	return nil
 }
 
-// recipients selects the collectors for the n-th file of a call, as an uploader does. For each
-// copy, it returns at least one candidate, in order of preference.
+// recipients selects the collectors for the n-th file of a call, as an uploader does. The result
+// has one list for each copy of the file: a list per collector in mode all, and a single list
+// otherwise. Each list has at least one candidate collector, in order of preference.
 func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Collector, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

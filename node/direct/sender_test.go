@@ -156,7 +156,8 @@ func TestProgressRestartsTheTimeout(t *testing.T) {
 	})
 }
 
-// Each attempt reads the whole file into the socket buffer, but the collector keeps more each time.
+// Each attempt reads the whole file into the socket buffer, so the read offset shows no progress.
+// The collector stores more of the file each time, so each attempt resumes at a later offset.
 func TestResumingFurtherCountsAsProgress(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a")
 	if err := os.WriteFile(path, make([]byte, 100), 0o600); err != nil {

@@ -26,7 +26,8 @@ const fillTime = time.Second
 // errInterrupted is a file's error when the context ends.
 var errInterrupted = errors.New("interrupted before the collector acknowledged the file")
 
-// attemptError words a failed attempt for a user, to whom the caller names the collector.
+// attemptError describes a failed attempt to a user. Its text omits the collector, because the
+// caller prints the collector's name beside it.
 type attemptError struct{ err *link.Error }
 
 // Error returns the cause of the failure.
@@ -113,8 +114,10 @@ func (c *transmission) switchTo(next int) {
 	}
 }
 
-// ReadAt reads the file for the current attempt. On a slow link, socket buffers may hold the rest of
-// the file, so that only the offset at which an attempt resumes shows the progress of earlier ones.
+// ReadAt reads the file for the current attempt. It also records the offset at which the attempt
+// resumes. On a slow link, every attempt may read the whole rest of the file into socket buffers,
+// so the bytes read do not show progress. A higher resume offset does: the collector has stored
+// more.
 func (c *transmission) ReadAt(p []byte, offset int64) (int, error) {
 	if !c.reading && offset > c.kept {
 		c.kept, c.advanced = offset, true
@@ -162,9 +165,10 @@ func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 // recordFailure records a failure. It returns how long delivery has been failing and the index of the next
 // collector to try.
 //
-// The duration starts at the latest time at which a collector that this file tried began to fail.
-// The Sender keeps these times across files. If all collectors are down, the first file therefore
-// uses up the timeout, and each later file makes only one attempt per collector.
+// The Sender records, across all files, when each collector began to fail. The duration is measured
+// from the most recent of those times among the collectors that this file has tried. If all
+// collectors are down, the first file therefore uses up the timeout, and each later file makes only
+// one attempt per collector.
 //
 // A file in doubt stays with its collector, because only that collector knows the outcome. After
 // the cluster's failover_after, the file goes to another collector, flagged as a possible duplicate.
