@@ -1,4 +1,4 @@
-// Package link defines the way from a sender to one collector.
+// Package link defines the interface through which a sender delivers files to one collector.
 //
 // A [Link] sends [Offer] values to the collector at one [Endpoint] and learns the collector's
 // [Capabilities] as it goes. A file that gets no receipt gets an [Error], whose [Outcome] says

@@ -110,7 +110,8 @@ func (e *Error) Error() string {
 }
 
 // Cause returns why the attempt failed, for a message that already names the collector: for example
-// "no response for 5s". Only a response ends in its code, by which an operator selects dead letters.
+// "no response for 5s". If the collector responded, the text includes the error code, because an
+// operator selects dead letters by that code.
 func (e *Error) Cause() string {
 	detail := e.Detail
 	if len(detail) > 1 && 'A' <= detail[0] && detail[0] <= 'Z' && (detail[1] == ' ' || detail[1] >= 'a') {
@@ -174,7 +175,8 @@ func (e *Error) FileSpecific() bool {
 	return e.Outcome == Permanent || e.Outcome == Settled
 }
 
-// Unavailable reports whether the collector is unreachable or not ready. It may return at any time.
+// Unavailable reports whether the collector is unreachable or not ready. Such a collector may
+// become available again at any time.
 func (e *Error) Unavailable() bool {
 	const serviceUnavailable = 503
 	return e.Code == CodeUnreachable || e.Status == serviceUnavailable

@@ -54,7 +54,9 @@ type Endpoint struct {
 const NoNode = "-"
 
 // EndpointOf returns the endpoint of a collector in a network's table. network is "" if the network
-// is static or unknown. An external collector may belong to another network and have other ids there.
+// is static or unknown. For an external collector, which no member runs, the endpoint has no
+// network id or collector id, because that collector may belong to another network and have other
+// ids there.
 func EndpointOf(network string, c fsm.Collector) Endpoint {
 	e := Endpoint{Address: c.HostPort()}
 	if c.External {
@@ -99,9 +101,10 @@ type Offer struct {
 	// attempt. It is ignored for a collector that cannot resume.
 	Resume bool
 	Body   io.ReaderAt
-	// Unchanged, if not nil, means that Digest is unknown. The link then computes the digest while
-	// it sends, so that the file is read only once, and calls Unchanged after the last byte. An
-	// error prevents the collector from publishing the file, and Send returns it with [CodeSource].
-	// Unchanged requires a file of more than 64 KiB and cannot be combined with Resume.
+	// Unchanged returns an error if the file has changed since it was opened. Set it only if Digest
+	// is unknown. The link then computes the digest while it sends, so that the file is read only
+	// once, and calls Unchanged after the last byte. An error prevents the collector from
+	// publishing the file, and Send returns it with [CodeSource]. Unchanged requires a file of more
+	// than 64 KiB and cannot be combined with Resume.
 	Unchanged func() error
 }

@@ -19,18 +19,22 @@ const (
 	// minBurst keeps a low rate from being sent in packets that are mostly headers.
 	minBurst = 1 << 10
 	// ratePerRequest is the share of the rate that each request should get, in bytes per second.
-	// Collectors abort requests that are too slow, and thirty requests may share the rate.
+	// Collectors abort requests that are too slow, so MaxRequests uses this value to keep a low
+	// rate from being divided among too many requests (max_conn allows 30 by default).
 	ratePerRequest = 512 << 10
 	// minRequests lets a small file and an urgent file overtake a large one at any rate.
 	minRequests = 3
 
-	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly. Older
-	// collectors require 16 KiB/s.
+	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly.
+	// Collectors of version 0.3.0 and earlier require 16 KiB/s.
 	codeTooSlow = "too-slow"
-	// savedBytes is how much a request to such a collector saves up before it starts. The collector
-	// keeps an aborted upload of this size, so that the next request resumes it.
+	// savedBytes is the most that a request saves up after such an abort. To save up means to wait,
+	// before the request starts, for the time that the bytes take at the limit, and then to send
+	// them at full speed. A collector keeps an aborted upload of this size, so the next request can
+	// resume it.
 	savedBytes = 1 << 20
-	// savingTime is how long a link saves up after an abort. The collector may be upgraded meanwhile.
+	// savingTime is how long after an abort the requests of a link keep saving up. The link then
+	// sends at a steady rate again, because the collector may have been upgraded.
 	savingTime = time.Hour
 )
 
@@ -53,7 +57,8 @@ func (r *RateLimit) Wrap(open Opener) Opener {
 	return func(to Endpoint) Link { return &limitedLink{Link: open(to), limit: r} }
 }
 
-// MaxRequests returns how many concurrent requests to one collector the rate supports, from 1 to most.
+// MaxRequests returns how many concurrent requests to one collector the rate supports. The result
+// is at least 1, and the argument is its upper bound.
 func (r *RateLimit) MaxRequests(most int) int {
 	return int(min(int64(most), max(minRequests, int64(r.limiter.Limit())/ratePerRequest)))
 }
@@ -81,8 +86,9 @@ type limitedLink struct {
 	abortedAt atomic.Pointer[time.Time] // when the collector last rejected the rate; nil if never
 }
 
-// Send implements Link. If the collector aborts a file because of the limit, Send continues with it
-// for as long as each request gets further. Such an abort is not a failure of the collector.
+// Send implements Link. If the collector aborts a file because of the limit, Send resumes the file
+// in a new request, for as long as each request reaches a later offset than the previous one. Such
+// an abort is not a failure of the collector.
 func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	var total, reached int64 // reached is the end of the last request that the collector can resume
 	for _, o := range offers {
@@ -121,8 +127,9 @@ type allowance struct {
 	end      atomic.Int64 // offset after the last read
 }
 
-// save waits for the time that n bytes take, up to savedBytes. If the context ends, the request fails
-// for that reason.
+// save waits until the limit allows n bytes, at most savedBytes, and credits them to the request.
+// It returns no error if the context ends, because the request that follows then fails with the
+// context's error.
 func (a *allowance) save(n int64) {
 	if n = min(n, savedBytes); a.limit.wait(a.ctx, n) == nil {
 		a.saved.Store(n)

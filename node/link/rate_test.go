@@ -62,8 +62,8 @@ func TestLowRateAllowsFewRequests(t *testing.T) {
 	}
 }
 
-// strictLink is an older collector: it aborts a body that delivers less than 160 KiB in 10 s, and
-// keeps the part of a file of 1 MiB or more.
+// strictLink behaves like a collector of version 0.3.0 or earlier: it aborts a body that delivers
+// less than 160 KiB in 10 s, and keeps the part of a file of 1 MiB or more.
 type strictLink struct {
 	Link
 	have int64
