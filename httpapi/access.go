@@ -16,7 +16,8 @@ type Dial func(ctx context.Context, address string) (net.Conn, error)
 type Access struct {
 	// Secure opens a mutually authenticated connection to the node at address, which is the
 	// host:port of a member or a result of [AddressOf]. It uses dial to open TCP connections. It
-	// returns ErrPlainOnly if the peer does not encrypt and is not exempt. Nil disables encryption.
+	// returns ErrPlainOnly if the peer does not encrypt and its address is not in the setting
+	// plain_from. Nil disables encryption.
 	Secure func(ctx context.Context, address string, dial Dial) (net.Conn, error)
 	// Token returns the token to send with each request to address, or "".
 	Token func(address string) string

@@ -106,7 +106,7 @@ type admin struct {
 	isOwnHost func(host string) bool
 	origin    *http.CrossOriginProtection
 	polls     atomic.Int64 // number of waiting long polls
-	shared    sharedTable  // their shared response
+	shared    sharedTable  // the response that those polls share
 
 	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }

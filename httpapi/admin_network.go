@@ -91,7 +91,7 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	}
 	reg := body.Registration
 	if reg.External && reg.Heartbeat == "" {
-		reg.Heartbeat = maxHeartbeat.String() // the caller promises no heartbeat
+		reg.Heartbeat = maxHeartbeat.String() // no heartbeats were announced, so allow the longest gap
 	}
 	if err := reg.check(); err != nil {
 		return err

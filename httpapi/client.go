@@ -14,14 +14,16 @@ import (
 
 const (
 	// The limits on a LAN for the TCP handshake and for unacknowledged data. Package dial lengthens
-	// them on a slow link. A node retries and has other peers, but a command gets only one attempt.
+	// them on a slow link. A node gets the shorter limits, because it can retry or use another
+	// peer. A command gets the longer ones, because it makes only one attempt.
 	peerDialTimeout, peerStall       = 3 * time.Second, 8 * time.Second
 	commandDialTimeout, commandStall = 10 * time.Second, 30 * time.Second
 	// responseTimeout is how long a node may process a request, in addition to any wait that the
 	// request specifies.
 	responseTimeout = 30 * time.Second
-	// distantWaitSlack is added to a wait if the node is distant. The response may then be retransmitted
-	// several times, or wait in the link's queue.
+	// distantWaitSlack is added to the timeout of a long poll if package dial has not measured the
+	// node as near. On such a link the response may be retransmitted several times, or wait in the
+	// link's queue.
 	distantWaitSlack = 20 * time.Second
 	// continueTimeout is how long a snapshot upload waits for 100 Continue. The node may have to find
 	// its leader first.
@@ -171,7 +173,8 @@ func post[T any](ctx context.Context, c *Client, path string, in any) (T, error)
 	return out, err
 }
 
-// change sends a request with the optional body in, and ignores the body of a successful response.
+// change sends a request, with the argument "in" as its JSON body unless that is nil, and ignores
+// the body of a successful response.
 func (c *Client) change(ctx context.Context, method, path string, in any) error {
 	return c.call(ctx, method, path, in, nil, 0)
 }

@@ -31,15 +31,15 @@ func (c *Client) RemoveDead(ctx context.Context, id string) error {
 	return c.change(ctx, http.MethodDelete, "/v1/dead/"+url.PathEscape(id), nil)
 }
 
-// ListDead returns up to limit dead letters (at most [MaxDeadPage]) that match f and follow the id
-// after. With limit 0 it only counts them. f.IDs must be nil. An older node lists only its first
-// thousand dead letters, and sets More if there are others.
+// ListDead returns up to limit dead letters (at most [MaxDeadPage]) that match f and whose ids sort
+// after the id in the argument "after". With limit 0 it only counts them. f.IDs must be nil. A node
+// of version 0.2.0 lists only its first thousand dead letters, and sets More if there are others.
 func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error) {
 	if f.IDs != nil {
 		return DeadList{}, problemf(ErrInvalid, "a list of dead letters cannot be filtered by ids")
 	}
 	list, err := get[DeadList](ctx, c, "/v1/dead?"+deadValues(f, after, limit).Encode())
-	if err == nil && list.Time.IsZero() { // an older node silently ignores the filter
+	if err == nil && list.Time.IsZero() { // version 0.2.0 silently ignores the filter
 		return f.page(list, after, limit), nil
 	}
 	return list, err
@@ -61,8 +61,8 @@ func deadValues(f DeadFilter, after string, limit int) url.Values {
 	return q
 }
 
-// RetryDeadAll requeues all dead letters that match f. It sends one request, or one per file to an
-// older node.
+// RetryDeadAll requeues all dead letters that match f. It sends one request, or one per file to a
+// node of version 0.2.0.
 func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/retry", f)
 	if lacksBulkRoutes(err) {
@@ -72,7 +72,7 @@ func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, e
 }
 
 // RemoveDeadAll permanently deletes all dead letters that match f. It sends one request, or one per
-// file to an older node.
+// file to a node of version 0.2.0.
 func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
 	done, err := post[DeadChanged](ctx, c, "/v1/dead/remove", f)
 	if lacksBulkRoutes(err) {
@@ -81,7 +81,7 @@ func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, 
 	return done, err
 }
 
-// changeOneByOne emulates a bulk change for an older node.
+// changeOneByOne emulates a bulk change for a node of version 0.2.0.
 func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(context.Context, string) error) (DeadChanged, error) {
 	var out DeadChanged
 	ids := f.IDs
@@ -114,7 +114,8 @@ func (c *Client) changeOneByOne(ctx context.Context, f DeadFilter, change func(c
 // that has /v1/dead/{id} takes the last path segment for an id and responds 405.
 func lacksBulkRoutes(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrMethod) }
 
-// page filters and paginates the list of an older node, as a newer node would.
+// page filters and paginates the list from a node of version 0.2.0, as later versions do
+// themselves.
 func (f DeadFilter) page(all DeadList, after string, limit int) DeadList {
 	out := DeadList{Dead: []DeadFile{}, More: all.More}
 	matches := f.Matcher()

@@ -21,7 +21,8 @@ type ClusterSpec struct {
 	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"
 }
 
-// portable returns the spec in a form that nodes of every release accept.
+// portable returns the spec in a form that nodes of every release accept. Version 0.3.0 and earlier
+// do not know "never", so it is sent as the duration that stands for it.
 func (s ClusterSpec) portable() ClusterSpec {
 	if s.FailoverAfter == fsm.NeverText {
 		s.FailoverAfter = fsm.FailoverNever.String()
@@ -149,8 +150,8 @@ func headProblem(resp *http.Response) error {
 	return ReadProblem(resp.StatusCode, resp.Header, nil)
 }
 
-// TransferLeadership transfers leadership to the node with the given name or id. If to is empty,
-// the network picks the best candidate.
+// TransferLeadership transfers leadership to the node with the given name or id. If the argument
+// "to" is empty, the network picks the best candidate.
 func (c *Client) TransferLeadership(ctx context.Context, to string) error {
 	return c.change(ctx, http.MethodPost, "/v1/leader/transfer", Transfer{To: to})
 }

@@ -35,7 +35,8 @@ func WithResponseTime(ctx context.Context, d time.Duration) context.Context {
 	return context.WithValue(ctx, responseTimeKey{}, d)
 }
 
-// withTimeout returns the context for one request, which the node may hold for wait.
+// withTimeout returns the context for one request. The argument "wait" is how long the node may
+// delay its response on purpose, as in a long poll, and is added to the timeout.
 func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	timeout, ok := ctx.Value(responseTimeKey{}).(time.Duration)
 	if !ok {
@@ -124,8 +125,8 @@ func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error
 	return resp, nil
 }
 
-// notableSkew is the difference between two clocks from which errors mention it. Tokens tolerate
-// that much.
+// notableSkew is the difference between the local clock and a node's clock above which an error
+// mentions the local time. The validation of tokens tolerates smaller differences.
 const notableSkew = 5 * time.Minute
 
 // withLocalClock adds the local time to the rejection of a token if the node's clock differs. The

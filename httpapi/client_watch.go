@@ -15,8 +15,9 @@ import (
 type Watch struct {
 	Index uint64        // index of the caller's table
 	Wait  time.Duration // see [Client.Clusters]
-	// Tag is the tag of the last response. If it is empty, Watch sends the same request as
-	// [Client.Clusters]. Every release supports that request, but it carries no heartbeats.
+	// Tag is Watched.Tag of the last response: a digest of the table that the caller has. If it is
+	// empty, Watch sends the same request as [Client.Clusters]. Every release supports that
+	// request, but it carries no heartbeats.
 	Tag string
 	// Alive lists at most MaxWatchHeartbeats ids of registered collectors. The node records their
 	// heartbeats before it waits, and responds at once if it rejects one.
@@ -31,7 +32,8 @@ type Watched struct {
 }
 
 // Watch waits for a change of the table. After a *[Problem], the caller should continue without a
-// tag, because an older node may have taken over the address.
+// tag, because a node of version 0.3.0 or earlier, which does not support tags, may have taken over
+// the address.
 func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 	var table Clusters
 	req := clientRequest{method: http.MethodGet, path: clustersPath(w.Index, w.Wait), out: &table, wait: w.Wait + w.Wait/16}

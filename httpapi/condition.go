@@ -12,8 +12,8 @@ import (
 // of copying those fields.
 //
 // SetCondition writes the status "ok" for a healthy Condition, and Since in UTC or not at all.
-// Condition returns the fields as they are, so its Status is empty for the response of an older
-// node that reports none.
+// Condition returns the fields as they are, so its Status is empty for the response of a node of
+// version 0.2.0, which reports no status.
 
 // The statuses of a node, an outbox, an inbox, a queue and a [Target].
 const (

@@ -76,9 +76,9 @@ type DeadFilter struct {
 // between two files and return its error. They report every file that was changed or failed. An
 // unknown id counts as a failure; a file that another caller handled first does not.
 type DeadLetters interface {
-	// ListDead returns up to limit dead letters that follow the id after, which need not exist any
-	// more. They are in id order: by outbox and then by claim, oldest first. With limit 0 it only
-	// counts.
+	// ListDead returns up to limit dead letters whose ids sort after the id in the argument
+	// "after". That id need not exist any more. They are in id order: by outbox and then by claim,
+	// oldest first. With limit 0 it only counts.
 	ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error)
 	RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)
 	RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)

@@ -24,8 +24,9 @@ func (d DeadFile) WithoutOutput() DeadFile {
 }
 
 // hideOutput removes the output of commands from a [DeadList] unless the caller has [RightOperate].
-// It filters the finished response, because a node serves a forwarded request with the rights of
-// the forwarding member.
+// It filters the finished response, because the list may come from another node through ?node. That
+// node sees only the rights of the proxying member, not those of the caller, and so includes the
+// output.
 func (a *admin) hideOutput(serve apiFunc) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if a.cfg.Authorize.Check(r, RightOperate, "") == nil {

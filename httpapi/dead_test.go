@@ -56,7 +56,7 @@ func deadIDs(files []DeadFile) []string {
 }
 
 // A filter selects the same files for a list, a count and a change. This also holds when the client
-// emulates the filter for an older node.
+// emulates the filter for a node of version 0.2.0.
 func TestListCountAndChangeAgree(t *testing.T) {
 	t.Parallel()
 	const files = 40
@@ -123,8 +123,8 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 	return all
 }
 
-// olderAdmin simulates a node of the first release. It has no bulk changes, ignores the parameters
-// of the list and omits its newer fields.
+// olderAdmin simulates a node of version 0.2.0. It has no bulk changes, ignores the parameters of
+// the list and omits its newer fields.
 func olderAdmin(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {

@@ -218,8 +218,8 @@ func writeTable(w http.ResponseWriter, r *http.Request, v any) error {
 	return err
 }
 
-// shareTime is how long waiting polls share one response. Only the liveness hints can be stale by
-// that much, because every other change produces a new index.
+// shareTime is how long waiting polls share one response. Only the collectors' Alive fields, which
+// come from gossip, can be stale by that much, because every other change produces a new index.
 const shareTime = 250 * time.Millisecond
 
 // sharedTable caches the latest response to long polls. A change can wake thousands of polls, and

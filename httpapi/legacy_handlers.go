@@ -147,7 +147,7 @@ const (
 )
 
 // isLegacyCaller reports whether a request comes from bucket-relay for Node.js, the only client
-// that sends no User-Agent.
+// that sends no User-Agent to the legacy endpoints.
 func isLegacyCaller(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.UserAgent() != "" {
 		return false

@@ -31,7 +31,8 @@ func TestTheManualHasTheLimits(t *testing.T) {
 	}
 }
 
-// An uploader may have max_conn requests in flight, and all users of a proxy share its address.
+// The limit on connections per address must exceed the highest max_conn: an uploader may have that
+// many requests in flight, and all users of a proxy share the proxy's address.
 func TestPeerLimitExceedsMaxConn(t *testing.T) {
 	const maxConn = 1000
 	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {

@@ -98,7 +98,9 @@ type Listener struct {
 // Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
 // a node are created here. ctx applies only to opening the listener.
 func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) {
-	lc := net.ListenConfig{KeepAlive: -1} // probes cost idle clients bytes, and the idle timeout removes dead ones
+	// TCP keep-alive is off: its probes would cost idle clients traffic, and the idle timeout
+	// already closes dead connections.
+	lc := net.ListenConfig{KeepAlive: -1}
 	ln, err := lc.Listen(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,8 @@ import (
 )
 
 // evictAfter is how long a connection must have been idle before a full listener closes it in favor
-// of a new connection. The long idle timeout therefore costs no capacity.
+// of a new connection. Idle connections therefore do not keep new clients out, although the idle
+// timeout is long.
 const evictAfter = time.Minute
 
 // trackIdle is the ConnState hook of a server. It keeps the list of idle connections of a [Listener].

@@ -21,8 +21,9 @@ const queuesTimeout = 5 * time.Second
 //
 // In labels, a spool is named as in [Spool] and a collector by its id. A queue is
 // "<cluster>@<collector>", or "<cluster>@" if any collector of the cluster may take its files. The
-// label kind is node, outbox, inbox or queue; with it, a queue's name is "<outbox>/<queue>". The
-// spools keep the counters, which start at 0 with the process.
+// label "kind" is node, outbox, inbox or queue. In a metric that has this label, the label "name"
+// of a queue is "<outbox>/<queue>". The spools keep the counters, which start at 0 with the
+// process.
 type Metrics struct{ node Node }
 
 // NewMetrics returns the collector that reads from a node. Register it once.
@@ -287,7 +288,7 @@ func (s scrape) timestamp(m metric, t *time.Time, labels ...string) {
 	}
 }
 
-// times sends the histogram of an outbox.
+// deliveryTimes sends the histogram of an outbox.
 func (s scrape) deliveryTimes(t DeliveryTimes, outbox string) {
 	labels := []string{outbox}
 	if !s.isNew(metricTimes, labels) {

@@ -37,7 +37,7 @@ type Network interface {
 	Unregister(ctx context.Context, id string) error
 
 	// TransferLeadership transfers leadership to the node with the given name or id, or to the best
-	// candidate if to is empty.
+	// candidate if the argument "to" is empty.
 	TransferLeadership(ctx context.Context, to string) error
 	// Leave permanently removes this node from the network. The node then stops.
 	Leave(ctx context.Context) error

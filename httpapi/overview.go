@@ -23,14 +23,16 @@ type Overview interface {
 	// SpoolsOfAll returns the spools of all nodes, sorted by node name.
 	SpoolsOfAll(ctx context.Context) []NodeSpools
 	// At returns a client for the node with the given id or name, or nil for this node. It returns
-	// ErrNotFound for an unknown node, and ErrUnavailable for a node that cannot be queried. It
-	// returns ErrClientOnly or ErrNoToken for a change that must not be made under this node's
-	// identity. ctx is the context of the request to proxy.
+	// ErrNotFound for an unknown node, and ErrUnavailable for a node that cannot be queried. The
+	// argument "change" says that the request modifies state. The other node sees such a request as
+	// coming from this node, so At returns ErrClientOnly or ErrNoToken if this node must not make
+	// the change on the caller's behalf. ctx is the context of the request to proxy.
 	At(ctx context.Context, node string, change bool) (*Client, error)
 }
 
-// proxyByNode proxies a request with the parameter node to that node. The proxied request uses this
-// node's identity, so the caller's right and the origin must be checked on this node.
+// proxyByNode wraps a handler so that a request with ?node=NAME is proxied to the named node. The
+// proxied request uses this node's identity, so the caller's right and the origin must be checked
+// on this node.
 func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		q, err := query(r)
@@ -62,7 +64,8 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 	}
 }
 
-// proxy forwards r to the client's node, whose name is node, and copies the response to w.
+// proxy forwards r to the client's node and copies the response to w. The argument "node" names
+// that node in error messages.
 func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {
@@ -84,8 +87,8 @@ func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) erro
 	return nil
 }
 
-// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. An older node
-// reports only its own spools and leaves Nodes empty.
+// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. A node of version
+// 0.2.0 reports only its own spools and leaves Nodes empty.
 func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools?all")
 }

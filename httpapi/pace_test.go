@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// slowPeer is a connection for use in a synctest bubble. Each read takes the time wait and returns
-// n bytes, unless the deadline expires first.
+// slowPeer is a connection for use in a synctest bubble. Each read takes the duration in the field
+// "wait" and returns n bytes, unless the deadline expires first.
 type slowPeer struct {
 	http.ResponseWriter
 	deadline time.Time

@@ -120,8 +120,8 @@ var problemKinds = []problemKind{
 	{context.DeadlineExceeded, 503, "unavailable", "Temporarily unavailable", time.Second, false},
 }
 
-// CodeOffset is the code of a *[spool.OffsetError]. It is not in kinds, because the error carries
-// an offset.
+// CodeOffset is the code of a *[spool.OffsetError]. It is not in problemKinds, because the error
+// carries an offset.
 const CodeOffset = "offset-mismatch"
 
 // problemOf converts err to a problem that is safe to send. If the chain has a *Problem, it returns

@@ -156,7 +156,8 @@ func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, action strin
 
 var _ Queues = (*Client)(nil)
 
-// Queues returns the queues of all outboxes of the node. An older node returns ErrNotFound.
+// Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
+// ErrNotFound.
 func (c *Client) Queues(ctx context.Context) (QueueList, error) {
 	return get[QueueList](ctx, c, "/v1/queues")
 }

@@ -31,8 +31,9 @@ const (
 // limitBody returns the request with size and time limits on its body. The connection's deadline
 // also applies when net/http drains an unread body, and net/http clears it when the body ends.
 //
-// The result is a copy, because net/http inspects the body of its own request to detect a client
-// that still waits for 100 Continue. It then does not ask for a body that will not be read.
+// The result is a copy, because the original request must keep its original Body. net/http inspects
+// that Body to detect a client that still waits for 100 Continue, and can then respond without
+// asking the client for a body that nobody will read.
 func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 	if r.Body == nil || r.Body == http.NoBody {
 		return r

@@ -41,9 +41,9 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 }
 
 // visible filters the table to the clusters that the caller may see. restricted reports whether the
-// caller is restricted. visible fails if the caller's token became invalid during a long poll. An
-// empty table would look like a table without collectors, and the caller's files would have no
-// destination.
+// caller is restricted. visible fails if the caller's token became invalid during a long poll. If
+// it returned an empty table instead, the caller would conclude that there are no collectors, and
+// its files would have no destination.
 func (a *admin) visible(r *http.Request, table Clusters) (filtered Clusters, restricted bool, err error) {
 	if a.cfg.Authorize.Check(r, RightFollow, everyCluster) == nil {
 		return table, false, nil

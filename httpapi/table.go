@@ -72,8 +72,10 @@ func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {
 	return out
 }
 
-// MarkAbsent marks external collectors as absent and not alive. since holds the time of each one's
-// last heartbeat. version must change whenever since does, because the index does not.
+// MarkAbsent marks external collectors as absent and not alive. The map "since" holds the time of
+// each absent collector's last heartbeat. The argument "version" must change whenever that map
+// changes. Absence does not change the table's index, so cached responses need the version to
+// detect it.
 func (c *Clusters) MarkAbsent(since map[fsm.CollectorID]time.Time, version uint64) {
 	c.Absents = version
 	if len(since) == 0 {

@@ -35,7 +35,7 @@ func CloseIfRetired(c httptrace.GotConnInfo) bool {
 	if !c.Reused || !conn.Retired() {
 		return false
 	}
-	_ = conn.Close() // below TLS, which would first try to write to it
+	_ = conn.Close() // close the TCP connection, because closing TLS would write to it
 	return true
 }
 

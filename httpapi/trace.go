@@ -107,7 +107,8 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 }
 
 // Trace returns the history of the files with the given name or id, or the latest events if name is
-// empty. The node queries all other nodes unless local is set. An older node returns ErrNotFound.
+// empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
+// ErrNotFound.
 func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
 	q := url.Values{"name": {name}}
 	if name == "" {

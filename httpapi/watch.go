@@ -10,16 +10,16 @@ import (
 
 const (
 	pathWatch = "/v1/watch"
-	// headerTag carries a digest of the table in a response. It also shows that the node has
-	// pathWatch.
+	// headerTag carries a digest of the table in a response. Its presence also tells a client that
+	// the node serves pathWatch.
 	headerTag = "Relay-Tag"
 	// MaxWatchHeartbeats limits the number of collectors whose heartbeats one [Watch] carries.
 	MaxWatchHeartbeats = 100
 )
 
-// watch is the long poll of client nodes, which often pay for every byte. It records the heartbeats
-// in the request, and then waits until the table that the caller may see differs from ?tag. If ?wait
-// expires first, the response is 204 without headers.
+// watch is the long poll of client nodes, which are often on metered links. It records the
+// heartbeats in the request, and then waits until the table that the caller may see differs from
+// ?tag. If ?wait expires first, the response is 204 without headers.
 func (a *admin) watch(n Network, w http.ResponseWriter, r *http.Request) error {
 	q, err := query(r)
 	if err != nil {

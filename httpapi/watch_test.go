@@ -91,7 +91,8 @@ func TestThreatWatchRecordsOnlyTheCallersHeartbeats(t *testing.T) {
 	}
 }
 
-// In a fleet, some site is always becoming absent. That must cost the other sites nothing.
+// With many client nodes, some collector is always becoming absent. Such a change must not end the
+// polls of callers that may not see that collector.
 func TestWatchWaitsForAChangeThatTheCallerMaySee(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
