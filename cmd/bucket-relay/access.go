@@ -24,9 +24,9 @@ const (
 	tokenHint = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
 )
 
-// access returns a command's credentials for a closed network: the token in the file
-// $BUCKET_RELAY_TOKEN_FILE, or else the token that a local node keeps for commands. Without a token
-// the command uses plain HTTP, like a node without a network key.
+// access returns a command's credentials for a network that has a network key: the token in the
+// file $BUCKET_RELAY_TOKEN_FILE, or else the token that a local node keeps for commands. Without a
+// token the command uses plain HTTP, like a node without a network key.
 func access() (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil || text == "" {
@@ -35,8 +35,9 @@ func access() (httpapi.Access, error) {
 	return tokenAccess(text, identity, nil, nil), nil
 }
 
-// accessToCollectors is like access, for sending files. Client nodes get a certificate that a member
-// issues for the token, because the token itself would let them impersonate its holder.
+// accessToCollectors is like access, for sending files. The command does not show its token to a
+// collector on a client node, because that node could then impersonate the token's holder. It
+// presents a certificate instead, which a member issues for the token.
 func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster string) (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil || text == "" {
@@ -71,9 +72,9 @@ func onlyCollectorsOf(cluster string, a httpapi.Access) httpapi.Access {
 	return a
 }
 
-// tokenAccess returns credentials that present a token to members. certErr is why there is no
-// certificate for client nodes, if there is none. revoked identifies client nodes that must get no
-// files.
+// tokenAccess returns credentials that present a token to members. certErr is the error, if any,
+// from obtaining the certificate that the command presents to client nodes. The function "revoked"
+// reports whether a token id is revoked; a client node with such a token gets no files.
 func tokenAccess(text string, identity *keyring.Identity, certErr error, revoked func(token string) bool) httpapi.Access {
 	guard := keyring.NewGuard(identity, keyring.Rules{}, revoked, slog.New(slog.DiscardHandler))
 	return httpapi.Access{

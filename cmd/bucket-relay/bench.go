@@ -76,7 +76,7 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
 	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
 	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "seed for the random file content")
 	markdown := cmd.Flags().Bool("markdown", false, "print the table as Markdown")
-	_ = cmd.Flags().MarkHidden("drain") // kept for older versions
+	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
 	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog"))

@@ -91,7 +91,8 @@ const (
 	repeatInterval = 10 * time.Second // how long a repeated error is suppressed
 )
 
-// fillBuckets reads lines from in until EOF, or for at most finalReadTime after a signal.
+// fillBuckets writes the lines of its input to time-sliced files. It reads until EOF, or for at
+// most finalReadTime after a signal.
 func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io.Writer) error {
 	cfg.Encode, cfg.OnError = bucket.Lines, errorPrinter(stderr, "bucket")
 	m, err := bucket.Open(cfg)
@@ -153,7 +154,7 @@ type lineSplitter struct {
 	err       error      // why input was stopped before EOF
 }
 
-// readLoop writes every line of in until EOF or until no more input is accepted.
+// readLoop writes every line of the input until EOF or until no more input is accepted.
 func (f *lineSplitter) readLoop(ctx context.Context, in io.Reader) error {
 	buf := make([]byte, readBytes)
 	for {
@@ -167,8 +168,9 @@ func (f *lineSplitter) readLoop(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// awaitEOF waits for EOF after a signal. It counts ticks instead of elapsed time, so that a stall
-// of this process, which also stalls the reader, counts as only one tick.
+// awaitEOF gives readLoop finalReadTime to reach EOF after a signal. It counts ticks instead of
+// elapsed time. If the whole process stalls, readLoop cannot read either, and the stall then uses
+// up only one tick instead of the whole time.
 func (f *lineSplitter) awaitEOF(ended <-chan error) error {
 	tick := time.NewTicker(finalReadTime / 40)
 	defer tick.Stop()

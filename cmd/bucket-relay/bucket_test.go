@@ -14,7 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
 )
 
-// fillAll runs fillBuckets on in and returns the concatenated contents of the resulting files.
+// fillAll runs fillBuckets on the given input and returns the concatenated contents of the
+// resulting files.
 func fillAll(t *testing.T, in io.Reader) (text, stderr string, err error) {
 	t.Helper()
 	dir := t.TempDir()

@@ -40,7 +40,8 @@ for every cluster of mode one or key. The JSON output always includes it.`,
 func printClusters(w io.Writer, table httpapi.Clusters) {
 	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
 	for _, cluster := range table.Clusters {
-		if cluster.Failover() == "never" { // only then, because scripts may expect COLLECTORS to come last
+		// Add the column only if it is needed, because scripts may expect COLLECTORS to come last.
+		if cluster.Failover() == "never" {
 			columns = append(columns, "FAILOVER")
 			break
 		}

@@ -131,8 +131,8 @@ output reports this, and the JSON output has the field handed_over_to.`,
 	})
 }
 
-// removeCollector removes a collector from its node. If another node has the collector
-// afterwards, it returns the id of that node.
+// removeCollector removes a collector from the table. If another node was waiting to register the
+// same collector id and now has it, removeCollector returns the id of that node.
 func removeCollector(ctx context.Context, c *call, id string) (successor string, err error) {
 	before, err := c.node.Clusters(ctx, 0, 0)
 	if err != nil {

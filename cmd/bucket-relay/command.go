@@ -81,8 +81,8 @@ func parentCommand(cmd *cobra.Command, others ...*cobra.Command) *cobra.Command 
 	return cmd
 }
 
-// show returns err if it is not nil. Otherwise it prints document, as JSON with --json or else with
-// print.
+// show returns err if it is not nil. Otherwise it prints the document: as JSON with --json, or else
+// by calling the function "print".
 func show[T any](c *call, document T, err error, print func(io.Writer, T)) error {
 	switch {
 	case err != nil:
@@ -94,7 +94,7 @@ func show[T any](c *call, document T, err error, print func(io.Writer, T)) error
 	return nil
 }
 
-// printOr prints a table, or the text empty if the table has no rows.
+// printOr prints a table, or the given text if the table has no rows.
 func printOr(w io.Writer, t *console.Table, empty string) {
 	if t.Empty() {
 		fmt.Fprintln(w, empty)
@@ -103,13 +103,14 @@ func printOr(w io.Writer, t *console.Table, empty string) {
 	t.Print(w)
 }
 
-// done reports a completed action. It prints sentence with name in place of %s. With --json, it
-// prints the object {key: name} instead.
+// done reports a completed action. It prints the argument "sentence", with the argument "name" in
+// place of %s. With --json, it prints the object {key: name} instead.
 func (c *call) done(key, name, sentence string) error {
 	if c.json {
 		return c.printJSON(map[string]string{key: name})
 	}
-	fmt.Fprintln(c.stdout, strings.Replace(sentence, "%s", name, 1)) // not Printf: sentence may contain other names
+	// Printf is not used, because the sentence may include other names that contain a %.
+	fmt.Fprintln(c.stdout, strings.Replace(sentence, "%s", name, 1))
 	return nil
 }
 

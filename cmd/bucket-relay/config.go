@@ -9,8 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// configFlag adds --config to cmd. The environment variable is only mentioned in the help.
-// config.Load reads it, like the variables of the other flags.
+// configFlag adds --config to cmd. The help mentions $BUCKET_RELAY_CONFIG, but this function does
+// not read that variable. config.Load reads it, like the variables of the other flags.
 func configFlag(cmd *cobra.Command) *string {
 	path := cmd.Flags().String("config", "", "configuration file ($BUCKET_RELAY_CONFIG)")
 	if err := cmd.MarkFlagFilename("config", "yaml", "yml"); err != nil {

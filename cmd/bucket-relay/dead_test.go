@@ -83,7 +83,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	got.checkStderr(t, "--name")
 }
 
-// Programs rely on the fields of the first release: the ids, "failed" and "more".
+// Programs rely on the fields of version 0.2.0: the ids, "failed" and "more".
 func TestDeadJSONNamesEveryFile(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"POST /v1/dead/retry":  {`{"files":2,"ids":["a","b"],"failed":1,"errors":{"c":"gone (not-found)"},"more":true}`, `{"files":0}`},
@@ -101,7 +101,7 @@ func TestDeadJSONNamesEveryFile(t *testing.T) {
 	got.checkStderr(t, "the list of ids is truncated")
 }
 
-// An older node supports no filters and changes one file per request.
+// A node of version 0.2.0 supports no filters and changes one file per request.
 func TestDeadWithAnOlderNode(t *testing.T) {
 	file := func(id, code string) string {
 		return fmt.Sprintf(`{"id":%q,"spool":"o1","name":"%s.txt","code":%q,"reason":"why","at":"2026-07-01T12:00:00Z"}`, id, id, code)

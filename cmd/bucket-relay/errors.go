@@ -76,7 +76,8 @@ func explain(err error) string {
 	return err.Error()
 }
 
-// searchError is an error that prevents a search. It causes exit code 2, as in grep.
+// searchError is an error that keeps the command trace from searching for a file. It causes exit
+// code 2, as in grep.
 type searchError struct{ error }
 
 // Unwrap returns the cause.

@@ -21,8 +21,8 @@ const escapes = "x\x1b]0;title\a\x1b[2J\u009b2J\x9b\r\u202e"
 
 var flagUsage = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[\w-]+)`)
 
-// hostileLines returns command lines that pass escapes to cmd and its subcommands as an argument, as
-// the name of a flag, and as the value of each flag.
+// hostileLines returns command lines that pass the constant "escapes" to cmd and its subcommands as
+// an argument, as the name of a flag, and as the value of each flag.
 func hostileLines(cmd *cobra.Command) (lines [][]string) {
 	for _, sub := range cmd.Commands() {
 		lines = append(lines, hostileLines(sub)...)

@@ -74,7 +74,8 @@ type keyHolders struct {
 func keyStatusOf(all httpapi.Members) (s keyStatus) {
 	var members []httpapi.Member
 	for _, m := range all.Members {
-		// A stopped raft server will return and must then be accepted.
+		// A voter or nonvoter in the state "left" is only stopped. It will return and then needs a
+		// network key that the others accept, so it still counts.
 		if m.State != "left" || m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleNonvoter {
 			members = append(members, m)
 		}

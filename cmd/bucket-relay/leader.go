@@ -72,10 +72,12 @@ func leaderOf(ctx context.Context, c *httpapi.Client) (httpapi.Member, error) {
 	return httpapi.Member{}, err
 }
 
-// awaitLeader polls the node until it reports a leader that satisfies wanted. The node may learn of
-// the new leader shortly after the transfer has completed.
+// awaitLeader polls the node until it reports a leader for which the function "wanted" returns
+// true. The node may learn of the new leader shortly after the transfer has completed.
 func awaitLeader(ctx context.Context, c *httpapi.Client, wanted func(httpapi.Member) bool) (seen httpapi.Member, err error) {
-	limit, cancel := context.WithTimeout(ctx, transferWait) // a request on a slow link may outlast it
+	// The timeout ends the polling. The requests use ctx, because one request on a slow link may
+	// take longer than transferWait.
+	limit, cancel := context.WithTimeout(ctx, transferWait)
 	defer cancel()
 	err = pollUntil(limit, func() (bool, error) {
 		now, err := leaderOf(ctx, c)

@@ -95,8 +95,9 @@ func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause) str
 // queueSource lists the full names of some queues.
 type queueSource func(context.Context, *httpapi.Client) ([]string, error)
 
-// pauseName checks the arguments of pause or resume and returns the name for the request. It expands
-// the short name of a queue from the first source that has a match. Any other name stays as it is, for
+// pauseName checks the arguments of pause or resume and returns the name for the request. A queue
+// may be given by its cluster or collector alone. pauseName expands such a name to the full name,
+// using the first of the sources that lists a matching queue. Any other name stays as it is, for
 // the node to check.
 func pauseName(ctx context.Context, c *call, sources ...queueSource) (string, error) {
 	kind, name := c.args[0], c.args[1]

@@ -119,7 +119,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
-			if found.Left > 0 { // a dry run counts only shared files here
+			if found.Left > 0 { // in a dry run, only files also queued for other collectors
 				fmt.Fprintf(w, "%s would stay, because files that other collectors also receive cannot be routed again; use --to\n", console.Count(found.Left, "file", "files"))
 			}
 		})
@@ -130,7 +130,9 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	} else if err := confirm(ctx, c, found.Files, what); err != nil {
 		return err
 	}
-	if q.confirmed || found.Files > 0 { // an empty queue was not confirmed, so leave it unchanged
+	// The user is not asked to confirm if the queue was empty. Without a confirmation, do not touch
+	// files that may have arrived since.
+	if q.confirmed || found.Files > 0 {
 		change.DryRun, change.Before = false, found.Time
 		if found, err = q.act(c.node, ctx, change); err != nil {
 			return err

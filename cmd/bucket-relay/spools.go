@@ -162,8 +162,8 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 	}
 }
 
-// worstStatus derives a spool's status from its targets and rejected files, for older nodes that
-// report no status.
+// worstStatus derives a spool's status from its targets and rejected files, for nodes of version
+// 0.2.0, which report no status.
 func worstStatus(s httpapi.Spool) string {
 	if len(s.Rejected) > 0 {
 		return httpapi.StatusStuck

@@ -48,7 +48,8 @@ func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 	}
 }
 
-// An older node reports no status for an outbox, so the command derives one from the outbox's targets.
+// A node of version 0.2.0 reports no status for an outbox, so the command derives one from the
+// outbox's targets.
 func TestOutboxStatusIsDerivedForOlderNodes(t *testing.T) {
 	for holds, want := range map[string]string{
 		`"targets":[{"collector":"a","status":"waiting"}]`:                                                          "ok",
