@@ -85,7 +85,8 @@ func (a *admin) pause(w http.ResponseWriter, r *http.Request) error {
 	if !p.Until.IsZero() {
 		until = slog.Time("until", p.Until)
 	}
-	a.cfg.Logger.Info("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until, "peer", r.RemoteAddr)
+	a.cfg.Logger.LogAttrs(r.Context(), slog.LevelInfo, "paused by request", slog.String("kind", p.Kind), slog.String("name", p.Name),
+		slog.String("by", p.By), slog.String("why", p.Why), until, slog.String("peer", r.RemoteAddr))
 	return writeJSON(w, p)
 }
 

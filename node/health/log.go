@@ -84,8 +84,8 @@ func (l *Log) Observe(now time.Time, issues []Issue) {
 			if e.Oldest > 0 {
 				oldest = slog.String("oldest", e.Oldest.Round(time.Second).String())
 			}
-			l.log.Warn("problem persists", "kind", string(e.Kind), "name", e.Name, "status", string(e.Status), "reason", e.Reason, "remedy", e.Remedy,
-				"files", e.Files, oldest)
+			l.log.Warn("problem persists", slog.String("kind", string(e.Kind)), slog.String("name", e.Name), slog.String("status", string(e.Status)),
+				slog.String("reason", e.Reason), slog.String("remedy", e.Remedy), slog.Int("files", e.Files), oldest)
 		}
 	}
 }
