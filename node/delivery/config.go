@@ -17,8 +17,11 @@ type Config struct {
 	Rate    int64         // the limit of the links in bytes per second; 0 if they have none
 	// Near reports whether the last connection to an address showed that it is on the LAN. It must not
 	// block. If it is nil, all collectors count as near.
-	Near    func(address string) bool
-	Network func() string // returns the id of the table's network, or ""
+	Near func(address string) bool
+	// RoundTrip returns the round trip to an address without queues, or 0 if it is unknown. It must not
+	// block, and may be nil.
+	RoundTrip func(address string) time.Duration
+	Network   func() string // returns the id of the table's network, or ""
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
 	// must not block or call the Uploader. If it is nil, messages name only the collector.
 	NodeName func(node string) string

@@ -111,7 +111,8 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
-		Near: func(address string) bool { return dial.Measured(address).Near },
+		Near:      func(address string) bool { return dial.Measured(address).Near },
+		RoundTrip: func(address string) time.Duration { return dial.Measured(address).RoundTrip },
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

@@ -35,6 +35,8 @@ type bottleneck struct {
 	s     *Schedule[*testFile]
 	ratio float64 // bytes on the link per byte of work
 	now   time.Time
+	// expectContinue makes a body above maxImmediateBytes wait for 100 Continue.
+	expectContinue bool
 
 	transfers   []*transfer
 	idle        int // connections
@@ -46,9 +48,10 @@ type bottleneck struct {
 
 type transfer struct {
 	Request[*testFile]
-	began      time.Time
-	wait       time.Duration // for round trips
-	size, left float64
+	began         time.Time
+	wait          time.Duration // for round trips
+	size, left    float64
+	untilContinue time.Duration // before the body is sent
 }
 
 func newBottleneck(p path, ratio float64) *bottleneck {
@@ -75,17 +78,24 @@ func (b *bottleneck) step() {
 			b.idle, b.connections = 0, b.connections+1
 			x.wait, x.left = 3*b.roundTrip, size+handshakeBytes
 		}
+		if b.expectContinue && totalSize(r.Files) > maxImmediateBytes {
+			x.untilContinue, x.wait = x.wait, b.roundTrip
+		}
 		b.transfers = append(b.transfers, x)
 	}
 	sending, batched := 0.0, 0.0
 	for _, x := range b.transfers {
-		if x.left > 0 {
+		if x.left > 0 && x.untilContinue <= 0 {
 			sending++
 		}
 		batched += x.size * float64(x.load.small)
 	}
 	b.now, b.peak = b.now.Add(tick), max(b.peak, batched)
 	b.transfers = slices.DeleteFunc(b.transfers, func(x *transfer) bool {
+		if x.untilContinue > 0 {
+			x.untilContinue -= tick
+			return false
+		}
 		if x.left > 0 {
 			x.left -= b.rate * tick.Seconds() / sending
 			return false
@@ -97,7 +107,11 @@ func (b *bottleneck) step() {
 			b.arrived[f] = b.now
 		}
 		b.idle++
-		b.s.Finish(b.now, x.Request, Result{Took: b.now.Sub(x.began), Files: len(x.Files), Bytes: totalSize(x.Files)})
+		result := Result{Took: b.now.Sub(x.began), Files: len(x.Files), Bytes: totalSize(x.Files)}
+		if b.expectContinue {
+			result.RoundTrip = b.roundTrip
+		}
+		b.s.Finish(b.now, x.Request, result)
 		b.s.SetBatching(BatchingSupported)
 		return true
 	})
@@ -194,5 +208,29 @@ func TestShortBacklogOpensFewConnections(t *testing.T) {
 	b.add(12_000, 300, false)
 	if b.runUntil(t, b.drained); b.connections > baseRequests {
 		t.Errorf("%d connections, want at most %d", b.connections, baseRequests)
+	}
+}
+
+// Each of these files waits for 100 Continue. That wait must not make the link look slow, and
+// discounting it must not put too much in flight.
+func TestWaitForContinueIsNotSendingTime(t *testing.T) {
+	for _, p := range []path{broadband, lte, satellite} {
+		for _, ratio := range []float64{1, 0.2} {
+			const size = 100 << 10
+			b := newBottleneck(p, ratio)
+			b.expectContinue = true
+			b.add(1, 200, false)
+			b.runUntil(t, b.drained)
+			b.add(int(30*p.rate/ratio/size), size, false)
+			b.runUntil(t, func() bool { return len(b.arrived) > 1 })
+			if p == satellite && ratio < 1 && b.s.budget.work < 4*size {
+				t.Errorf("%s: a budget of %d bytes after the first file, want at least %d", p.name, b.s.budget.work, 4*size)
+			}
+			b.runUntil(t, b.drained)
+			inFlight := time.Duration(b.peak / p.rate * float64(time.Second))
+			if limit := 2 * (flightTime + p.roundTrip); inFlight > limit {
+				t.Errorf("%s, ratio %v: %s of the link were in flight, want at most %s", p.name, ratio, inFlight, limit)
+			}
+		}
 	}
 }

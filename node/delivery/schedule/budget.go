@@ -27,6 +27,10 @@ const (
 	// have moved from LTE to 2G in the meantime.
 	budgetLifetime = time.Minute
 
+	// maxImmediateBytes is the size of the largest body that is sent with its headers. A larger body
+	// waits one round trip for 100 Continue.
+	maxImmediateBytes = 64 << 10
+
 	fileOverhead    = 100 // approximate bytes of headers and receipt per file
 	requestOverhead = 500 // likewise, per request
 )
@@ -83,6 +87,19 @@ func (b *budget) record(now time.Time, load int64, took time.Duration) {
 		b.set(min(work, max(work/2, fitting)))
 	}
 	b.measured = now
+}
+
+// recordSending raises the budget after a quick request that spent two round trips waiting: for the
+// collector to ask for the body, and for the response. The link carried the request's own work in the
+// remaining time, so it carries at least the proportional amount in flightTime.
+//
+// A remainder below a quarter of the request is too imprecise, and counts as a quarter.
+func (b *budget) recordSending(own int64, took, roundTrip time.Duration) {
+	sending := took - 2*min(roundTrip, b.delay)
+	if !b.distant || roundTrip == 0 || sending <= 0 || took > b.delay+flightTime {
+		return
+	}
+	b.set(max(float64(b.work), float64(own)*flightTime.Seconds()/max(sending, took/4).Seconds()))
 }
 
 // fail lowers the budget after a failed request, so that even a link that breaks often completes

@@ -24,6 +24,8 @@ type Result struct {
 	Took  time.Duration
 	Files int   // acknowledged files
 	Bytes int64 // size of the acknowledged files
+	// RoundTrip is the link's round trip without queues, or 0 if it is unknown.
+	RoundTrip time.Duration
 	// Failed reports that the connection or the collector failed, and not only individual files.
 	// It is ignored if Files is not 0.
 	Failed bool
@@ -102,6 +104,9 @@ func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 	s.share.advance(now, s.inFlight.small)
 	if result.Files > 0 {
 		s.budget.record(now, s.sharedLoad(r, result), result.Took)
+		if result.Bytes > maxImmediateBytes {
+			s.budget.recordSending(workOf(result.Files, result.Bytes), result.Took, result.RoundTrip)
+		}
 	} else if result.Failed {
 		s.budget.fail(r.budget)
 	}
