@@ -66,7 +66,7 @@ func (n *Node) openParts() (err error) {
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: n.access.Outgoing(),
-		Mounts: n.mounts, History: n.history, Logger: n.log,
+		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend,
 	})
 	return err
 }

@@ -58,12 +58,25 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return nil
 	}
 	if !slices.ContainsFunc(scopesFor(right, cluster), token.May) && (cluster != "" || right != httpapi.RightFollow) {
-		return fmt.Errorf("%w: the scopes of token %s (%s) do not permit this request", httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "))
+		return fmt.Errorf("%w: the scopes of token %s (%s) do not permit this request; %s",
+			httpapi.ErrForbidden, token.ID, strings.Join(token.Scopes, ", "), neededScope(right, cluster))
 	}
 	return nil
 }
 
-// scopesFor returns the token scopes that each grant a right.
+// neededScope says which scopes grant a right. It names admin only if no narrower scope does.
+func neededScope(right httpapi.Right, cluster string) string {
+	scopes := scopesFor(right, cluster)
+	if len(scopes) == 0 {
+		return "no scope does, because the request is reserved for nodes"
+	}
+	if len(scopes) > 1 {
+		scopes = scopes[1:]
+	}
+	return "it needs the scope " + strings.Join(scopes, " or ")
+}
+
+// scopesFor returns the token scopes that each grant a right, starting with admin.
 func scopesFor(right httpapi.Right, cluster string) []string {
 	send, collect := keyring.ScopeSend+cmp.Or(cluster, "*"), keyring.ScopeCollect+cmp.Or(cluster, "*")
 	switch right {

@@ -144,3 +144,14 @@ func TestThreatTokenIsSentOnlyToMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectionNamesTheNeededScope(t *testing.T) {
+	t.Parallel()
+	for right, want := range map[httpapi.Right]string{
+		httpapi.RightDeliver: "the scope send:c", httpapi.RightRead: "the scope read", httpapi.RightOperate: "the scope admin", httpapi.RightNode: "for nodes",
+	} {
+		if got := neededScope(right, "c"); !strings.HasSuffix(got, want) {
+			t.Errorf("right %v: got %q, want %q", right, got, want)
+		}
+	}
+}

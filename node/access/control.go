@@ -105,6 +105,12 @@ func (c *Control) Admin() (*keyring.Guard, httpapi.Authorize) {
 // UsesToken reports whether the node is a client node that has a token instead of the network key.
 func (c *Control) UsesToken() bool { return c.client != nil }
 
+// MaySend reports whether the node's own token permits sending to a cluster. It returns true on a
+// node that has no token.
+func (c *Control) MaySend(cluster string) bool {
+	return c.client == nil || slices.ContainsFunc(scopesFor(httpapi.RightDeliver, cluster), c.client.current.Load().token.May)
+}
+
 // CertificateErr returns why a client node has no valid certificate. It returns nil if the node has
 // one or needs none.
 func (c *Control) CertificateErr() error {

@@ -213,8 +213,14 @@ func ClusterRemedy(reason string) string {
 
 // IsUnknownCluster reports whether a file stays in the outbox because the table lacks its cluster.
 func IsUnknownCluster(reason string) bool {
+	_, ok := UnknownCluster(reason)
+	return ok
+}
+
+// UnknownCluster is like IsUnknownCluster, and also returns the cluster.
+func UnknownCluster(reason string) (fsm.ClusterName, bool) {
 	name, ok := strings.CutPrefix(strings.TrimSuffix(reason, " is unknown"), "cluster ")
-	return ok && reason == reasonUnknownCluster(fsm.ClusterName(name))
+	return fsm.ClusterName(name), ok && reason == reasonUnknownCluster(fsm.ClusterName(name))
 }
 
 func reasonUnknownCluster(c fsm.ClusterName) string { return "cluster " + string(c) + " is unknown" }

@@ -69,6 +69,12 @@ const (
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
 )
 
+// Codes with which a collector rejects the sender's credentials.
+const (
+	CodeNoToken   = "no-token"  // the sender has no valid token
+	CodeForbidden = "forbidden" // the sender's token lacks the scope
+)
+
 // codeNoProblem is the code of an error response that is not a problem document, such as a proxy's page.
 const codeNoProblem = "http"
 

@@ -101,6 +101,22 @@ func (n *Network) AwaitingTable() string {
 	return "no server has sent the table yet"
 }
 
+// TokenRejection returns why the servers do not accept a client node's token. It returns "" if they
+// accept it or do not respond, and on other kinds of nodes.
+func (n *Network) TokenRejection() string {
+	_, c := n.parts()
+	if c == nil {
+		return ""
+	}
+	o := &c.follower.obstacle
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.badToken {
+		return ""
+	}
+	return o.reason
+}
+
 // Registration is the registration status of a local collector.
 type Registration struct {
 	ID    fsm.CollectorID
@@ -131,6 +147,7 @@ func (n *Network) Registrations() []Registration {
 type obstacle struct {
 	mu             sync.Mutex
 	reason, remedy string
+	badToken       bool      // the node has no valid token
 	conflicting    time.Time // since when every attempt has ended in a conflict; zero otherwise
 }
 
@@ -145,9 +162,14 @@ func (o *obstacle) set(reason string, err error) {
 		o.conflicting = time.Now()
 	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
-		o.remedy = "correct the cause that is reported, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; the new token replaces the current one, so give it every scope that this node needs"
+		o.remedy = RemedyToken
 	}
+	o.badToken = errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, keyring.ErrOtherKey)
 }
+
+// RemedyToken is the remedy for a client node whose token is rejected.
+const RemedyToken = "correct the cause that is reported, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; " +
+	"the new token replaces the current one, so give it every scope that this node needs"
 
 // get returns the reason, and a remedy if a client node's credentials were rejected.
 func (o *obstacle) get() (reason, remedy string) {

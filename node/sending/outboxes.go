@@ -34,6 +34,8 @@ type Network interface {
 	Table() (fsm.Table, <-chan struct{})
 	// AwaitingTable returns why a client node has never received a table, or "".
 	AwaitingTable() string
+	// TokenRejection returns why the servers do not accept a client node's token, or "".
+	TokenRejection() string
 	// Down returns the collectors that uploaders should choose last.
 	Down() map[fsm.CollectorID]bool
 	// Resumed returns a channel that is closed at the next reload, or when a client node reaches a
@@ -43,14 +45,15 @@ type Network interface {
 	Loopback() network.LoopbackCheck
 }
 
-// Config configures Outboxes. All fields but History are required.
+// Config configures Outboxes. All fields but History and MaySend are required.
 type Config struct {
 	Outboxes  []config.Uploader
 	DataDir   string
 	NodeID    string
 	Network   Network
-	NodeNames func() map[string]string // returns the names of the known nodes by id
-	Access    httpapi.Access           // credentials for requests to collectors
+	NodeNames func() map[string]string  // returns the names of the known nodes by id
+	Access    httpapi.Access            // credentials for requests to collectors
+	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
 	Mounts    *volume.Mounts
 	History   *history.Log
 	Logger    *slog.Logger
@@ -70,7 +73,8 @@ type Outboxes struct {
 	network Network
 	names   nameCache
 	access  httpapi.Access
-	common  delivery.Config // settings that all uploaders share
+	maySend func(cluster string) bool // may be nil
+	common  delivery.Config           // settings that all uploaders share
 	pauses  *pauses
 	saved   *datadir.Index[formerRecord] // former outboxes, saved for the next start
 	moved   chan struct{}                // capacity 1: an outbox may have been replaced
@@ -102,7 +106,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		return nil, err
 	}
 	o := &Outboxes{
-		life: life, log: cfg.Logger, nodeID: cfg.NodeID, network: cfg.Network, access: cfg.Access, mounts: cfg.Mounts,
+		life: life, log: cfg.Logger, nodeID: cfg.NodeID, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
 		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),

@@ -26,6 +26,7 @@ type staticNetwork struct{}
 func (staticNetwork) ID() string                      { return "" }
 func (staticNetwork) Down() map[fsm.CollectorID]bool  { return nil }
 func (staticNetwork) AwaitingTable() string           { return "" }
+func (staticNetwork) TokenRejection() string          { return "" }
 func (staticNetwork) Loopback() network.LoopbackCheck { return network.LoopbackCheck{} }
 func (staticNetwork) Resumed() <-chan struct{}        { return nil }
 

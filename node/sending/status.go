@@ -89,6 +89,8 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting, false), unclaimed(s.Stats.Rejected, true)
+	token := ownToken{o.maySend, o.network.TokenRejection()}
+	token.explainUnclaimed(s.Waiting)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
 	if r.rate != nil && r.rate.Delaying() {
 		s.ThrottledTo = int64(r.cfg.Rate)
@@ -100,7 +102,8 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
 		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)
-		s.Queues[i].Condition = queueCondition(q, loopback)
+		q.Condition = queueCondition(q, loopback)
+		s.Queues[i].Condition = token.explainQueue(q)
 	}
 
 	s.Issues = s.issues(claims)

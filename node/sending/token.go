@@ -1,0 +1,68 @@
+package sending
+
+import (
+	"fmt"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// ownToken corrects the conditions that a client node's own token causes. A server sends only the
+// clusters that the token may see, so to an uploader a missing scope looks like a missing cluster.
+type ownToken struct {
+	maySend   func(cluster string) bool // nil permits every cluster
+	rejection string                    // why the servers do not accept the token; "" if they do
+}
+
+func (t ownToken) lacksScope(cluster fsm.ClusterName) bool {
+	return t.maySend != nil && !t.maySend(string(cluster))
+}
+
+// explainUnclaimed corrects the conditions of files whose cluster is unknown because of the token.
+func (t ownToken) explainUnclaimed(all []Unclaimed) {
+	for i := range all {
+		c := &all[i].Condition
+		switch cluster, unknown := delivery.UnknownCluster(c.Reason); {
+		case !unknown:
+		case t.rejection != "":
+			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, network.RemedyToken
+		case t.lacksScope(cluster):
+			c.Status, c.Reason = spool.StatusStuck, scopeReason(cluster)
+			c.Remedy = scopeRemedy(cluster) + "; if the cluster's name is wrong, correct the rules instead"
+		}
+	}
+}
+
+// explainQueue returns the condition of a queue, corrected if the token is the cause.
+func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
+	c, failing := q.Condition, q.State == delivery.StateBackoff
+	isPool := q.Collector == ""
+	switch {
+	case c.OK():
+		return c
+	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || failing && q.Code == link.CodeForbidden):
+		c.Reason, c.Remedy = scopeReason(q.Cluster), scopeRemedy(q.Cluster)+"; the queued files are kept"
+	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
+		c.Remedy = network.RemedyToken
+	case t.rejection != "" && (failing || isPool && c.Status == spool.StatusWaiting):
+		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, network.RemedyToken
+	default:
+		return c
+	}
+	if q.Depth.Files > 0 {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+func scopeReason(cluster fsm.ClusterName) string {
+	return fmt.Sprintf("this node's token does not permit sending to cluster %s", cluster)
+}
+
+func scopeRemedy(cluster fsm.ClusterName) string {
+	return fmt.Sprintf("on a member, create a token with `bucket-relay token new --send %s` and the other scopes that this node needs, "+
+		"put it in network.token_file and reload", cluster)
+}
