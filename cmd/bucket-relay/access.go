@@ -96,12 +96,24 @@ func tokenAccess(text string, identity *keyring.Identity, certErr error, revoked
 			}
 			conn, err := guard.DialNamed(ctx, hostPort, name, func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) })
 			if errors.Is(err, keyring.ErrPlain) {
-				err = fmt.Errorf("%w; for a client node or a network without a network key, use --addr http://%s", err, hostPort)
+				err = plainNodeError{hostPort}
 			}
 			return conn, err
 		},
 	}
 }
+
+// plainNodeError is keyring.ErrPlain with the remedy for a command.
+type plainNodeError struct{ hostPort string }
+
+// Error returns the cause and the remedy.
+func (e plainNodeError) Error() string {
+	return "the peer does not use encryption; for a client node or a network without a network key, use --addr http://" + e.hostPort +
+		"; otherwise give that node the network key"
+}
+
+// Is reports whether target is keyring.ErrPlain.
+func (plainNodeError) Is(target error) bool { return target == keyring.ErrPlain }
 
 // findIdentity returns the token, or "" if there is none, and the identity that verifies nodes for
 // it.

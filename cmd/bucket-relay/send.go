@@ -35,9 +35,14 @@ which means that it is stored durably. With --json, the command prints one line
 of JSON for each file.
 
 Retries do not create duplicates at a collector, but a second run sends the
-files again. If delivery must survive a crash of this machine, use an outbox.`,
+files again. If delivery must survive a crash of this machine, use an outbox.
+
+On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
+token file, and give --addr with http://, as in the last example.`,
 		Example: `  bucket-relay send --to images photo.jpg
-  bucket-relay send --to logs --timeout 10m /var/log/app/*.gz`,
+  bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
+  BUCKET_RELAY_TOKEN_FILE=/etc/bucket-relay/token \
+    bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	to := cmd.Flags().String("to", "", "destination cluster (required)")
@@ -64,7 +69,10 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 		if err != nil {
 			return err
 		}
-		sender, err := direct.Open(ctx, direct.Config{Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode})
+		sender, err := direct.Open(ctx, direct.Config{
+			Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode,
+			NoTokenRemedy: "set " + tokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.node.Addr()),
+		})
 		if err != nil {
 			return err
 		}
@@ -80,6 +88,10 @@ files again. If delivery must survive a crash of this machine, use an outbox.`,
 		return failUnless(arrived, s.err)
 	})
 }
+
+// plainURL returns a node's address with the scheme http, which a command that has a token does not
+// use by default.
+func plainURL(addr string) string { return "http://" + strings.TrimPrefix(addr, "http://") }
 
 // sendProgress shows the progress of a send: a progress bar, and a line for each finished file. It
 // implements direct.Progress and is safe for concurrent use.

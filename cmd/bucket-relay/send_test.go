@@ -3,6 +3,9 @@ package main
 import (
 	"bytes"
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +13,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/node/direct"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -75,4 +80,16 @@ func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
 	if want := "a: k on lyon: busy; retrying in 1s\na: k on lyon: not sent: busy\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
 	}
+}
+
+// The admin API of a client node is not encrypted, although the node has a token.
+func TestSendWithATokenAtAClientNodeSuggestsHTTP(t *testing.T) {
+	node := httptest.NewServer(http.NotFoundHandler())
+	defer node.Close()
+	now, file, addr := time.Now(), filepath.Join(t.TempDir(), "token"), node.Listener.Addr().String()
+	token := keyring.Token{Scopes: []string{"send:c"}, Made: now, Expires: now.Add(time.Hour)}
+	nodetest.MustWrite(t, file, keyring.NewRing(keyring.NewKey(now)).Sign(&token, keyring.KeyID{}))
+	t.Setenv(tokenVar, file)
+	runLocal(t, "send", "--addr", addr, "--to", "c", file).
+		checkStderr(t, "does not use encryption; for a client node or a network without a network key, use --addr http://"+addr)
 }

@@ -36,6 +36,8 @@ type Config struct {
 	Parallel int
 	// Access holds the credentials to present to collectors.
 	Access httpapi.Access
+	// NoTokenRemedy tells the user what to do if a collector requires a token and Access has none.
+	NoTokenRemedy string
 	// Compress says when connections are compressed. The default is [compress.Auto].
 	Compress compress.Mode
 }

@@ -407,3 +407,14 @@ func TestClusterWithoutAModeSendsToAll(t *testing.T) {
 		t.Errorf("receipts %v, errors %v; want receipts from a and b", d.Receipts, d.Errors)
 	}
 }
+
+func TestSenderWithoutATokenDoesNotRetry(t *testing.T) {
+	a := newFakeCollector(t, "a", func(_ int, w http.ResponseWriter, r *http.Request) bool {
+		httpapi.WriteProblem(w, r, httpapi.ErrNoToken)
+		return true
+	})
+	d := sendTo(t, fsm.ModeAll, "", time.Minute, []string{"x"}, a)[0]
+	if keys, _ := a.seen(); len(keys) != 1 || !strings.HasPrefix(failure(d, "a"), "the collector requires a token (no-token)") {
+		t.Errorf("%d requests, errors %v; want one request and an error about the token", len(keys), d.Errors)
+	}
+}

@@ -1,6 +1,7 @@
 package direct
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,6 +82,9 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 		if next > c.current {
 			c.switchTo(next)
 			continue
+		}
+		if failed.Code == link.CodeNoToken && c.cfg.Access.Token == nil && !c.duplicate && c.inDoubtSince.IsZero() { // a retry cannot succeed
+			return receipt, fmt.Errorf("the collector requires a token (%s); %s", failed.Code, cmp.Or(c.cfg.NoTokenRemedy, "none was given"))
 		}
 		if since >= c.cfg.Timeout {
 			if c.duplicate || !c.inDoubtSince.IsZero() {
