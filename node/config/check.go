@@ -46,6 +46,7 @@ func (c Config) FindWarnings() Problems {
 	c.tokenWarnings(ps)
 	c.certificateWarnings(ps)
 	c.ruleWarnings(ps)
+	*ps = append(*ps, c.source.warnings...)
 	return ps.sorted(c.File)
 }
 

@@ -73,6 +73,7 @@ type Config struct {
 type source struct {
 	home      string // the home directory; may be empty
 	positions positions
+	warnings  Problems               // about the way in which the file spells a value
 	reload    func() (Config, error) // see Again
 }
 

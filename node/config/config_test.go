@@ -259,3 +259,21 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+func TestRateThatLooksLikeBitsIsBytesWithAWarning(t *testing.T) {
+	for rate, warns := range map[string]bool{"64kb/s": true, "0.064Mb/s": true, "64KB/s": false, "64kB/s": false} {
+		c := mustLoad(t, configDir(t), "uploaders: [ { spool: out, nexthop: '\"c1\"', rate: "+rate+" } ]\n")
+		if c.Uploaders[0].Rate != 64_000 || strings.Contains(c.Warnings.Error(), "not bits") != warns {
+			t.Errorf("%s: rate %d, warnings %v", rate, c.Uploaders[0].Rate, c.Warnings)
+		}
+	}
+}
+
+func TestUploaderErrorsHaveSpecificRemedies(t *testing.T) {
+	for setting, want := range map[string]string{"compress: false": "use auto, never or always", "priority: high": "belongs in a rule"} {
+		_, err := loadText(t, configDir(t), "uploaders: [ { spool: out, nexthop: '\"c1\"', "+setting+" } ]\n")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", setting, err, want)
+		}
+	}
+}

@@ -149,6 +149,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 	if len(r.problems) > 0 {
 		return Config{}, r.problems.sorted(path)
 	}
+	c.source.warnings = r.warnings
 	c.Warnings = c.FindWarnings()
 	c.source.reload = func() (Config, error) { return Load(path, env, flags) }
 	return c, nil

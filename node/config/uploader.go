@@ -120,7 +120,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"window", f.integer(&u.Window)},
 			field{"max_age", f.duration(&u.MaxAge)},
 			field{"rate", f.rate(&u.Rate)},
-			field{"compress", f.text(&u.Compress)},
+			field{"compress", f.choice(&u.Compress, "auto, never or always")},
 		)
 		if u.Name == "" {
 			u.Name = u.Spool

@@ -123,15 +123,36 @@ func (r *reader) size(to *int64) decodeFunc {
 	return parsed(r, to, "a size such as 2GiB", "use an integer with an optional unit, such as 500KB, 64MiB or 2GiB", parseSize)
 }
 
-// rate reads a number of bytes per second.
+// rate reads a number of bytes per second. Units ignore case, so it warns about a unit that usually
+// means bits.
 func (r *reader) rate(to *int64) decodeFunc {
-	return parsed(r, to, "a rate such as 10MB/s", "use bytes per second, such as 10MB/s (80 Mbit/s)", func(s string) (int64, error) {
+	decode := parsed(r, to, "a rate such as 10MB/s", "use bytes per second, such as 10MB/s (80 Mbit/s)", func(s string) (int64, error) {
 		size, ok := strings.CutSuffix(s, "/s")
 		if !ok && s != "0" {
 			return 0, fmt.Errorf("%s does not end in /s", quote(s))
 		}
 		return parseFractionalSize(strings.TrimSpace(size))
 	})
+	return func(n ast.Node, path string) {
+		decode(n, path)
+		if s, ok := n.(*ast.StringNode); ok && *to > 0 && strings.HasSuffix(strings.TrimSpace(strings.TrimSuffix(s.Value, "/s")), "b") {
+			r.warnings.add(r.at(n), "write the unit with a capital B, and divide the number by 8 if you mean bits",
+				"%s %s is read as bytes per second, not bits", settingName(path), quote(s.Value))
+		}
+	}
+}
+
+// choice reads a string that must be one of a few words, which want lists. The caller checks the
+// word. Unlike text, choice does not suggest quotes for a boolean or a number.
+func (r *reader) choice(to *string, want string) decodeFunc {
+	return func(n ast.Node, path string) {
+		switch n.(type) {
+		case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode:
+			r.wrongType(n, path, want)
+		default:
+			r.text(to)(n, path)
+		}
+	}
 }
 
 // fileMode reads permission bits in octal, quoted or not.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -26,6 +27,7 @@ const (
 type reader struct {
 	file      string
 	problems  Problems
+	warnings  Problems
 	positions positions
 }
 
@@ -191,6 +193,9 @@ func (r *reader) mapping(n ast.Node, path string, fields ...field) bool {
 		remedy := "valid settings here: " + strings.Join(known, ", ")
 		if near := closestMatch(key, known); near != "" {
 			remedy = fmt.Sprintf("did you mean %q?", near)
+		}
+		if key == "priority" && slices.Contains(known, "nexthop") {
+			remedy = "priority belongs in a rule of nexthop, such as { match: '^alarm-', cluster: NAME, priority: high }"
 		}
 		r.problems.add(r.at(keyNode), remedy, "unknown setting %s", quote(key))
 	})

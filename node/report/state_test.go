@@ -43,3 +43,11 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestRateIsShownInAFittingUnit(t *testing.T) {
+	for rate, want := range map[int64]string{1000: "1 KB/s", 64_500: "64.5 KB/s", 1e6: "1 MB/s"} {
+		if got := rateText(rate); got != want {
+			t.Errorf("rateText(%d) = %q, want %q", rate, got, want)
+		}
+	}
+}

@@ -33,9 +33,17 @@ func outboxSpool(s sending.Status, worst spool.Condition) httpapi.Spool {
 		HeldByRate: s.ThrottledTo > 0, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
 	}
 	if s.ThrottledTo > 0 {
-		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("limited by rate: %g MB/s for the whole outbox", float64(s.ThrottledTo)/1e6))
+		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(s.ThrottledTo)+" for the whole outbox")
 	}
 	return out
+}
+
+// rateText formats a rate in the decimal units of the configuration.
+func rateText(bytesPerSecond int64) string {
+	if bytesPerSecond < 1e6 {
+		return fmt.Sprintf("%g KB/s", float64(bytesPerSecond)/1e3)
+	}
+	return fmt.Sprintf("%g MB/s", float64(bytesPerSecond)/1e6)
 }
 
 // targetsOf lists the collectors that the rules can select or that have queued files. The result is
