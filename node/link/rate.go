@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -84,6 +85,24 @@ type limitedLink struct {
 	Link
 	limit     *RateLimit
 	abortedAt atomic.Pointer[time.Time] // when the collector last rejected the rate; nil if never
+
+	mu     sync.Mutex
+	credit int64 // bytes that requests waited for but did not send, because they got no connection
+}
+
+// takeCredit removes up to n bytes from the link's credit and returns their number.
+func (l *limitedLink) takeCredit(n int64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n = min(n, l.credit)
+	l.credit -= n
+	return n
+}
+
+func (l *limitedLink) addCredit(n int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.credit += n
 }
 
 // Send implements Link. If the collector aborts a file because of the limit, Send resumes the file
@@ -97,12 +116,16 @@ func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	offers = slices.Clone(offers)
 	for {
 		a := &allowance{ctx: ctx, limit: l.limit}
+		a.saved.Store(l.takeCredit(total))
 		at := l.abortedAt.Load()
 		saves := at != nil && time.Since(*at) < savingTime
 		if saves {
 			a.save(min(total, total-reached+savedBytes/16)) // the last bytes of that request may not have arrived
 		}
 		results := l.Link.Send(ctx, a.apply(offers))
+		if !slices.ContainsFunc(results, wasConnected) { // a small file is read before the link connects
+			l.addCredit(min(total, a.read.Load()+max(a.saved.Load(), 0)))
+		}
 		if !a.exceeded.Load() || !slices.ContainsFunc(results, isTooSlow) {
 			return results
 		}
@@ -116,6 +139,8 @@ func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	}
 }
 
+func wasConnected(r spool.Result) bool { return r.Err == nil || ErrorOf(r.Err).Code != CodeUnreachable }
+
 func isTooSlow(r spool.Result) bool { return r.Err != nil && ErrorOf(r.Err).Code == codeTooSlow }
 
 // allowance is the share of a RateLimit for one request.
@@ -124,6 +149,7 @@ type allowance struct {
 	limit    *RateLimit
 	saved    atomic.Int64 // bytes that may be read without waiting; may be negative
 	exceeded atomic.Bool  // more was read than was saved
+	read     atomic.Int64 // bytes that were read
 	end      atomic.Int64 // offset after the last read
 }
 
@@ -132,7 +158,7 @@ type allowance struct {
 // context's error.
 func (a *allowance) save(n int64) {
 	if n = min(n, savedBytes); a.limit.wait(a.ctx, n) == nil {
-		a.saved.Store(n)
+		a.saved.Add(n)
 	}
 }
 
@@ -173,6 +199,7 @@ func (b limitedBody) ReadAt(p []byte, offset int64) (int, error) {
 			return 0, err
 		}
 	}
+	b.read.Add(n)
 	b.end.Store(offset + n)
 	return b.ReaderAt.ReadAt(p, offset)
 }

@@ -117,3 +117,33 @@ func (slowReader) ReadAt(p []byte, _ int64) (int, error) {
 	time.Sleep(time.Second)
 	return len(p), nil
 }
+
+// downLink reads every body and then, while down is set, fails to connect.
+type downLink struct {
+	readingLink
+	down bool
+}
+
+func (l *downLink) Send(ctx context.Context, offers []Offer) []spool.Result {
+	results := l.readingLink.Send(ctx, offers)
+	if l.down {
+		results[0].Err = &Error{Outcome: Refused, Code: CodeUnreachable}
+	}
+	return results
+}
+
+func TestAttemptWithoutAConnectionDoesNotUseUpTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 30_000
+		inner := new(downLink)
+		l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return inner })(Endpoint{})
+		for i, step := range []struct{ down, waits bool }{{true, true}, {true, false}, {false, false}, {false, true}} {
+			inner.down = step.down
+			began := time.Now()
+			l.Send(t.Context(), []Offer{{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}})
+			if took := time.Since(began); step.waits && took < 28*time.Second || !step.waits && took > 0 {
+				t.Errorf("attempt %d took %s; want a wait: %t", i+1, took, step.waits)
+			}
+		}
+	})
+}
