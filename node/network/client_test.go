@@ -370,3 +370,18 @@ func TestClientKnowsWhetherThereIsALeader(t *testing.T) {
 	server.close()
 	numbers(false)
 }
+
+func TestClientExplainsACollectorsPortAmongItsServers(t *testing.T) {
+	t.Parallel()
+	server := newFakeServer(t, "ours", 7)
+	server.set(func(f *fakeServer) {
+		f.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
+			return true
+		}
+	})
+	c := clientOf(t, server)
+	eventually(t, "the client names the server", func() (bool, string) {
+		return strings.Contains(c.follower.status(), strings.TrimPrefix(server.url, "http://")+" may be a collector's port"), c.follower.status()
+	})
+}

@@ -131,7 +131,7 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Faul
 func loopbackFault(c fsm.Collector, owner string) Fault {
 	return Fault{
 		Reason: fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
-		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and restart the node", owner),
+		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload", owner),
 	}
 }
 

@@ -56,3 +56,10 @@ func TestStoredMessagesAreRewordedForDisplay(t *testing.T) {
 		}
 	}
 }
+
+// A reload applies a collector's address.
+func TestLoopbackRemedyNeedsNoRestart(t *testing.T) {
+	if remedy := loopbackFault(fsm.Collector{ID: "c1"}, "n1").Remedy; !strings.HasSuffix(remedy, "and reload") {
+		t.Errorf("remedy: %s", remedy)
+	}
+}
