@@ -32,7 +32,7 @@ func TestOutboxOnFUSEDoesNotTrustLeases(t *testing.T) {
 	defer func() { _ = writer.Close() }()
 	n := w.node("both", out, in)
 	n.startReady()
-	awaitWaitingFor(t, n, "cannot be seen")
+	awaitWaitingFor(t, n, "cannot detect whether the file is still open")
 	if notes := strings.Join(outboxOf(n).Notes, "\n"); !strings.Contains(notes, "FUSE") {
 		t.Errorf("notes: %q", notes)
 	}
