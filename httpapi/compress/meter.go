@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// minWait is how long a body must have kept its reader waiting before it says anything about the
-// link. Scheduling delays and a single lost packet take less.
+// minWait is how long a body must have kept its reader waiting before the link can count as slow.
+// Scheduling delays and a single lost packet take less.
 const minWait = 500 * time.Millisecond
 
 // Meter measures the rate at which a request body arrives. The receiver has to measure it, because

@@ -83,7 +83,7 @@ type attempt struct {
 	timer    *time.Timer
 	start    time.Time      // of the latest handshake; zero during the lookup
 	to       netip.AddrPort // of the latest handshake
-	expiries int            // of to, at start
+	expiries int            // consecutive connect timeouts of that address when the handshake began
 	ended    bool
 }
 
@@ -99,7 +99,7 @@ func (a *attempt) onSocket(_, address string, _ syscall.RawConn) error {
 	return nil
 }
 
-// onTimer cancels the attempt, unless it has earned more time.
+// onTimer cancels the attempt, unless its connect timeout has grown and has not expired yet.
 func (a *attempt) onTimer() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -3,7 +3,8 @@
 // work on a LAN and on a satellite link.
 //
 // A [Dialer] opens a [Conn]. [Accepted] adapts the server's end of a connection. [Measured] returns
-// what is known about the way to an address, and [Cause] shortens a network error for an operator.
+// what is known about the network path to an address, and [Cause] shortens a network error for an
+// operator.
 //
 // The package knows nothing of HTTP or TLS. Raft and gossip have their own transports.
 package dial

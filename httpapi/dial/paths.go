@@ -23,13 +23,14 @@ const (
 	fresh = 5 * time.Second
 	// congested is the round trip from which a near host is treated like a distant one.
 	congested = 100 * time.Millisecond
-	// maxRemembered limits the hosts and the addresses in a paths. Beyond it, all are measured again.
+	// maxRemembered limits the entries in each map of type paths. A full map is cleared, so its hosts or
+	// addresses are measured again.
 	maxRemembered = 8192
 )
 
-// Measurement describes the way to a peer. The zero value means that nothing is known.
+// Measurement describes the network path to a peer. The zero value means that nothing is known.
 type Measurement struct {
-	RoundTrip time.Duration // without queues
+	RoundTrip time.Duration // excluding queueing delay
 	Near      bool          // the peer is on this machine or less than 10 ms away
 	// Rate is the recent rate of one connection in bytes per second, or 0 if it is unknown. It is a
 	// lower bound for the link, because the sender may have had little to send.
@@ -57,7 +58,7 @@ type paths struct {
 // host is the latest sample of a connection to one IP address.
 type host struct {
 	Measurement
-	smoothed time.Duration // round trip including queues
+	smoothed time.Duration // round trip including queueing delay
 	at       time.Time
 }
 

@@ -12,7 +12,7 @@ const nearRoundTrip = 10 * time.Millisecond
 // socketState is the kernel's view of a TCP connection.
 type socketState struct {
 	least     time.Duration // minimum round trip; 0 if there is no sample yet
-	smoothed  time.Duration // current round trip, including queues
+	smoothed  time.Duration // current round trip, including queueing delay
 	variation time.Duration // mean deviation of the round trip
 	rate      int64         // recent delivery rate in bytes per second
 	delivered uint64        // changes whenever the peer acknowledges new data, also selectively

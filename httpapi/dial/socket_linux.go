@@ -9,7 +9,7 @@ import (
 )
 
 // maxUnsent limits the bytes that wait in a socket buffer behind those in flight. A sender then
-// knows closely how far it has come, and an aborted request leaves few files in doubt.
+// knows fairly precisely how much it has sent, and an aborted request leaves few files in doubt.
 const maxUnsent = 128 << 10
 
 // readSocket returns the state of a TCP connection. ok is false if the connection is closed or the

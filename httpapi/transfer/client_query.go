@@ -66,7 +66,8 @@ func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
 // request as a file.
 //
 // The request is a HEAD for the id at the last watermark, which collectors of every release
-// understand. The response is irrelevant. An error is a *link.Error and means that none arrived.
+// understand. The response is irrelevant. An error is a *link.Error and means that no response
+// arrived.
 func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.SpoolID, marks []spool.Watermark) error {
 	if len(marks) == 0 {
 		return nil

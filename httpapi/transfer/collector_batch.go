@@ -84,7 +84,7 @@ func newPartReader(contentType string, body io.Reader) (partReader, error) {
 type batchRun struct {
 	*Collector
 	upload         *upload
-	slotsExhausted bool // the batch has waited for a slot in vain
+	slotsExhausted bool // a wait for a slot has timed out
 	peer           string
 	scope          string         // of the idempotency keys
 	results        []spool.Result // one for each part so far
@@ -160,8 +160,9 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	return nil
 }
 
-// acquireSlot reports whether it got a slot for the next part. Slow senders may hold all slots, so a
-// batch waits in vain only once. It then has one file open at a time, like a PUT.
+// acquireSlot reports whether it got a slot for the next part. Slow senders may hold all slots, so
+// after one wait has timed out, the batch does not wait again. It then has one file open at a time,
+// like a PUT.
 func (b *batchRun) acquireSlot() bool {
 	select {
 	case b.slots <- struct{}{}:

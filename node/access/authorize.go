@@ -178,8 +178,8 @@ func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
 	return errors.Is(err, keyring.ErrTokenKey) || errors.Is(err, keyring.ErrShortToken) || tokenOf(r) == ""
 }
 
-// AuthorizeForward decides whether the node may forward the change that the request of ctx asks for
-// to another node, which would see this node as the caller.
+// AuthorizeForward decides whether the node may forward a write request to another node, which would
+// see this node as the caller. ctx is the context of that request.
 //
 // The admin API of a client node needs no token, so the node must not forward changes under its own
 // token. Likewise, an insecure member with a network key does not forward unauthenticated changes,

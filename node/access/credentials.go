@@ -22,8 +22,9 @@ import (
 const (
 	// renewalInterval is how often a client node renews its certificate, which is valid for a month.
 	renewalInterval = 24 * time.Hour
-	// keyCheckInterval is how often the node renews earlier unless it knows that the network keys are
-	// unchanged. It thus learns of a new network key long before the old one is removed.
+	// keyCheckInterval is how often the node checks the ids of its server's network keys. It renews early
+	// if they have changed or are unknown, and thus learns of a new network key long before the old one is
+	// removed.
 	keyCheckInterval = time.Hour
 	// The bounds of the backoff after a failed renewal. It ends early when a server is reachable again.
 	minBackoff = 100 * time.Millisecond

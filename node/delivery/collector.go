@@ -136,11 +136,12 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 // distant reports whether the collector may be beyond the LAN.
 func (c *collector) distant() bool { return c.near != nil && !c.near(c.endpoint.Address) }
 
-// localFailure is the time within which only this host or the LAN can fail an attempt.
+// localFailure is a threshold: an attempt that fails sooner than this has not left this host or the
+// LAN.
 const localFailure = 10 * time.Millisecond
 
-// metered reports whether an attempt that failed after the given time may have left the LAN. The time
-// identifies a collector on the LAN that has been down since this node started.
+// metered reports whether a failed attempt may have left the LAN. It also checks how long the attempt
+// took, because a collector on the LAN counts as distant if it has been down since this node started.
 func (c *collector) metered(took time.Duration) bool { return took >= localFailure && c.distant() }
 
 // progressed reports whether a request broke only after it had made progress. A request without

@@ -14,12 +14,12 @@ type Config struct {
 	MaxConn int           // maximum concurrent requests per collector; at least 1
 	Window  int           // files in memory, shared by the collectors
 	MaxAge  time.Duration // older files become dead letters; 0 means no limit
-	Rate    int64         // the limit of the links in bytes per second; 0 if they have none
+	Rate    int64         // rate limit of the links in bytes per second; 0 for no limit
 	// Near reports whether the last connection to an address showed that it is on the LAN. It must not
 	// block. If it is nil, all collectors count as near.
 	Near func(address string) bool
-	// RoundTrip returns the round trip to an address without queues, or 0 if it is unknown. It must not
-	// block, and may be nil.
+	// RoundTrip returns the round-trip time to an address, excluding queueing delay, or 0 if it is
+	// unknown. It must not block, and may be nil.
 	RoundTrip func(address string) time.Duration
 	Network   func() string // returns the id of the table's network, or ""
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It

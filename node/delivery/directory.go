@@ -65,8 +65,8 @@ func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error
 }
 
 // removeDelivered removes delivered files. It returns their number, and the files that stay because
-// they have changed since they were sent. The directory keeps any other file for takeDueRemovals,
-// so it is never sent to another collector.
+// they have changed since they were sent. If a removal fails for another reason, the directory keeps
+// the file for takeDueRemovals, so the file is never sent to another collector.
 func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed []*file) {
 	errs, err := d.files.Finish(ctx, itemsOf(files))
 	var failed []*file

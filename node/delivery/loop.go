@@ -139,8 +139,8 @@ func expiredReason(maxAge time.Duration, lastFailure string) string {
 // expiryInterval returns how often files are checked against maxAge.
 func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
 
-// load reads as many files into memory as the schedule asks for. Urgent files come second, because
-// the first call scans the directory for them.
+// load reads as many files into memory as the schedule asks for. It loads urgent files last, because
+// takeUrgent finds only those that are in memory, and only take scans the directory.
 func (q *queue) load() {
 	q.loadWith(q.schedule.ToLoad, q.dir.take)
 	if q.dir.files.HasUrgent() {

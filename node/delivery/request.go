@@ -18,7 +18,7 @@ const (
 type request struct {
 	schedule.Request[*file]
 	from *queue // owns the files
-	to   *queue // the queue of the receiving collector; not from if that is a stand-in
+	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
 
 	// The receiving collector when the request started:
 	link            link.Link

@@ -191,7 +191,7 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 	return r.Table.Clusters[q.cluster], ids
 }
 
-// The ends of the reasons why a cluster takes no files.
+// Suffixes of the reason texts for a cluster that takes no files.
 const (
 	suffixNoCollectors = " has no collectors"
 	suffixDraining     = " are draining"

@@ -82,7 +82,7 @@ func (u *Uploader) Close(ctx context.Context) error {
 		case <-tick.C:
 		}
 	}
-	u.mu.Lock() // the current holder may be starting a loop
+	u.mu.Lock() // another goroutine may be starting a loop while it holds u.mu
 	u.cancel()
 	u.mu.Unlock()
 	u.wg.Wait()

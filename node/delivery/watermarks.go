@@ -14,7 +14,7 @@ import (
 // Otherwise the collector would keep the ledger rows of the last files forever.
 
 const (
-	// settleTimeout is how long such requests may delay a shutdown or a fail-over.
+	// settleTimeout is how long watermark-only requests may delay a shutdown or a fail-over.
 	settleTimeout = time.Second
 	// settleParallel is how many of them are in flight at a shutdown.
 	settleParallel = 64

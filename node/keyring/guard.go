@@ -275,10 +275,11 @@ func (g *Guard) checkTrust(conn net.Conn) error {
 	return nil
 }
 
-// MayReuse reports whether a dialled connection may carry another request. A connection to a client
-// node may not once that node's certificate has expired, or once this node has a certificate for
-// another token. A plain connection may not once Rules.From no longer has its address. Cut leaves
-// plain connections open, because the legacy collector never removes a partial file.
+// MayReuse reports whether a dialled connection may carry another request. It returns false for a
+// connection to a client node if that node's certificate has expired, or if this node now has a
+// certificate for another token. It returns false for a plain connection if neither Rules.Plain nor
+// Rules.From allows it any longer. Cut leaves plain connections open, because the legacy collector
+// never removes a partial file.
 func (g *Guard) MayReuse(conn net.Conn) bool {
 	if cert := clientCertificate(conn); cert != nil {
 		return !g.Now().After(cert.NotAfter) && conn.(*trackedConn).ownToken == g.state.Load().ownToken()
@@ -321,7 +322,7 @@ func verifiedBy(chains [][]*x509.Certificate) (ids []KeyID) {
 	return ids
 }
 
-// maxPeerKeys limits the size of Guard.sealed. A network has fewer members.
+// maxPeerKeys limits the size of Guard.peerKeys. It exceeds the number of members of any network.
 const maxPeerKeys = 10_000
 
 func (g *Guard) recordPeerKey(at netip.AddrPort, id KeyID) {

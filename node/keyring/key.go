@@ -28,7 +28,8 @@ type Key struct {
 	created int64 // creation time in Unix seconds; a newer CA never cross-signs an older one
 }
 
-// NewKey generates a random network key. The creation time made orders it among other network keys.
+// NewKey generates a random network key. made is its creation time, which orders it among other
+// network keys.
 func NewKey(made time.Time) Key {
 	k := Key{created: made.Unix()}
 	_, _ = rand.Read(k.secret[:]) // never fails, see crypto/rand

@@ -24,8 +24,8 @@ const (
 // ErrPacket is returned for a packet that was not sealed with a network key of the ring.
 var ErrPacket = errors.New("the packet is not from a member of this network")
 
-// Seal encrypts a packet with the network key known, which the receiver is known to have. If the
-// ring lacks it, Seal uses the oldest network key, which most nodes have.
+// Seal encrypts a packet with a network key that the receiver has. known is the ID of that network
+// key. If the ring lacks it, Seal uses the oldest network key, which most nodes have.
 func (r *Ring) Seal(packet []byte, known KeyID) []byte {
 	m := r.find(known)
 	if m == nil {

@@ -32,8 +32,8 @@ const (
 // backoff computes the pauses between failed attempts. The zero value is ready to use.
 type backoff struct {
 	failures int
-	// waited is the sum of the pauses, by limit. After a long time without a link, one broken
-	// handshake therefore does not cause a long pause.
+	// waited sums the pauses separately for each limit that is passed to next. After a long time without a
+	// link, one broken handshake therefore does not cause a long pause.
 	waited map[time.Duration]time.Duration
 }
 

@@ -48,7 +48,8 @@ type follower struct {
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
 	// outage is the last error once the servers have been unreachable, or have rejected the token, for
-	// about a minute. Other requests are not worth their bytes until it is nil again.
+	// about a minute. While it is set, requests that are retried forever are skipped to save traffic; see
+	// client.unlessOffline.
 	outage    atomic.Pointer[error]
 	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or pause
 }

@@ -16,8 +16,8 @@ const (
 	// claimLifetime is how long a rejected registration counts as waiting. A registrar that is
 	// still waiting repeats it sooner.
 	claimLifetime = 2*shortPause + time.Second
-	// inheritedClaimLifetime replaces claimLifetime for a leader that is younger than
-	// claimLifetime, because a registrar cannot repeat its claim while there is no leader.
+	// inheritedClaimLifetime replaces claimLifetime if the leader's term began less than claimLifetime
+	// ago, because a registrar cannot repeat its claim while there is no leader.
 	inheritedClaimLifetime = 10 * time.Minute
 	// maxClaims bounds the memory for claims. Further claims are not recorded.
 	maxClaims = 10_000

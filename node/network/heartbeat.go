@@ -10,10 +10,11 @@ import (
 )
 
 const (
-	// keepOpenInterval keeps the connection to an older member open, which closes it after a minute.
+	// keepOpenInterval is a heartbeat interval that keeps the connection open. An older member closes an
+	// idle connection after a minute.
 	keepOpenInterval = 50 * time.Second
-	// handshakeCost is the size of a new TLS connection, in heartbeats. With a longer interval, it is
-	// cheaper to let the connection close.
+	// handshakeCost is the traffic of a TLS handshake, as a multiple of the traffic of one heartbeat. From
+	// a heartbeat interval of handshakeCost*keepOpenInterval, it is cheaper to let the connection close.
 	handshakeCost = 5
 )
 

@@ -52,8 +52,8 @@ func (m *member) longAtLeader(ctx context.Context, here func(context.Context) er
 		})
 }
 
-// atLeader runs here if this node is the leader, and otherwise runs call against the leader. It
-// retries for up to writeBudget.
+// atLeader runs here(ctx) if this node is the leader, and otherwise call(ctx, client) with a client
+// for the leader. It retries for up to writeBudget.
 func (m *member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	limit, cancel := context.WithTimeout(ctx, writeBudget)

@@ -106,8 +106,8 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 		func(ctx context.Context, c *httpapi.Client) error { return c.Remove(ctx, id) })
 }
 
-// removeLegacy runs on the leader. The caller of a host alias still listens, and exits after the
-// response.
+// removeLegacy runs on the leader. If id is a host alias, the collector that sent the request is among
+// those that still listen, because it exits only after the response.
 func (m *member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
 	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).listening; {
 	case len(running) == 1:

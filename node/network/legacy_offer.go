@@ -17,8 +17,8 @@ import (
 const (
 	probeTime = 300 * time.Millisecond // timeout of one connection while a request waits
 	watchPace = 100 * time.Millisecond // between two connections to a watched port
-	// listenTime is how long a starting collector usually needs at most to listen. After it, the
-	// request counts as a heartbeat.
+	// listenTime is the longest time that a starting collector usually needs to open its port. After that
+	// time, the request counts as a heartbeat.
 	listenTime = time.Second
 	// watchTime is how long a port is watched in all, for a collector that is slow to start or exit.
 	watchTime = 5 * time.Second
@@ -162,8 +162,8 @@ func (m *member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 	host := probeHost(ctx, legacyAt(m.peer.FSM().View().Table, put))
 	beats := m.peer.FSM().Beats()
 	for _, c := range host.stopped {
-		// Its neighbours may have kept its interval from being measured. The shortest interval
-		// makes it absent soon.
+		// Other collectors on the host may have prevented measuring this stopped collector's interval. Assign
+		// it the shortest interval, so that it soon becomes absent.
 		if beats[c.ID].Every >= oneBeat && generatedID.MatchString(string(c.ID)) {
 			stopped := put
 			stopped.ID, stopped.Port, stopped.EveryMS = c.ID, c.Port, m.cfg.Network.Heartbeat.Milliseconds()

@@ -34,7 +34,7 @@ type watcher struct {
 // poll waits for a table that differs from current, for at most wait. It returns nil and no error if
 // there is none, or if the poll must be repeated in its older form.
 func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table, wait time.Duration) (*httpapi.Clusters, error) {
-	if wait == 0 { // the server may be another one
+	if wait == 0 { // this may be the first poll of a different server
 		w.tag = ""
 	}
 	began := time.Now()

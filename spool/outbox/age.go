@@ -60,7 +60,8 @@ func (l *ageLog) init(relay disk.Dir, epoch uint64, earlier []uint64) {
 	}
 }
 
-// agedFrom returns the earliest time at which a file is known to have been claimed.
+// agedFrom returns the time from which a file's age counts: the earliest time by which the file is
+// known to have been claimed already.
 func (l *ageLog) agedFrom(k fileKey) time.Time {
 	at, ok := l.find(k)
 	switch {

@@ -98,7 +98,8 @@ func (s digestStore) mayHave(id digestID) bool {
 	return id.epoch != s.o.ids.epoch || id.seq <= s.o.sealing.watermark.Load()
 }
 
-// raiseWatermark raises the watermark. It must be called before the record is created.
+// raiseWatermark raises sealing.watermark to the seq of id, if id is from this run. It must be called
+// before the record is created.
 func (s digestStore) raiseWatermark(id digestID) {
 	for w := &s.o.sealing.watermark; id.epoch == s.o.ids.epoch; {
 		if old := w.Load(); old >= id.seq || w.CompareAndSwap(old, id.seq) {

@@ -444,7 +444,8 @@ func (q *Queue) AgedFrom() time.Time {
 	return time.Time{}
 }
 
-// depthLocked returns the counts of a Depth, and the oldest file in memory if there is one.
+// depthLocked returns the Depth without its Oldest field, and the fileKey of the oldest file in memory
+// if there is one.
 func (q *Queue) depthLocked() (d Depth, first fileKey, found bool) {
 	d = Depth{Files: q.lenLocked(), AtLeast: !q.scanned, Shared: q.onDisk.shared}
 	count := func(k fileKey, shared bool) {

@@ -7,7 +7,7 @@ import (
 
 // These delays decide when a file counts as waiting, and is therefore sealed.
 const (
-	// sealDelayStalled applies when no file has left the queue for the same time.
+	// sealDelayStalled applies when no file has left the queue for at least this long.
 	sealDelayStalled = 300 * time.Millisecond
 	// sealDelayMoving applies when the queue is moving. A burst that drains sooner is never sealed.
 	sealDelayMoving = 5 * time.Second
@@ -36,7 +36,7 @@ type unsealedFile struct {
 // scanRequest asks for a scan of a queue's directory for unsealed files.
 type scanRequest struct {
 	fromSeq uint64    // only files of this run with at least this seq; 0 selects the files of all runs
-	since   time.Time // the scan is due when a file that has waited since then would be
+	since   time.Time // the scan is due when a file queued at this time would be due for sealing
 }
 
 // trackLocked records that a file has entered the queue.

@@ -57,7 +57,8 @@ type Failure struct {
 	Metered bool
 	// Connected reports that a probe failed only after it had opened a connection.
 	Connected bool
-	// Progressed reports that the link worked for a while before it broke. The outage starts anew.
+	// Progressed reports that the link worked for a while before it broke. The breaker then resets its
+	// failure count and the start time of the outage.
 	Progressed bool
 }
 

@@ -28,7 +28,8 @@ func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok
 	case s.Breaker.Open():
 		files = s.takeTrial(now)
 	case s.batching == BatchingUnknown && s.inFlight.small > 0:
-		// The first response is awaited. Only a large file, which may take minutes, is overtaken.
+		// Wait for the first response, which shows whether the collector accepts batches. A large file in
+		// flight does not cause this wait, because it may take minutes.
 	default:
 		files, descriptors = s.take(freeDescriptors)
 	}

@@ -9,7 +9,7 @@ import (
 // machine, it varies by 10 to 20 % between rounds.
 const (
 	baseRequests = 4       // the default initial limit, also used when requests are fast
-	slowRequest  = 8 << 20 // work per second and request below which many are tried
+	slowRequest  = 8 << 20 // on a LAN, many requests are tried if each does less work per second
 	manyGain     = 1.1     // factor by which many requests must beat few
 	maxRest      = 64      // maximum number of rounds between two trials
 

@@ -24,7 +24,7 @@ type Result struct {
 	Took  time.Duration
 	Files int   // acknowledged files
 	Bytes int64 // size of the acknowledged files
-	// RoundTrip is the link's round trip without queues, or 0 if it is unknown.
+	// RoundTrip is the link's round-trip time, excluding queueing delay, or 0 if it is unknown.
 	RoundTrip time.Duration
 	// Failed reports that the connection or the collector failed, and not only individual files.
 	// It is ignored if Files is not 0.

@@ -98,7 +98,8 @@ func (file *File) remaining(settle time.Duration, now time.Time) time.Duration {
 // fileClock estimates how long a file was unchanged before a pass found it. Without that
 // estimate, a backlog would leave at only Bounds.Observe files per settle time.
 type fileClock struct {
-	// At seenAt, the clock of a remote file system had reached at least latest.
+	// latest is a ctime from a remote file system, and seenAt is the local time at which it was read. The
+	// remote clock had reached at least that ctime by then.
 	latest, seenAt time.Time
 }
 
