@@ -202,9 +202,6 @@ func TestFlappingLinkDrainsItsBacklog(t *testing.T) {
 // The pause exceeds the idle timeout of earlier releases and four of Go's keep-alive intervals.
 func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 	t.Parallel()
-	if !isFull() {
-		t.Skip("runs only at full length")
-	}
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 5e6, RoundTrip: 60 * time.Millisecond})
 	w.site.net.heartbeat = "5m"
 	out, in := w.upstream()
