@@ -73,7 +73,7 @@ func remedyFor(path string, err error) string {
 	return fmt.Sprintf("check %s and its disk; the node retries every few seconds", path)
 }
 
-// permissionRemedy names the directory at path, and also the denied path if that lies outside it, as an archive may.
+// permissionRemedy names the directory at path, and also the denied path if that is outside it, as an archive may.
 func permissionRemedy(path string, err error) string {
 	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", userName(), path)
 	if denied, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(denied.Path) {

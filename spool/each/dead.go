@@ -101,7 +101,7 @@ func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
 }
 
 // DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. An DeadLetters
-// opens the directories anew for each call, so it keeps working if the inbox is recreated. It is
+// opens the directories again for each call, so it keeps working if the inbox is recreated. It is
 // safe for concurrent use, also while Run is active.
 type DeadLetters struct {
 	Inbox string // the path of the inbox

@@ -15,7 +15,7 @@ import (
 )
 
 // workName returns the name of the work directory for the file with the given inbox path. The name
-// is a hash of the path. Recovery can thus tell the input from files that a command created beside
+// is a hash of the path. Recovery can thus distinguish the input from files that a command created beside
 // it: only the input's path has that hash.
 func workName(path string) string {
 	sum := sha256.Sum256([]byte(path))
