@@ -48,6 +48,8 @@ type AdminConfig struct {
 	Network Network
 	// Overview queries all nodes. Nil disables the requests that need it.
 	Overview Overview
+	// Activity returns the node's traffic in the last hour. Nil disables its route.
+	Activity func() Activity
 	// Page serves the web page at / and below /page/. Nil disables the page.
 	Page http.Handler
 	// Tokens manages the network's tokens. Nil disables the token routes.

@@ -43,7 +43,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	}
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
 	schemas, err := wiretest.GenerateSchemas(".", names,
-		problemJSON{}, Status{}, Reloaded{}, Spools{}, Trace{}, PauseChange{},
+		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{},
 		Clusters{}, clusterBody{}, collectorBody{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TokenList{}, TokenRequest{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},

@@ -237,6 +237,17 @@ paths:
       responses:
         '204': { description: The pause has ended }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/activity:
+    get:
+      operationId: getActivity
+      tags: [node]
+      x-right: read
+      summary: Get the node's traffic in the last hour, and its current rates
+      responses:
+        '200':
+          description: The traffic
+          content: { application/json: { schema: { $ref: '#/components/schemas/Activity' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
@@ -829,6 +840,38 @@ components:
       additionalProperties: { type: object, additionalProperties: { $ref: '#/components/schemas/OriginalAddress' } }
 
     # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them.
+    Activity:
+      description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
+      type: object
+      required: [time, step_s, samples, rates]
+      properties:
+        time: { type: string, format: date-time, description: 'when the response was made, by the node''s clock' }
+        step_s: { type: integer, description: 'length of an interval in seconds' }
+        samples: { type: array, items: { $ref: '#/components/schemas/ActivitySample' }, description: 'oldest first; the last interval may be incomplete' }
+        rates: { type: array, items: { $ref: '#/components/schemas/ActivityRate' }, description: 'only for routes that carried files in the last minute' }
+    ActivityRate:
+      description: 'The average rate of the last minute, from an outbox to one collector or into an inbox.'
+      type: object
+      required: [kind, spool, cluster, collector, files_per_s]
+      properties:
+        kind: { type: string, description: 'outbox or inbox' }
+        spool: { type: string, description: 'name of the outbox or inbox' }
+        cluster: { type: string }
+        collector: { type: string }
+        files_per_s: { type: number }
+        bytes_per_s: { type: number, description: 'outbox only' }
+    ActivitySample:
+      description: 'Describes one interval. A file that goes to several collectors is sent several times.'
+      type: object
+      required: [start, seconds]
+      properties:
+        start: { type: string, format: date-time, description: 'a multiple of the step' }
+        seconds: { type: number, description: 'the time that the counts cover' }
+        sent: { type: integer, format: int64, description: 'files that collectors acknowledged to the node''s outboxes' }
+        sent_bytes: { type: integer, format: int64, description: 'total size of those files' }
+        received: { type: integer, format: int64, description: 'files published in the node''s inboxes' }
+        queued: { type: integer, description: 'files in the node''s outboxes at the end of the interval' }
+        sites_queued: { type: integer, description: 'Counts the files that were queued at client nodes at the end of the interval, according to their reports to this node.' }
     Certificate:
       description: 'Summarizes a TLS certificate.'
       type: object

@@ -43,6 +43,7 @@ func (a *admin) routes() []route {
 		{"GET", "/v1/openapi.yaml", RightRead, openAPI},
 		{"GET", "/v1/status", RightRead, a.status},
 		{"GET", "/v1/spools?all", RightRead, a.spools},
+		{"GET", "/v1/activity", RightRead, a.activity},
 		{"GET", "/v1/trace?name&latest&local", RightRead, a.trace},
 		{"POST", "/v1/reload", RightOperate, a.reload},
 		{"POST", "/v1/pause?node", RightOperate, a.proxyByNode(a.pause)},

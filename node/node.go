@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -49,6 +50,7 @@ type Node struct {
 	outboxes *sending.Outboxes
 	dead     *deadletter.Letters
 	reporter *report.Reporter
+	activity *activity.Recorder
 	overview *overview.Overview
 	admin    *access.Server
 
@@ -114,6 +116,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 // startLoops starts the loops that keep credentials, routes, pauses and the log up to date.
 func (n *Node) startLoops() {
 	n.loops.Go(func() { n.reporter.LogLoop(n.life) })
+	n.loops.Go(func() { n.activity.Loop(n.life) })
 	n.loops.Go(n.outboxes.PauseLoop)
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })

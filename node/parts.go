@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -79,6 +80,7 @@ func (n *Node) connectReporting() {
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, History: n.history, Logger: n.log,
 	})
+	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
@@ -105,7 +107,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
-		Logger: n.log.With("component", "admin"),
+		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
 	return nil

@@ -47,6 +47,7 @@ var allowedImports = map[string][]string{
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
 	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "fsm"},
 	"node/volume":            {"node/datadir", "node/health", "=spool", "spool/disk"},
+	"node/activity":          {"httpapi"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
 	"node/overview":          {"node/network", "node/trace", "httpapi"},

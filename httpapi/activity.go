@@ -1,0 +1,53 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Activity is the response to GET /v1/activity: the node's traffic in the last hour. The node keeps
+// it in memory, so it starts empty after a restart.
+type Activity struct {
+	Time    time.Time        `json:"time"`    // when the response was made, by the node's clock
+	StepS   int              `json:"step_s"`  // length of an interval in seconds
+	Samples []ActivitySample `json:"samples"` // oldest first; the last interval may be incomplete
+	Rates   []ActivityRate   `json:"rates"`   // only for routes that carried files in the last minute
+}
+
+// ActivitySample describes one interval. A file that goes to several collectors is sent several
+// times.
+type ActivitySample struct {
+	Start     time.Time `json:"start"`                // a multiple of the step
+	Seconds   float64   `json:"seconds"`              // the time that the counts cover
+	Sent      uint64    `json:"sent,omitempty"`       // files that collectors acknowledged to the node's outboxes
+	SentBytes uint64    `json:"sent_bytes,omitempty"` // total size of those files
+	Received  uint64    `json:"received,omitempty"`   // files published in the node's inboxes
+	Queued    int       `json:"queued,omitempty"`     // files in the node's outboxes at the end of the interval
+	// SitesQueued counts the files that were queued at client nodes at the end of the interval,
+	// according to their reports to this node.
+	SitesQueued int `json:"sites_queued,omitempty"`
+}
+
+// ActivityRate is the average rate of the last minute, from an outbox to one collector or into an
+// inbox.
+type ActivityRate struct {
+	Kind      Kind    `json:"kind"`  // outbox or inbox
+	Spool     string  `json:"spool"` // name of the outbox or inbox
+	Cluster   string  `json:"cluster"`
+	Collector string  `json:"collector"`
+	FilesPerS float64 `json:"files_per_s"`
+	BytesPerS float64 `json:"bytes_per_s,omitempty"` // outbox only
+}
+
+func (a *admin) activity(w http.ResponseWriter, r *http.Request) error {
+	if a.cfg.Activity == nil {
+		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+	}
+	return writeJSON(w, a.cfg.Activity())
+}
+
+// Activity returns the node's traffic in the last hour. An older node returns ErrNotFound.
+func (c *Client) Activity(ctx context.Context) (Activity, error) {
+	return get[Activity](ctx, c, "/v1/activity")
+}

@@ -1,0 +1,177 @@
+package activity
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const (
+	readInterval = 5 * time.Second
+	step         = 30 * time.Second
+	span         = time.Hour
+	rateReadings = int(time.Minute / readInterval) // number of readings that a rate averages
+)
+
+// Config configures a Recorder.
+type Config struct {
+	// Spools returns the node's outboxes and inboxes.
+	Spools func() httpapi.Spools
+	// SitesQueued returns the number of files that are queued at client nodes. It may be nil.
+	SitesQueued func() int
+}
+
+// Recorder records a node's traffic. Safe for concurrent use.
+type Recorder struct {
+	cfg Config
+
+	mu       sync.Mutex // guards the fields below
+	last     time.Time  // time of the last reading
+	counters map[route]counter
+	readings []reading // at most rateReadings, oldest first
+	samples  []httpapi.ActivitySample
+}
+
+// route identifies the deliveries from an outbox to one collector, or into an inbox.
+type route struct {
+	kind                      httpapi.Kind
+	spool, cluster, collector string
+}
+
+// amount is a number of files and their total size.
+type amount struct{ files, bytes uint64 }
+
+// counter is a route's total since the node started.
+type counter struct {
+	amount
+	seen time.Time
+}
+
+// reading holds the traffic between two readings of the counters.
+type reading struct {
+	seconds float64
+	traffic map[route]amount // without idle routes
+}
+
+// New returns a Recorder for a node whose counters are zero.
+func New(cfg Config) *Recorder {
+	return &Recorder{cfg: cfg, last: time.Now(), counters: map[route]counter{}}
+}
+
+// Loop reads the counters until ctx ends.
+func (r *Recorder) Loop(ctx context.Context) {
+	tick := time.NewTicker(readInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		sitesQueued := 0
+		if r.cfg.SitesQueued != nil {
+			sitesQueued = r.cfg.SitesQueued()
+		}
+		r.record(time.Now(), r.cfg.Spools().Spools, sitesQueued)
+	}
+}
+
+// Activity returns the response to GET /v1/activity.
+func (r *Recorder) Activity() httpapi.Activity {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return httpapi.Activity{
+		Time: time.Now().UTC(), StepS: int(step.Seconds()),
+		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(),
+	}
+}
+
+func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	latest := reading{seconds: now.Sub(r.last).Seconds(), traffic: r.trafficLocked(now, spools)}
+	r.last = now
+	r.readings = append(r.readings[max(0, len(r.readings)-rateReadings+1):], latest)
+
+	s := r.sampleLocked(now)
+	s.Seconds += latest.seconds
+	for route, a := range latest.traffic {
+		if route.kind == httpapi.KindInbox {
+			s.Received += a.files
+			continue
+		}
+		s.Sent += a.files
+		s.SentBytes += a.bytes
+	}
+	s.Queued, s.SitesQueued = 0, sitesQueued
+	for _, sp := range spools {
+		if sp.Kind == httpapi.KindOutbox {
+			s.Queued += sp.Queued
+		}
+	}
+}
+
+// trafficLocked stores the counters and returns their increase since the last reading.
+func (r *Recorder) trafficLocked(now time.Time, spools []httpapi.Spool) map[route]amount {
+	traffic := map[route]amount{}
+	add := func(key route, total amount) {
+		before := r.counters[key].amount
+		if total.files < before.files || total.bytes < before.bytes {
+			before = amount{} // a reload has reopened the spool
+		}
+		if total.files > before.files {
+			traffic[key] = amount{total.files - before.files, total.bytes - before.bytes}
+		}
+		r.counters[key] = counter{total, now}
+	}
+	for _, sp := range spools {
+		if in := sp.Inbox; in != nil {
+			add(route{sp.Kind, sp.Name, in.Cluster, in.Collector}, amount{files: in.Published})
+		}
+		for _, t := range sp.Targets {
+			add(route{sp.Kind, sp.Name, t.Cluster, t.Collector}, amount{t.Delivered, t.DeliveredBytes})
+		}
+	}
+	// A collector that leaves the table may return with its old total, so its counter is kept for a while.
+	maps.DeleteFunc(r.counters, func(_ route, c counter) bool { return now.Sub(c.seen) > span })
+	return traffic
+}
+
+// sampleLocked returns the sample of the interval that contains now. It drops samples that are older
+// than span, and samples that lie in the future because the clock was set back.
+func (r *Recorder) sampleLocked(now time.Time) *httpapi.ActivitySample {
+	start := now.UTC().Truncate(step)
+	r.samples = slices.DeleteFunc(r.samples, func(s httpapi.ActivitySample) bool {
+		return s.Start.After(start) || start.Sub(s.Start) >= span
+	})
+	if n := len(r.samples); n == 0 || !r.samples[n-1].Start.Equal(start) {
+		r.samples = append(r.samples, httpapi.ActivitySample{Start: start})
+	}
+	return &r.samples[len(r.samples)-1]
+}
+
+func (r *Recorder) ratesLocked() []httpapi.ActivityRate {
+	seconds, sums := 0.0, map[route]amount{}
+	for _, one := range r.readings {
+		seconds += one.seconds
+		for key, a := range one.traffic {
+			sums[key] = amount{sums[key].files + a.files, sums[key].bytes + a.bytes}
+		}
+	}
+	rates := make([]httpapi.ActivityRate, 0, len(sums))
+	for key, a := range sums {
+		rates = append(rates, httpapi.ActivityRate{
+			Kind: key.kind, Spool: key.spool, Cluster: key.cluster, Collector: key.collector,
+			FilesPerS: float64(a.files) / seconds, BytesPerS: float64(a.bytes) / seconds,
+		})
+	}
+	slices.SortFunc(rates, func(a, b httpapi.ActivityRate) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Spool, b.Spool), cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Collector, b.Collector))
+	})
+	return rates
+}

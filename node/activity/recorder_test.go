@@ -1,0 +1,98 @@
+package activity
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// spoolsWith returns an outbox that has delivered n files of 100 bytes, and an inbox that has
+// published twice as many.
+func spoolsWith(n uint64) []httpapi.Spool {
+	return []httpapi.Spool{
+		{Name: "out", Kind: httpapi.KindOutbox, Queued: 7, Targets: []httpapi.Target{{Cluster: "c", Collector: "a", Delivered: n, DeliveredBytes: 100 * n}}},
+		{Name: "b", Kind: httpapi.KindInbox, Queued: 1, Inbox: &httpapi.InboxCounts{Cluster: "d", Collector: "b", Published: 2 * n}},
+	}
+}
+
+func sent(r *Recorder) (files uint64) {
+	for _, s := range r.Activity().Samples {
+		files += s.Sent
+	}
+	return files
+}
+
+func TestRecorderKeepsOneHour(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		r := New(Config{
+			Spools: func() httpapi.Spools { // one file a second, for two hours
+				return httpapi.Spools{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds()))}
+			},
+			SitesQueued: func() int { return 3 },
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { r.Loop(ctx) })
+		defer wg.Wait()
+		defer cancel()
+
+		<-time.After(2*time.Hour - time.Second)
+		got := r.Activity()
+		want := httpapi.ActivitySample{Start: began.Add(time.Hour).UTC(), Seconds: 30, Sent: 30, SentBytes: 3000, Received: 60, Queued: 7, SitesQueued: 3}
+		if len(got.Samples) != 120 || got.Samples[0] != want {
+			t.Errorf("got %d samples starting with %+v, want 120 starting with %+v", len(got.Samples), got.Samples[0], want)
+		}
+		wantRates := []httpapi.ActivityRate{
+			{Kind: httpapi.KindInbox, Spool: "b", Cluster: "d", Collector: "b", FilesPerS: 2},
+			{Kind: httpapi.KindOutbox, Spool: "out", Cluster: "c", Collector: "a", FilesPerS: 1, BytesPerS: 100},
+		}
+		if !slices.Equal(got.Rates, wantRates) {
+			t.Errorf("rates: got %+v, want %+v", got.Rates, wantRates)
+		}
+		<-time.After(time.Minute + 2*time.Second)
+		if rates := r.Activity().Rates; len(rates) != 0 {
+			t.Errorf("rates after an idle minute: %+v", rates)
+		}
+	})
+}
+
+func TestFilesAreCountedOnce(t *testing.T) {
+	t.Parallel()
+	r, now := New(Config{}), time.Now()
+	for _, step := range []struct {
+		what   string
+		spools []httpapi.Spool
+		want   uint64
+	}{
+		{"the first reading", spoolsWith(10), 10},
+		{"the collector has left the table", nil, 10},
+		{"the collector has returned", spoolsWith(12), 12},
+		{"the counter has restarted", spoolsWith(3), 15},
+	} {
+		now = now.Add(readInterval)
+		if r.record(now, step.spools, 0); sent(r) != step.want {
+			t.Errorf("%s: %d files, want %d", step.what, sent(r), step.want)
+		}
+	}
+	if r.record(now.Add(2*span), nil, 0); len(r.counters) != 0 {
+		t.Errorf("counters of removed routes are kept: %v", r.counters)
+	}
+}
+
+func TestSamplesStaySortedWhenTheClockIsSetBack(t *testing.T) {
+	t.Parallel()
+	r, now := New(Config{}), time.Now()
+	for _, minutes := range []time.Duration{1, 10, 20, 5} {
+		r.record(now.Add(minutes*time.Minute), nil, 0)
+	}
+	if s := r.Activity().Samples; len(s) != 2 || !s[0].Start.Before(s[1].Start) {
+		t.Errorf("samples: %+v", s)
+	}
+}
