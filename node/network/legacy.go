@@ -115,8 +115,7 @@ func (m *member) removeLegacy(ctx context.Context, request string, id fsm.Collec
 	case len(running) > 1:
 		return m.offers.start(ctx, func(ctx context.Context) { m.removeWhenStopped(ctx, running) })
 	}
-	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
-	return err
+	return m.deleteLegacy(ctx, request, id)
 }
 
 // newCollectorID generates an id for a legacy collector.

@@ -33,6 +33,10 @@ const (
 type portOffers struct {
 	jobs chan func(context.Context) // unbuffered, read by loop
 
+	// turn orders the removal of a legacy collector and the heartbeats that are recorded for it in the
+	// background. It is held across a proposal. Without it, a heartbeat could register the collector again.
+	turn sync.Mutex
+
 	mu    sync.Mutex
 	ports map[string]map[int]bool // by address
 }
@@ -167,21 +171,42 @@ func (m *member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 		if beats[c.ID].Every >= oneBeat && generatedID.MatchString(string(c.ID)) {
 			stopped := put
 			stopped.ID, stopped.Port, stopped.EveryMS = c.ID, c.Port, m.cfg.Network.Heartbeat.Milliseconds()
-			if _, err := m.putLegacy(ctx, "", stopped); err != nil {
+			if err := m.refreshLegacy(ctx, stopped); err != nil {
 				return err
 			}
 		}
 	}
 	if len(host.listening) == 1 {
 		put.ID, put.Port = host.listening[0].ID, host.listening[0].Port
-		_, err := m.putLegacy(ctx, "", m.measured(put))
-		return err
+		return m.refreshLegacy(ctx, m.measured(put))
+	}
+	if len(host.listening) == 0 {
+		return nil
 	}
 	var beat fsm.Heartbeat // the sender is unknown, so no interval is measured
 	for _, c := range host.listening {
 		beat.IDs = append(beat.IDs, c.ID)
 	}
 	_, err := m.peer.Propose(ctx, fsm.Command{Body: beat})
+	return err
+}
+
+// refreshLegacy commits a registration, unless the collector was removed while its port was probed.
+func (m *member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
+	m.offers.turn.Lock()
+	defer m.offers.turn.Unlock()
+	if _, found := m.peer.FSM().Collector(put.ID); !found {
+		return nil
+	}
+	_, err := m.putLegacy(ctx, "", put)
+	return err
+}
+
+// deleteLegacy commits the removal of a collector. An empty request id is generated.
+func (m *member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
+	m.offers.turn.Lock()
+	defer m.offers.turn.Unlock()
+	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
 	return err
 }
 
@@ -193,7 +218,7 @@ func (m *member) removeWhenStopped(ctx context.Context, collectors []fsm.Collect
 	}
 	// Several collectors may exit together. Each of their requests removes another one.
 	for _, c := range stopped {
-		if _, err := m.peer.Propose(ctx, fsm.Command{Body: fsm.CollectorDelete{ID: c.ID}}); err == nil {
+		if m.deleteLegacy(ctx, "", c.ID) == nil {
 			return
 		}
 	}

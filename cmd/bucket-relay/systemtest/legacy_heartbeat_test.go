@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -40,8 +39,8 @@ func newLegacyHost(t *testing.T, n *node, cluster string) *legacyHost {
 
 // start runs a collector with the given port setting, which may be "undefined".
 func (h *legacyHost) start(port string) (p *process, listensAt int) {
-	p = h.run("bucket-collector", fmt.Sprintf("address:%q, port:%s, spool:%q, log:console.log, network:{server:%q, cluster:%q, heatbeat:'* * * * * *'}",
-		h.ip, port, h.t.TempDir(), h.server, h.cluster))
+	p = h.run("bucket-collector", fmt.Sprintf("address:%q, port:%s, spool:%q, log:console.log, network:{server:%q, cluster:%q, heatbeat:'* * * * * *'}, %s",
+		h.ip, port, h.t.TempDir(), h.server, h.cluster, terminateAfterHeartbeat))
 	return p, awaitListening(h.t, p)
 }
 
@@ -137,15 +136,19 @@ func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
 	}
 }
 
-// terminate makes a collector remove itself. It does so halfway between two heartbeats, because the
-// program forgets its id while a heartbeat is in flight, and needs the id to remove itself.
+// terminateAfterHeartbeat is JavaScript for a collector's configuration. On SIGHUP, it waits for the response
+// to the next heartbeat and then runs the program's handler for SIGTERM. The program forgets its id while
+// a heartbeat is in flight, and needs the id to remove itself.
+const terminateAfterHeartbeat = `hook: process.on('SIGHUP', () => {
+	const config = module.exports, before = config.runtime;
+	const check = () => config.runtime !== before && config.runtime.id ? process.emit('SIGTERM') : setTimeout(check, 5);
+	check();
+})`
+
+// terminate makes a collector remove itself and exit.
 func (h *legacyHost) terminate(p *process) {
 	h.t.Helper()
-	nodetest.Within(h.t, waitLimit, "the middle of a second", func() (bool, string) {
-		part := time.Duration(time.Now().Nanosecond())
-		return part > 600*time.Millisecond && part < 800*time.Millisecond, ""
-	})
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		h.t.Fatal(err)
 	}
 	p.awaitEnd(waitLimit)
