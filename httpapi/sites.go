@@ -1,0 +1,82 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const pathSites = "/v1/sites"
+
+// SiteList is the response to GET /v1/sites.
+type SiteList struct {
+	Sites []Site `json:"sites"` // sorted by name
+}
+
+// Site is a client node, as the members know it from its last report. Times are in UTC, by the clock
+// of the responding member.
+type Site struct {
+	// Name is unique among the sites and members. A site that claims a name in use gets the suffix ~
+	// and its node id. A site of an older version reports no name, and its node id is used.
+	Name   string `json:"name"`
+	NodeID string `json:"node_id"`
+	// Verified is set if the name comes from the site's token instead of its configuration.
+	Verified bool   `json:"verified,omitempty"`
+	Version  string `json:"version,omitempty"` // empty if the site has sent no report
+
+	LastContact time.Time `json:"last_contact"`
+	Silent      bool      `json:"silent,omitempty"`  // the site has missed three heartbeats
+	Address     string    `json:"address,omitempty"` // the IP address that the last contact came from
+	Server      string    `json:"server,omitempty"`  // name of the member that had the last contact
+
+	Backlog int        `json:"backlog"`          // files that wait in the site's outboxes
+	Oldest  *time.Time `json:"oldest,omitempty"` // since when the oldest of these files has waited
+	Dead    int        `json:"dead"`             // dead letters in the site's outboxes and inboxes
+
+	// The site's condition: the worst of its reported condition, its silence and the state of its token.
+
+	Status string     `json:"status" schema:"Condition"`
+	Reason string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck
+
+	Token        string     `json:"token,omitempty"`         // id of the site's token
+	TokenExpires *time.Time `json:"token_expires,omitempty"` // omitted if the site has no token
+	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
+	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
+	Sends []SiteQueue `json:"sends,omitempty"`
+	// Spools has the name, kind, path, counts and condition of each outbox and inbox.
+	Spools []Spool `json:"spools,omitempty"`
+}
+
+// SiteQueue counts the files that a site has queued for one cluster.
+type SiteQueue struct {
+	Cluster string `json:"cluster"`
+	Queued  int    `json:"queued"`
+}
+
+// SetCondition sets Status, Reason, Remedy and Since.
+func (s *Site) SetCondition(c spool.Condition) {
+	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
+}
+
+// Condition returns the site's condition.
+func (s Site) Condition() spool.Condition { return newCondition(s.Status, s.Reason, s.Remedy, s.Since) }
+
+// Sites lists the client nodes of the network. A node of an older version returns ErrNotFound.
+func (c *Client) Sites(ctx context.Context) (SiteList, error) {
+	return get[SiteList](ctx, c, pathSites)
+}
+
+// RemoveSite removes a retired site and its collectors, by name or node id. It returns ErrConflict
+// for a site that is still in contact, unless force is set.
+func (c *Client) RemoveSite(ctx context.Context, site string, force bool) error {
+	path := pathSites + "/" + url.PathEscape(site)
+	if force {
+		path += "?force"
+	}
+	return c.change(ctx, http.MethodDelete, path, nil)
+}
