@@ -74,7 +74,8 @@ type seams struct {
 	retryAfter     time.Duration                       // interval between recovery attempts; 0: 1 s
 	idleAfter      time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
 	syncfsMinFiles int                                 // minimum number of files for a syncfs; 0: syncfsMinFiles
-	resumeFrom     int64                               // minimum size of a part that recovery keeps; 0: 1 MiB
+	resumeFrom     int64                               // minimum size of a part that recovery syncs; it also caps minKeptBytes; 0: 1 MiB
+	maxParts       int                                 // 0: maxParts
 	directFrom     int64                               // minimum size for direct I/O; 0: directFrom
 }
 

@@ -37,7 +37,8 @@ type epoch struct {
 
 // part is a stage file from which an upload can resume.
 type part struct {
-	size      int64          // bytes on stable storage
+	size      int64          // bytes on stable storage, unless unsynced is set
+	unsynced  bool           // recovery has left the sync to a resume
 	announced *spool.Arrival // the sender's description of the whole file; nil after a restart
 }
 
@@ -182,6 +183,29 @@ func (x *index) acquireIdleParts(all bool) []itemKey {
 		}
 	}
 	return keys
+}
+
+// acquireIdlePart makes the caller the owner of an item key if the item is a part without an owner.
+func (x *index) acquireIdlePart(k itemKey) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	_, isPart := x.parts[k]
+	if _, busy := x.inFlight[k]; busy || !isPart {
+		return false
+	}
+	x.inFlight[k] = struct{}{}
+	return true
+}
+
+// partSizes returns the size of each part in bytes.
+func (x *index) partSizes() map[itemKey]int64 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	sizes := make(map[itemKey]int64, len(x.parts))
+	for k, p := range x.parts {
+		sizes[k] = p.size
+	}
+	return sizes
 }
 
 // isSettled reports whether the sender has settled an item, even if the watermark is not committed

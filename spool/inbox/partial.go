@@ -1,12 +1,15 @@
 package inbox
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
 	"io"
 	"io/fs"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -20,10 +23,19 @@ const partAge = 7 * 24 * time.Hour
 // at 16 kbit/s.
 const minKeptBytes = 4 << 10
 
+// maxParts limits the parts of an inbox. It allows for a thousand senders with several interrupted
+// uploads each.
+const maxParts = 4096
+
+// isWorthKeeping reports whether an interrupted upload of n bytes becomes a part.
+func (in *Inbox) isWorthKeeping(k itemKey, n int64) bool {
+	return k.kind != keyPlain && n >= min(minKeptBytes, in.cfg.seams.resumeFrom)
+}
+
 // keep makes the received bytes and their directory entry durable for a resume. It drops them
 // instead if they are too few or unusable, or if the item is settled.
 func (s *staging) keep() error {
-	if s.err != nil || s.content != nil || s.row.key.kind == keyPlain || s.n < min(minKeptBytes, s.in.cfg.seams.resumeFrom) {
+	if s.err != nil || s.content != nil || !s.in.isWorthKeeping(s.row.key, s.n) {
 		return s.drop()
 	}
 	if err := s.sync(); err != nil {
@@ -39,6 +51,7 @@ func (s *staging) keep() error {
 	if s.in.index.isSettled(s.row.key) { // the watermark may arrive before the connection ends
 		return s.drop()
 	}
+	s.in.limitParts()
 	return nil
 }
 
@@ -72,6 +85,11 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 	if !ok {
 		return in.stageNew(k, a)
 	}
+	if p.unsynced {
+		if err := in.syncPart(k, false); err != nil {
+			return nil, errors.Join(in.removeStage(k), &spool.OffsetError{Have: 0})
+		}
+	}
 	if err := in.ensureSpace(a.Size - p.size); err != nil {
 		return nil, err
 	}
@@ -84,6 +102,28 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 		return nil, errors.Join(err, s.f.Close())
 	}
 	return s, nil
+}
+
+// syncPart makes a part from an earlier process durable. If trim is set, it also frees the
+// preallocated space, which a resume allocates again. After an error the part must be removed.
+func (in *Inbox) syncPart(k itemKey, trim bool) error {
+	f, err := in.dirs.stage.Append(k.stageName())
+	if err != nil {
+		return err
+	}
+	if trim {
+		var st disk.Stat
+		if st, err = f.Stat(); err == nil {
+			err = f.Truncate(st.Size)
+		}
+	}
+	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
+	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
+	// cache makes a resume compute the digest from what is really on the disk.
+	if err = errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, k.stageName())); err != nil {
+		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
+	}
+	return err
 }
 
 // continues reports whether an arrival describes the same content as the part. After a restart the
@@ -156,6 +196,28 @@ func (in *Inbox) dropIdleParts(old bool) (n int) {
 		in.index.release(k)
 	}
 	return n
+}
+
+// limitParts removes parts if there are more than maxParts. Old parts go first, and then the smallest
+// ones, which are the cheapest to send again. It frees an eighth of the limit, so it seldom has work.
+func (in *Inbox) limitParts() {
+	limit := cmp.Or(in.cfg.seams.maxParts, maxParts)
+	if _, _, parts := in.index.count(); parts <= limit {
+		return
+	}
+	removed := in.dropIdleParts(true)
+	sizes := in.index.partSizes()
+	keys := slices.SortedFunc(maps.Keys(sizes), func(a, b itemKey) int { return cmp.Compare(sizes[a], sizes[b]) })
+	for _, k := range keys[:max(0, len(keys)-(limit-limit/8))] {
+		if !in.index.acquireIdlePart(k) {
+			continue
+		}
+		if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
+			removed++
+		}
+		in.index.release(k)
+	}
+	in.log.Warn("too many partial uploads; the senders of the removed ones must start again", "limit", limit, "removed", removed)
 }
 
 // isOld reports whether a part is older than partAge. It uses the inode's change time if available,

@@ -96,6 +96,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 			return nil, err
 		}
 	}
+	in.limitParts()
 	return published, nil
 }
 
@@ -178,27 +179,16 @@ func (in *Inbox) keepOrRemove(k itemKey) error {
 	if err != nil {
 		return err
 	}
-	if k.kind == keyPlain || in.index.isLeftover(k) || st.Size < in.cfg.seams.resumeFrom || in.isOld(st) {
+	if !in.isWorthKeeping(k, st.Size) || in.index.isLeftover(k) || in.isOld(st) {
 		return in.removeStage(k)
 	}
-	// An offset counts bytes on stable storage, so a file that cannot be synced cannot be resumed.
-	f, err := in.dirs.stage.Append(name)
-	if errors.Is(err, fs.ErrPermission) { // the file was complete and has its final, read-only mode
+	// A killed collector leaves thousands of small files from its batches, and few of them are resumed.
+	// Syncing each one here would delay the start.
+	preallocated := st.Used > st.Size+largeFile
+	p := part{size: st.Size, unsynced: st.Size < in.cfg.seams.resumeFrom && !preallocated}
+	if !p.unsynced && in.syncPart(k, preallocated) != nil {
 		return in.removeStage(k)
 	}
-	if err != nil {
-		return err
-	}
-	if st.Used > st.Size+largeFile { // free the preallocated space; a resume allocates it again
-		err = f.Truncate(st.Size)
-	}
-	// The previous process may have died after a failed sync. Linux then keeps the unwritten bytes
-	// in its cache, and this sync succeeds although the disk lacks them. Evicting the file from the
-	// cache makes a resume compute the digest from what is really on the disk.
-	if err := errors.Join(err, f.Sync(), f.Close(), evict(in.dirs.stage, name)); err != nil {
-		in.log.Warn("cannot keep a partial upload; discarding it", "item", k.String(), "err", err)
-		return in.removeStage(k)
-	}
-	in.index.addPart(k, part{size: st.Size})
+	in.index.addPart(k, p)
 	return nil
 }
