@@ -23,7 +23,7 @@ import (
 func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox, error) {
 	return openTestInbox(dir, append(change, func(c *Config) {
 		c.Subdirectories = true
-		c.seams.resumeFrom = 8
+		c.seams.resumeFrom = cmp.Or(c.seams.resumeFrom, 8)
 		c.seams.openDir = fd.Open
 		c.seams.retryAfter = cmp.Or(c.seams.retryAfter, time.Millisecond)
 		c.seams.syncfsMinFiles = 2

@@ -89,7 +89,7 @@ func TestSmallPartIsSyncedBeforeItIsResumed(t *testing.T) {
 	keepHalf(t, in, a, text, minKeptBytes)
 	mustClose(t, in)
 	in = mustFaultInbox(t, dir, fd, func(c *Config) { c.seams.resumeFrom = 1 << 20 })
-	fd.FailWhen(faultOnce("fsync", "", func() error { return syscall.EIO }))
+	fd.FailWhen(faultOnce("sync", "", func() error { return syscall.EIO }))
 	_, err := in.Resume(a, minKeptBytes)
 	if moved, ok := errors.AsType[*spool.OffsetError](err); !ok || moved.Have != 0 {
 		t.Errorf("resume: %v, want offset 0", err)
