@@ -175,7 +175,7 @@ func (p *parser) header(raw []byte) error {
 	if h.TableIndex > h.Applied {
 		return fmt.Errorf("table index %d exceeds applied index %d", h.TableIndex, h.Applied)
 	}
-	if h.MinLevel != 0 && h.MinLevel != LevelHandover {
+	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelFleet) {
 		return fmt.Errorf("unknown level %d", h.MinLevel)
 	}
 	p.s.minLevel = h.MinLevel

@@ -34,7 +34,7 @@ func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 
 // Feature levels. A level stands for the commands and snapshot records that a release understands.
 // Release 0.3.0 supports the levels up to LevelCollectorTokens, and 0.2.0 supports none of these
-// three.
+// levels.
 //
 // Each node gossips the highest level that it supports. A node stops if it receives a command or
 // snapshot of a higher level, so neither may be sent until all raft servers support that level.
@@ -42,6 +42,7 @@ const (
 	LevelTokens          = 2 // supports tokens
 	LevelCollectorTokens = 3 // records which token registered a collector
 	LevelHandover        = 4 // supports CollectorReplace and View.MinLevel
+	LevelFleet           = 5 // supports tunnels
 )
 
 // Level returns the feature level required to apply the command. Every release supports level 0.

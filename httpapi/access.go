@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // Dial opens a TCP connection to host:port.
@@ -28,6 +30,8 @@ type Access struct {
 	OnMemberTime func(time.Time)
 	// MayGoOn reports whether a connection from Secure may be reused. Nil allows all reuse.
 	MayGoOn func(net.Conn) bool
+	// Route opens connections through a proxy or a tunnel. Nil connects directly.
+	Route dial.Route
 }
 
 // Check closes conn if it must not be reused. The transport that was about to use it then opens a

@@ -39,11 +39,11 @@ const (
 const maxAnswerHeader = 64 << 10
 
 // NewTransport returns a transport for connections to other nodes. It ignores proxy environment
-// variables, so it connects only to the given address. HTTP/2 and transparent compression are off.
+// variables, and uses a proxy only through cfg.Access.Route. HTTP/2 and transparent compression are off.
 // Call RoundTrip directly, or use a client that does not follow redirects.
 func NewTransport(cfg DialConfig) *http.Transport {
 	connect := func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := dial.Dialer{Timeout: cfg.Timeout, Stall: cfg.Stall}.Dial(ctx, addr)
+		conn, err := cfg.Access.Route.Dial(ctx, dial.Dialer{Timeout: cfg.Timeout, Stall: cfg.Stall}, addr)
 		if err == nil {
 			followDialed(ctx, conn)
 		}

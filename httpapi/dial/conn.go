@@ -33,6 +33,8 @@ const (
 // nothing is known.
 type Conn struct {
 	net.Conn
+	socket   net.Conn // the TCP connection
+	relay    *Relay   // nil unless the socket leads to an intermediary
 	to       netip.Addr
 	observed bool          // the kernel reports the socket's state
 	stall    time.Duration // 0 for no limit
@@ -55,7 +57,7 @@ type Conn struct {
 // newConn wraps a connection to address whose handshake has just completed.
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
 	to, now := peerOf(conn), time.Now()
-	c := &Conn{Conn: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
+	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
 	if c.state, c.observed = readSocket(conn); c.state.least == 0 {
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse
 		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
@@ -88,9 +90,12 @@ func (c *Conn) Read(p []byte) (int, error) {
 // Write implements [net.Conn].
 func (c *Conn) Write(p []byte) (n int, err error) {
 	c.beginWrite()
-	if c.observed || c.stall == 0 {
+	switch {
+	case c.relay != nil:
+		n, err = c.writeRelayed(p)
+	case c.observed || c.stall == 0:
 		n, err = c.Conn.Write(p)
-	} else {
+	default:
 		n, err = c.writeUnobserved(p)
 	}
 	c.mu.Lock()
@@ -236,7 +241,7 @@ func (c *Conn) recordBuffered(n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.progressAt = time.Now()
-	if !c.near {
+	if !c.isNearLocked() {
 		backlog := max(time.Until(c.drainedAt), 0) + time.Duration(n)*(time.Second/assumedRate)
 		c.drainedAt = c.progressAt.Add(min(backlog, maxPatience))
 	}
@@ -266,7 +271,7 @@ func (c *Conn) check() {
 	c.retireOthersLocked(c.busySince)
 	c.stopWatchdogLocked()
 	c.failure = &net.OpError{Op: "write", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.socket.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // otherwise the kernel would send the stale data when the link returns
 	}
 	_ = c.Conn.Close() // reads and writes report c.failure
@@ -285,7 +290,7 @@ func (c *Conn) sampleLocked() bool {
 	if !c.observed {
 		return false
 	}
-	s, ok := readSocket(c.Conn)
+	s, ok := readSocket(c.socket)
 	if !ok {
 		c.state.pending = false
 		return false
@@ -296,14 +301,27 @@ func (c *Conn) sampleLocked() bool {
 	if c.state = s; progressed {
 		acknowledgedAt := time.Now().Add(-s.sinceAck)
 		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
-		c.paths.recordSample(c.to, c.measurementLocked(), s.smoothed)
+		c.paths.recordSample(c.to, Measurement{RoundTrip: s.least, Near: c.near, Rate: s.rate}, s.smoothed)
+		if c.relay != nil {
+			c.paths.recordRelayed(c.peer, c.measurementLocked())
+		}
 	}
 	return progressed
 }
 
 func (c *Conn) measurementLocked() Measurement {
-	return Measurement{RoundTrip: c.state.least, Near: c.near, Rate: c.state.rate}
+	m := Measurement{RoundTrip: c.state.least, Near: c.isNearLocked(), Rate: c.state.rate}
+	if c.relay != nil {
+		m.RoundTrip += c.relay.Beyond
+	}
+	if c.isFarBeyond() {
+		m.Rate = 0 // the socket shows only how fast the intermediary fills its buffers
+	}
+	return m
 }
+
+// isNearLocked reports whether the far end is near. The field near describes only the socket's peer.
+func (c *Conn) isNearLocked() bool { return c.near && !c.isFarBeyond() }
 
 func (c *Conn) pendingLocked() bool { return c.writers > 0 || c.state.pending }
 
@@ -314,7 +332,7 @@ func (c *Conn) remainingLocked(timeout time.Duration, start time.Time) time.Dura
 		resend := max(c.state.retransmitTimeout(), c.state.least+c.paths.queueDelay())
 		timeout = max(timeout+c.state.least, min(4*resend, maxPatience))
 	}
-	return timeout - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
+	return max(timeout, c.relayedPatience()) - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
 }
 
 func (c *Conn) retireOthersLocked(start time.Time) {

@@ -47,10 +47,11 @@ var machine = new(paths)
 
 // paths remembers what connections have measured. It is safe for concurrent use.
 type paths struct {
-	mu       sync.Mutex // guards the fields below, and peer.expiries
+	mu       sync.Mutex // guards the fields below, peer.expiries and peer.path
 	hosts    map[netip.Addr]host
 	peers    map[netip.AddrPort]*peer
 	resolved map[string]netip.Addr // by the address as it was dialed
+	relayed  map[string]*peer      // by the address of the far end; see Through
 	queue    time.Duration         // the longest recent queueing delay of a distant connection
 	queueAt  time.Time
 }
@@ -64,7 +65,8 @@ type host struct {
 
 // peer is the state that all connections to one IP address and port share.
 type peer struct {
-	expiries int // consecutive connects that timed out
+	expiries int         // consecutive connects that timed out
+	path     Measurement // of a relayed peer: the whole path
 	// silentSince is the start of the silence that ended the last stalled connection.
 	silentSince atomic.Pointer[time.Time]
 }
@@ -72,6 +74,9 @@ type peer struct {
 func (p *paths) measured(address string) Measurement {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if to := p.relayed[address]; to != nil {
+		return to.path
+	}
 	return p.hosts[p.resolved[address]].Measurement
 }
 

@@ -49,7 +49,7 @@ func (c Config) listeners() []listener {
 		add("gossip", c.Gossip)
 	}
 	for i, col := range c.Collectors {
-		if isHost(col.Address) {
+		if isHost(col.Address) && !c.Network.Tunnel {
 			path := fmt.Sprintf("collectors[%d]", i)
 			ls = append(ls, listener{"the collector", col.Address, col.Port, c.at(path+".address", path+".port", path)})
 		}

@@ -31,6 +31,14 @@ type Network struct {
 	// collector that misses three heartbeats is absent. The default is 10s, or
 	// tokenHeartbeat with a token.
 	Heartbeat time.Duration
+	// Tunnel makes a client node with a token send and receive through the HTTP ports of its servers.
+	// Its collectors then open no port. The default is false.
+	Tunnel bool
+	// RemoteAdmin lets members change the node through its tunnel. By default they can only query it.
+	RemoteAdmin bool
+	// Proxy is the URL of an HTTP proxy for all connections of a client node, "env" for the proxy in
+	// HTTPS_PROXY, or empty. The URL may contain a password.
+	Proxy Secret
 	// Static is the absolute path of a file that lists all clusters and collectors, or empty. A
 	// node with a static file uses neither raft, gossip nor servers.
 	Static string
@@ -64,6 +72,9 @@ func (f fileReader) network(n ast.Node, path string) {
 		field{"bootstrap_expect", f.integer(&net.BootstrapExpect)},
 		field{"servers", f.texts(&net.Servers)},
 		field{"heartbeat", f.duration(&net.Heartbeat)},
+		field{"tunnel", f.boolean(&net.Tunnel)},
+		field{"remote_admin", f.boolean(&net.RemoteAdmin)},
+		field{"proxy", f.text((*string)(&net.Proxy))},
 		field{"static", f.path(&net.Static)},
 		field{"collector_port_start", f.integer(&net.PortStart)},
 		field{"raft_multiplier", f.integer(&net.RaftMultiplier)},
@@ -132,6 +143,7 @@ func (c Config) checkNetwork(ps *Problems) {
 	}
 	k.inRange("bootstrap_expect", n.BootstrapExpect, 0, maxExpect)
 	c.checkKind(k)
+	c.checkTunnel(k)
 	if c.Kind() == KindStatic && len(c.Clusters) > 0 {
 		ps.add(c.at("clusters"), "define the clusters and their modes in "+n.Static, "clusters cannot be combined with network.static")
 	}
@@ -273,6 +285,7 @@ func (c Config) networkWarnings(ps *Problems) {
 		k.problem("join", "add another node to join, or remove join to form a single-node network",
 			"join lists no other node, so this node waits until another node contacts it")
 	}
+	c.tunnelWarnings(ps)
 	if c.hasRemotePeers() {
 		c.loopbackWarnings(ps)
 	}

@@ -1,0 +1,146 @@
+package dial
+
+import (
+	"context"
+	"net"
+	"time"
+)
+
+const (
+	// minRelayedPatience is the shortest timeout on a distant relayed connection. The socket does not
+	// show the queues and retransmissions behind the intermediary.
+	minRelayedPatience = 20 * time.Second
+	// relayedRoundTrips lengthens that timeout on a very slow path. It matches four retransmission
+	// timeouts of four round trips each.
+	relayedRoundTrips = 16
+	// relayedWrite limits one write to a distant intermediary, which forwards a TLS record only when it
+	// is complete. At 16 kbit/s this size takes 2 s. A full TLS record fits in four writes.
+	relayedWrite = 4200
+)
+
+// Route opens a connection to address, which is host:port, in place of d.Dial. It may connect
+// through intermediaries, and must apply the timeouts of d. An error is a [*net.OpError]. A nil
+// Route connects directly.
+type Route func(ctx context.Context, d Dialer, address string) (net.Conn, error)
+
+// Dial calls r, or d.Dial if r is nil.
+func (r Route) Dial(ctx context.Context, d Dialer, address string) (net.Conn, error) {
+	if r == nil {
+		return d.Dial(ctx, address)
+	}
+	return r(ctx, d, address)
+}
+
+// Relay describes the part of a connection that lies behind an intermediary, such as a proxy.
+type Relay struct {
+	Address string        // host:port of the far end
+	Beyond  time.Duration // round trip between the intermediary and the far end
+	Stall   time.Duration // see [Dialer]
+	// Reports is set if the caller calls [Conn.Progress] while the far end receives data. Otherwise the
+	// arrival of written data is estimated.
+	Reports bool
+}
+
+// Through returns a Conn whose timeouts and measurements cover the whole path to the far end. conn
+// leads to the intermediary and may have any wrappers; see [Unwrap]. If it comes from a [Dialer], the
+// Stall of that Dialer must be 0, because a slow far end makes the intermediary stop reading.
+func Through(conn net.Conn, r Relay) *Conn {
+	if lower := Of(conn); lower != nil && lower.relay != nil {
+		r.Beyond += lower.relay.Beyond
+	}
+	socket, now := socketOf(conn), time.Now()
+	c := &Conn{
+		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: machine, peer: machine.relayedPeer(r.Address),
+		progressAt: now, heardAt: now,
+	}
+	if c.state, c.observed = readSocket(socket); !c.observed {
+		c.state.least = Of(conn).Measure().RoundTrip
+		c.state.smoothed, c.state.variation = c.state.least, c.state.least/2
+	}
+	if c.near = isNear(c.to, c.state.least); !c.near {
+		tuneForDistance(socket)
+	}
+	c.paths.recordRelayed(c.peer, c.measurementLocked())
+	return c
+}
+
+// Progress records that the far end of a relayed connection has received data.
+func (c *Conn) Progress() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progressAt = time.Now()
+	c.heardAt = c.progressAt
+}
+
+// Abort closes the TCP connection below conn, and then conn. Unlike the Close method of TLS, it
+// never waits for the peer.
+func Abort(conn net.Conn) {
+	_ = socketOf(conn).Close() // it may be closed already
+	_ = conn.Close()           // releases the wrappers
+}
+
+// socketOf returns the innermost connection of a chain of wrappers.
+func socketOf(conn net.Conn) net.Conn {
+	for {
+		switch c := conn.(type) {
+		case *Conn:
+			return c.socket
+		case *ServerConn:
+			conn = c.Conn
+		case interface{ NetConn() net.Conn }:
+			conn = c.NetConn()
+		default:
+			return conn
+		}
+	}
+}
+
+// isFarBeyond reports whether the far end is distant from the intermediary.
+func (c *Conn) isFarBeyond() bool { return c.relay != nil && c.relay.Beyond >= nearRoundTrip }
+
+// writeRelayed writes to an intermediary. It sets no deadlines, because a TLS connection does not
+// survive their expiry.
+func (c *Conn) writeRelayed(p []byte) (sent int, err error) {
+	c.mu.Lock()
+	size := len(p)
+	if c.stall > 0 && !c.isNearLocked() {
+		size = relayedWrite
+	}
+	c.mu.Unlock()
+	for sent < len(p) && err == nil {
+		var n int
+		n, err = c.Conn.Write(p[sent:min(sent+size, len(p))])
+		if sent += n; !c.relay.Reports {
+			c.recordBuffered(n)
+		}
+	}
+	return sent, err
+}
+
+// relayedPatience returns the shortest timeout for the path behind the intermediary.
+func (c *Conn) relayedPatience() time.Duration {
+	if !c.isFarBeyond() {
+		return 0
+	}
+	return min(max(minRelayedPatience, relayedRoundTrips*c.relay.Beyond), maxPatience)
+}
+
+// relayedPeer returns the state that all relayed connections to an address share.
+func (p *paths) relayedPeer(address string) *peer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.relayed[address] == nil {
+		remember(&p.relayed, address, new(peer))
+	}
+	return p.relayed[address]
+}
+
+// recordRelayed records the measurement of the whole path to a relayed peer.
+func (p *paths) recordRelayed(to *peer, m Measurement) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.Rate == 0 {
+		m.Rate = to.path.Rate
+	}
+	to.path = m
+}

@@ -1,0 +1,153 @@
+package proxy
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// FromEnv is the setting that selects the proxy by HTTPS_PROXY and NO_PROXY.
+const FromEnv = "env"
+
+const (
+	// responseTimeout limits the wait for the proxy, which first resolves the name and connects.
+	responseTimeout = 30 * time.Second
+	// maxResponseBytes limits the header of the proxy's response.
+	maxResponseBytes = 16 << 10
+)
+
+var (
+	// ErrSetting is returned for a setting that is neither FromEnv nor the URL of an HTTP proxy. The
+	// text omits the setting, which may contain a password.
+	ErrSetting = errors.New("not the URL of an HTTP proxy; use http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
+	// ErrDenied is returned when the proxy rejects the credentials or the destination. Retrying does
+	// not help until an operator acts.
+	ErrDenied = errors.New("denied the connection")
+)
+
+// Route returns the route for a setting, which is "", FromEnv or http://[user:password@]host[:port].
+// It returns a nil route for "", and ErrSetting for an invalid setting.
+//
+// With a URL, loopback destinations bypass the proxy unless the proxy is on loopback too. FromEnv
+// follows [http.ProxyFromEnvironment], which never uses a proxy for them.
+func Route(setting string) (dial.Route, error) {
+	choose, err := chooser(setting)
+	if choose == nil {
+		return nil, err
+	}
+	return func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+		via, err := choose(address)
+		if via == nil && err == nil {
+			return d.Dial(ctx, address)
+		}
+		var conn net.Conn
+		if err == nil {
+			conn, err = connect(ctx, d, via, address)
+		}
+		if err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+		}
+		return conn, nil
+	}, nil
+}
+
+// chooser returns a function that selects the proxy for a destination, or nil for none.
+func chooser(setting string) (func(address string) (*url.URL, error), error) {
+	switch setting {
+	case "":
+		return nil, nil
+	case FromEnv:
+		return fromEnvironment, nil
+	}
+	via, err := url.Parse(setting)
+	if err != nil || !isSupported(via) {
+		return nil, ErrSetting
+	}
+	return func(address string) (*url.URL, error) {
+		if host, _, _ := net.SplitHostPort(address); isLoopback(host) && !isLoopback(via.Hostname()) {
+			return nil, nil
+		}
+		return via, nil
+	}, nil
+}
+
+func fromEnvironment(address string) (*url.URL, error) {
+	via, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}})
+	if err != nil || via != nil && !isSupported(via) {
+		return nil, fmt.Errorf("HTTPS_PROXY is %w", ErrSetting)
+	}
+	return via, nil
+}
+
+func isSupported(via *url.URL) bool {
+	return via.Scheme == "http" && via.Hostname() != "" && strings.Trim(via.Path, "/") == ""
+}
+
+func isLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
+}
+
+// connect opens a connection to address through the proxy.
+func connect(ctx context.Context, d dial.Dialer, via *url.URL, address string) (net.Conn, error) {
+	at := net.JoinHostPort(via.Hostname(), cmp.Or(via.Port(), "80"))
+	conn, err := dial.Dialer{Timeout: d.Timeout}.Dial(ctx, at)
+	if err != nil {
+		return nil, fmt.Errorf("proxy %s is unreachable: %s", at, dial.Cause(err))
+	}
+	_ = conn.SetDeadline(time.Now().Add(responseTimeout)) // a closed connection fails below
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	began := time.Now()
+	err = request(conn, via.User, address)
+	if !stop() {
+		return nil, context.Cause(ctx)
+	}
+	if err != nil {
+		_ = conn.Close() // it carried no data
+		return nil, fmt.Errorf("proxy %s %w", at, err)
+	}
+	_ = conn.SetDeadline(time.Time{})
+	beyond := max(0, time.Since(began)-dial.Of(conn).Measure().RoundTrip)
+	return dial.Through(conn, dial.Relay{Address: address, Beyond: beyond, Stall: d.Stall}), nil
+}
+
+// request sends CONNECT and reads the response. An error completes a sentence about the proxy.
+func request(conn net.Conn, user *url.Userinfo, address string) error {
+	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{"User-Agent": {"bucket-relay"}}}
+	if user != nil {
+		password, _ := user.Password()
+		req.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)))
+	}
+	err := req.Write(conn)
+	var resp *http.Response
+	if err == nil {
+		// The buffer cannot swallow data from the destination, because the client speaks first.
+		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxResponseBytes)), req)
+	}
+	if err != nil {
+		return fmt.Errorf("did not respond to CONNECT: %.200s", dial.Cause(err))
+	}
+	switch status := resp.StatusCode; {
+	case status/100 == 2:
+		return nil
+	case status == http.StatusProxyAuthRequired && user == nil:
+		return fmt.Errorf("%w: it requires a user name and password (HTTP %d)", ErrDenied, status)
+	case status == http.StatusProxyAuthRequired || status == http.StatusUnauthorized:
+		return fmt.Errorf("%w: it rejected the user name or password (HTTP %d)", ErrDenied, status)
+	case status == http.StatusForbidden || status == http.StatusMethodNotAllowed:
+		return fmt.Errorf("%w: it does not allow CONNECT to %s (HTTP %d)", ErrDenied, address, status)
+	}
+	return fmt.Errorf("cannot connect to %s (HTTP %d)", address, resp.StatusCode)
+}
