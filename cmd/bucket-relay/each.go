@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
@@ -62,10 +63,18 @@ After a crash, the command runs again for unfinished files, so it should be safe
 to repeat. Files are processed oldest first, except for retries and with
 --parallel.
 
+With --ordered, a file starts only after the earlier files with its key are done.
+The collector needs 'numbered: true'. --key is a regular expression whose first
+group, or else whose whole match, is the key. Different keys run in parallel.
+Without --key, all files have one key and run one at a time. A failing file holds
+back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
+RELAY_NAME and the output use the name without its number.
+
 After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
 signal terminates them. An attempt that is terminated this way does not count.`,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
+  bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
   bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
@@ -81,8 +90,10 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cmd.Flags().DurationVar(&cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
 	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories; $RELAY_NAME is then a relative path")
+	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
+	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
 	completeFlag(cmd, "out", directories)
-	noCompletion(cmd, "parallel", "tries", "timeout", "grace")
+	noCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		cfg.Inbox, cfg.Command = c.args[0], c.args[1:]
 		if err := cfg.Validate(); err != nil {
@@ -121,6 +132,9 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
 	}
 	cfg.OnStart = func() { fmt.Fprintf(c.stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
+	if cfg.Ordered && cfg.Key == "" && cfg.Parallel > 1 {
+		cfg.OnError(errors.New("--ordered without --key processes one file at a time, whatever --parallel says"))
+	}
 	if err := each.Run(ctx, kill, cfg); err != nil {
 		return err
 	}
@@ -186,7 +200,7 @@ func resultText(r each.Result) string {
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}
-	if r.PublishedAs != "" && r.PublishedAs != r.Name {
+	if _, bare, _ := spool.SplitNumberedName(r.Name); r.PublishedAs != "" && r.PublishedAs != r.Name && r.PublishedAs != bare {
 		return text + "the output was published as " + console.Printable(r.PublishedAs) + " because the name was in use"
 	}
 	return ""

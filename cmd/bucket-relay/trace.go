@@ -151,7 +151,7 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepNotTaken:
 		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:
-		return "is in the inbox of " + recipient + sinceText(s) + ": no consumer has taken it yet"
+		return "is in the inbox of " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
 	case httpapi.StepTried:
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}

@@ -3,6 +3,7 @@ package receiving
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,11 +52,61 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",
 			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
 	}
+	if b := s.Order.Dead; b.Keys > 0 {
+		add("each-behind-dead", b.Files, blockedReason(b, "is a dead letter"), remedyDeadFront)
+	}
+	if b := s.Order.Retrying; b.Keys > 0 {
+		waiting := spool.Waiting(blockedReason(b, "failed and will be retried"), "`bucket-relay each` prints the cause on its standard error")
+		all = append(all, subject.Issue("each-behind-retry", waiting).Affecting(b.Files, time.Time{}))
+	}
+	if skipped := s.Order.Skipped; skipped.Entries > 0 {
+		add("each-unnumbered", skipped.Entries, fmt.Sprintf("`bucket-relay each --ordered` skips entries that are not numbered files, such as %q", skipped.Example),
+			fmt.Sprintf("move them out of %s, or run `bucket-relay each` for them in another directory", path))
+	}
 	if s.Dead > 0 {
 		add("each-dead", s.Dead, "`bucket-relay each` has dead letters",
 			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` returns a file to the inbox, and `dead rm ID --yes` deletes it")
 	}
 	return all
+}
+
+const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
+
+// blockedReason names the first file that holds back others, and says what has happened to it.
+func blockedReason(b each.BlockedKeys, state string) string {
+	files := "the files"
+	if b.Key != "" {
+		files = fmt.Sprintf("the files with the ordering key %q", b.Key)
+	}
+	reason := fmt.Sprintf("`bucket-relay each --ordered` holds back %s behind %s, which %s", files, b.Front, state)
+	if b.Keys > 1 {
+		reason += fmt.Sprintf(" (%d keys are blocked in this way)", b.Keys)
+	}
+	return reason
+}
+
+// frontFinder returns a function that finds the failed file in front of an unread file. It reads the
+// journal at most once. The inbox's status reports a journal that cannot be read.
+func (r *role) frontFinder(ctx context.Context) func(name string) each.Front {
+	load := sync.OnceValues(func() (func(string) each.Front, error) { return each.Fronts(ctx, r.cfg.Spool) })
+	return func(name string) each.Front {
+		if find, err := load(); err == nil {
+			return find(name)
+		}
+		return each.Front{}
+	}
+}
+
+// explainUnread adds the file in front to the trace step of an unread file, if there is one.
+func explainUnread(s httpapi.Step, front each.Front) httpapi.Step {
+	switch {
+	case front.IsDead:
+		s.Reason, s.Remedy = "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", remedyDeadFront
+	case front.Name != "":
+		s.Reason = "`bucket-relay each --ordered` holds it back behind " + front.Name + ", which failed and will be retried"
+		s.Remedy = "`bucket-relay each` prints the cause on its standard error"
+	}
+	return s
 }
 
 // DeadLetters implements deadletter.Source.

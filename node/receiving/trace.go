@@ -34,12 +34,13 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 		}
 	}
 	queue := outbox.QueueName(string(r.cfg.Cluster), string(r.cfg.ID))
+	front := r.frontFinder(ctx)
 	for name, e := range last {
 		if trace.FileExists(r.cfg.Spool, name) {
-			search.Add(httpapi.Step{
+			search.Add(explainUnread(httpapi.Step{
 				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
 				Queue: queue, Remedy: "if this persists, check the program that reads " + r.cfg.Spool,
-			})
+			}, front(name)))
 		}
 		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {
 			return err

@@ -131,6 +131,7 @@ func (r *runner) begin(t *input) (*output, error) {
 	if err != nil {
 		return nil, err
 	}
+	out.ordered = r.cfg.Ordered
 	if err := out.begin(t); err != nil {
 		return nil, errors.Join(err, out.close())
 	}
@@ -191,7 +192,11 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 		res.NextS = pause.Seconds()
 		res.Outcome, move = Retry, func() error { return r.store.later.put(t, to) }
 	}
-	if move == nil && !r.retryUntilDone(t.removeInput) || move != nil && !r.moveInput(t, move, res) {
+	remove := t.removeInput
+	if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
+		remove = t.removeInputDurably
+	}
+	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
 		return // the next start recovers the work directory
 	}
 	if v == isBlocked && res.Outcome == Retry {

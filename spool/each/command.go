@@ -96,7 +96,7 @@ func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened [
 		args[i] = strings.ReplaceAll(arg, "{}", path)
 	}
 	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "RELAY_NAME="+t.path, fmt.Sprint("RELAY_ATTEMPT=", t.try), r.marker(t.try, workName(t.path)),
+	cmd.Env = append(os.Environ(), "RELAY_NAME="+publicName(t.path, r.cfg.Ordered), fmt.Sprint("RELAY_ATTEMPT=", t.try), r.marker(t.try, workName(t.path)),
 		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t))
 	cmd.SysProcAttr = ownGroup()
 	cmd.Cancel = func() error { return endGroup(cmd.Process) }

@@ -7,9 +7,11 @@ import (
 	"math"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -32,6 +34,13 @@ type Config struct {
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
 	// there is no {}, the file is the standard input.
 	Command []string
+	// Ordered starts a file only after the earlier files with its ordering key are done. The inbox
+	// must be numbered. $RELAY_NAME and the output have the name without its number.
+	Ordered bool
+	// Key is a regular expression that is matched against a name without its number. The ordering key
+	// is its first group, or the whole match. Files that do not match share one key, as do all files
+	// if Key is empty.
+	Key string
 	// Parallel is the number of commands that run concurrently, from 1 to 1000.
 	Parallel int
 	// Tries is the number of failures after which a file becomes a dead letter, from 1 to 100.
@@ -64,6 +73,7 @@ type seams struct {
 	firstPause    time.Duration                       // the first pause after all files are blocked; 0: one second
 	exitTimeout   time.Duration                       // 0: exitTimeout
 	checkInterval time.Duration                       // 0: checkInterval
+	window        int                                 // 0: windowFiles
 	bounds        intake.Bounds                       // zero: intake.DefaultBounds
 }
 
@@ -85,6 +95,15 @@ func (c Config) Validate() error {
 		if rest := strings.ReplaceAll(arg, "{}", ""); rest != arg && strings.Trim(rest, safeArgChars) != "" {
 			problem(`{} in %q would run a file name as code: pass it as a separate argument, as in: sh -c 'import-order "$1"' sh {}`, arg)
 		}
+	}
+	if _, err := regexp.Compile(c.Key); err != nil {
+		problem("--key: %w", err)
+	}
+	if c.Key != "" && !c.Ordered {
+		problem("--key has no effect without --ordered")
+	}
+	if c.Ordered && c.Subdirectories {
+		problem("--ordered cannot be combined with --subdirectories: it needs a numbered inbox, which has no subdirectories")
 	}
 	if c.Parallel < 1 || c.Parallel > 1000 {
 		problem("--parallel %d is out of range: must be from 1 to 1000", c.Parallel)
@@ -139,10 +158,22 @@ func (c Config) resolve() (Config, error) {
 	if c.seams.checkInterval == 0 {
 		c.seams.checkInterval = checkInterval
 	}
+	if c.seams.window == 0 {
+		c.seams.window = windowFiles
+	}
 	if c.seams.exitTimeout == 0 {
 		c.seams.exitTimeout = exitTimeout
 	}
 	return c, nil
+}
+
+// publicName returns the name under which a command and an output know an input. An ordered
+// runner removes the number.
+func publicName(path string, ordered bool) string {
+	if ordered {
+		_, path, _ = spool.SplitNumberedName(path)
+	}
+	return path
 }
 
 // exitTimeout is how long a command has to exit after SIGTERM, and how long its remaining processes

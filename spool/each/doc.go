@@ -7,7 +7,8 @@
 // however often the command ran. run.go has the main loop, and attempt.go runs one attempt.
 // process.go ends an attempt's processes, workdir.go manages its directory, and output.go publishes
 // its output. backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
-// after a crash.
+// after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
+// and blocked.go reports the ones that wait.
 //
 // The package does not use a node or the network, and does not interpret file contents.
 //
@@ -22,6 +23,8 @@
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
 //	  status                      its [Blocker]: a reason line and a remedy line, padded with newlines
+//	  ordered                     exists if that process is ordered: a version line and [Config.Key]
+//	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
 //	  dead/<id>.<name>            a dead letter

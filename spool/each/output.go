@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -26,7 +27,9 @@ type output struct {
 	stageParent disk.Dir   // .each in the outbox
 	stage       disk.Dir   // the directory of this journal in stageParent
 	name        string     // the staged name without its suffix
-	path        string     // the path to publish under
+	path        string     // the path of the input
+	ordered     bool       // see Config.Ordered
+	lastChange  time.Time  // of stage, before this attempt; no earlier output was published after it
 	part        disk.File
 	bytes       int64
 	failed      error // the error of a write
@@ -69,6 +72,13 @@ func (o *output) begin(t *input) (err error) {
 	if fitsInEntry(t.path) {
 		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
 	}
+	if o.ordered {
+		st, err := o.stage.Self()
+		if err != nil {
+			return err
+		}
+		o.lastChange = st.Changed()
+	}
 	if err := disk.RemoveIfExists(o.stage, o.name+partSuffix); err != nil {
 		return err
 	}
@@ -97,7 +107,10 @@ func (o *output) complete() (bool, error) {
 	if o.bytes == 0 {
 		return false, o.drop()
 	}
-	err := o.part.Sync()
+	err := o.awaitClockTick()
+	if err == nil {
+		err = o.part.Sync()
+	}
 	if err == nil && !fitsInEntry(o.path) {
 		err = disk.ReplaceFile(o.stage, o.name+pathSuffix, []byte(o.path), 0o640)
 	}
@@ -114,10 +127,29 @@ func (o *output) complete() (bool, error) {
 	return true, nil
 }
 
+// maxClockTick is the coarsest resolution of file times. It also ends the wait for a clock that was
+// set back.
+const maxClockTick = 2 * time.Second
+
+// awaitClockTick waits until the file system's clock has passed the publication of the earlier
+// outputs. An ordered outbox sorts the files that arrived while its node was stopped by their change
+// times, so two outputs with one key must not have the same time.
+func (o *output) awaitClockTick() error {
+	for began := time.Now(); o.ordered && time.Since(began) < maxClockTick; time.Sleep(time.Millisecond) {
+		if err := o.part.SetTimes(time.Now()); err != nil {
+			return err
+		}
+		if st, err := o.part.Stat(); err != nil || st.Changed().After(o.lastChange) {
+			return err
+		}
+	}
+	return nil
+}
+
 // publish moves a complete output into the outbox and returns its name there. It may be called again
 // after an error. The input must already be removed durably.
 func (o *output) publish() (as string, err error) {
-	err = renameFree(o.stage, o.name+wholeSuffix, o.dir, o.path, &as)
+	err = renameFree(o.stage, o.name+wholeSuffix, o.dir, publicName(o.path, o.ordered), &as)
 	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
 		err = nil
 	}
@@ -168,6 +200,9 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	o, err := openOut(path, s.id, open)
 	if err != nil {
 		return err
+	}
+	if o.ordered, _, err = readOrder(s.each); err != nil {
+		return errors.Join(err, o.close())
 	}
 	var whole, paths []string
 	err = disk.Each(o.stage, func(e disk.Entry) error {

@@ -20,6 +20,9 @@ func (r *runner) recover() error {
 	if err := s.recoverOut(r.cfg.Out, r.cfg.seams.open); err != nil {
 		return err
 	}
+	if err := s.recordOrder(r.cfg); err != nil {
+		return err
+	}
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}

@@ -52,6 +52,9 @@ type runner struct {
 	blocker      Blocker       // the cause of the pause, as the node sees it
 	reported     map[string]bool
 
+	ordered   *orderedInbox // nil unless cfg.Ordered
+	published *OrderStatus  // the content of the file blocked; nil until it is written
+
 	mu sync.Mutex // held while OnError runs
 }
 
@@ -104,16 +107,33 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.reset()
-	if err := r.recover(); err != nil {
+	if cfg.Ordered {
+		err = checkNumbered(s.root)
+	}
+	if err == nil {
+		err = r.recover()
+	}
+	ready := intake.Auto
+	if err == nil && cfg.Ordered {
+		ready = intake.Rename // only a collector creates numbered files
+		r.ordered, err = newOrderedInbox(s, cfg.Key, cfg.seams.window)
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	r.finder = intake.New(intake.Config{
+		Ready:          ready,
 		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.firstPause, Grace: cfg.seams.firstPause / 20,
 		SettleUnseen: cfg.seams.firstPause, // a collector publishes only complete files
 		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
 	r.finder.Watch()
-	r.finder.Rescan()
+	if r.ordered != nil {
+		r.ordered.finder = r.finder
+		r.publishOrderStatus() // allocates the file
+	} else {
+		r.finder.Rescan()
+	}
 	return r, nil
 }
 
@@ -177,6 +197,9 @@ func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.cl
 // record reports a finished attempt, and pauses all files if its cause affects them all.
 func (r *runner) record(res Result) {
 	r.running--
+	if r.ordered != nil {
+		r.ordered.record(res)
+	}
 	r.cfg.Report(res)
 	if res.blockErr != nil {
 		r.pauseAll(res.blockErr, res.blocker)
@@ -224,14 +247,19 @@ func (r *runner) startAttempts() {
 		}
 		t, err := r.next()
 		if err != nil {
-			r.pauseAll(err, diskBlocker(err))
+			if r.ctx.Err() == nil {
+				r.pauseAll(err, diskBlocker(err))
+			}
 			continue
 		}
 		if t == nil {
 			if r.running == 0 && time.Since(r.pausedUntil) > staleBlockerPauses*r.cfg.seams.firstPause {
 				r.status.set(&r.blocker, Blocker{})
 			}
-			r.finder.ScheduleWake(r.store.later.firstDue())
+			if r.ordered != nil && r.running == 0 && r.ordered.seq.isCheapToCount() {
+				r.publishOrderStatus()
+			}
+			r.finder.ScheduleWake(r.nextDue())
 			return
 		}
 		r.running++
@@ -239,9 +267,25 @@ func (r *runner) startAttempts() {
 	}
 }
 
+// nextDue returns the time of the next retry or listing, or zero if there is none.
+func (r *runner) nextDue() time.Time {
+	due := r.store.later.firstDue()
+	if r.ordered != nil {
+		if listing := r.ordered.listingDue(); !listing.IsZero() && (due.IsZero() || listing.Before(due)) {
+			return listing
+		}
+	}
+	return due
+}
+
 // next takes the next file, or returns nil if there is none. It alternates between new files and
 // retries.
 func (r *runner) next() (*input, error) {
+	if r.ordered != nil {
+		if err := r.ordered.refresh(r.ctx); err != nil {
+			return nil, err
+		}
+	}
 	r.lastWasRetry = !r.lastWasRetry
 	for range 2 {
 		accept := r.claimNew
@@ -258,13 +302,25 @@ func (r *runner) next() (*input, error) {
 
 // claimDue takes the next file whose backoff has expired.
 func (r *runner) claimDue() (*input, error) {
-	return r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
-		return r.reportLeftovers(r.store.sweep(parent, name))
-	})
+	for {
+		t, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+			return r.reportLeftovers(r.store.sweep(parent, name))
+		})
+		if t == nil || r.ordered == nil || r.ordered.admitRetry(t) {
+			return t, err
+		}
+		if !r.retryUntilDone(func() error { return r.store.returnToInbox(t) }) {
+			return nil, r.ctx.Err()
+		}
+		r.ordered.returned(t)
+	}
 }
 
 // claimNew takes the next file out of the inbox.
 func (r *runner) claimNew() (*input, error) {
+	if r.ordered != nil {
+		return r.ordered.claimNew()
+	}
 	for {
 		if len(r.found) == 0 {
 			if err := r.find(); err != nil || len(r.found) == 0 {
@@ -285,15 +341,17 @@ func (r *runner) claimNew() (*input, error) {
 	}
 }
 
+// acceptFile tells the finder that every file is wanted, whatever its name.
+func acceptFile(f intake.File) intake.File {
+	f.To, f.Final = []intake.Recipient{{Queue: journalDir}}, true
+	return f
+}
+
 // find scans the inbox until it has found ready files or has checked all entries.
 func (r *runner) find() error {
-	accept := func(f intake.File) intake.File {
-		f.To, f.Final = []intake.Recipient{{Queue: journalDir}}, true
-		return f
-	}
 	for more := true; more && len(r.found) == 0 && r.ctx.Err() == nil; {
 		var err error
-		r.found, more, err = r.finder.Find(r.ctx, maxFoundFiles, accept)
+		r.found, more, err = r.finder.Find(r.ctx, maxFoundFiles, acceptFile)
 		if err != nil {
 			return err
 		}
@@ -308,7 +366,10 @@ func (r *runner) checkInbox() error {
 	if err := r.store.checkInPlace(r.cfg.seams.open); err != nil {
 		return err
 	}
-	if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
+	if r.ordered != nil {
+		r.publishOrderStatus()
+		r.ordered.recheck()
+	} else if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {
 		r.finder.Rescan()
 	}
 	st := r.finder.Stats()

@@ -88,11 +88,16 @@ func (s *status) writeLocked() error {
 	if len(s.active) > 0 {
 		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy))
 	}
-	root, err := os.OpenRoot(s.dir)
+	return overwrite(s.dir, statusFile, text)
+}
+
+// overwrite writes text at the start of a file, which it creates if necessary.
+func overwrite(dir, name string, text []byte) error {
+	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	f, err := root.OpenFile(statusFile, os.O_WRONLY|os.O_CREATE, 0o644)
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err == nil {
 		_, err = f.Write(text)
 		err = errors.Join(err, f.Close())

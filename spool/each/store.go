@@ -25,6 +25,8 @@ const (
 	lockFile     = "lock"
 	outFile      = "out"
 	statusFile   = "status"
+	orderedFile  = "ordered"
+	blockedFile  = "blocked"
 	tryDir       = "try"
 	laterDir     = "later"
 	deadDir      = "dead"
@@ -263,6 +265,20 @@ func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 	for n, d := range s.tries {
 		err = errors.Join(err, disk.Within(s.try, strconv.Itoa(n), d))
 	}
+	return err
+}
+
+// returnToInbox moves a claimed file back to the inbox and ends its attempt before it has started.
+// It may be called again after an error.
+func (s *store) returnToInbox(t *input) error {
+	if err := renameFree(t.dir, t.name, s.root, t.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := s.root.Sync(); err != nil {
+		return err
+	}
+	s.release(t)
+	_, err := s.sweep(t.dir, workName(t.path))
 	return err
 }
 

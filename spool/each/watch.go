@@ -15,7 +15,8 @@ type Counts struct {
 	Waiting   int // files that wait for their next attempt while no process runs commands
 	Leftovers int // directories with files that commands left beside their input
 
-	Blocker Blocker // why the running process makes no progress
+	Blocker Blocker     // why the running process makes no progress
+	Order   OrderStatus // the files that the running process holds back to keep their order
 }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
@@ -59,6 +60,9 @@ func (w *Watch) Count() (c Counts, err error) {
 		return c, err
 	}
 	if c.Blocker, err = readBlocker(d.each); err != nil {
+		return c, err
+	}
+	if c.Order, err = readOrderStatus(d.each); err != nil {
 		return c, err
 	}
 	c.Waiting, err = countWaiting(d.each)

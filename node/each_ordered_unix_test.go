@@ -1,0 +1,44 @@
+//go:build unix
+
+package node
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+)
+
+func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+	in := filepath.Join(dir, "in")
+	for _, name := range []string{".relay/" + spool.NumberedMarker, "000000000001.17-created", "000000000002.17-cancelled"} {
+		nodetest.MustWrite(t, filepath.Join(in, name), "")
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() {
+		ended <- each.Run(ctx, ctx, each.Config{Inbox: in, Command: []string{"false"}, Ordered: true, Key: `^\d+`, Parallel: 1, Tries: 1})
+	}()
+	defer func() {
+		if stop(); <-ended != nil {
+			t.Error("each failed")
+		}
+	}()
+	const behind = "behind 000000000001.17-created, which is a dead letter"
+	nodetest.Eventually(t, "a blocked key", func() (bool, string) {
+		n.inboxes.Check(t.Context())
+		return n.inboxes.Statuses()[0].Each.Order.Dead.Files == 1, ""
+	})
+	awaitCondition(t, n, httpapi.KindInbox, "stuck", `ordering key "17" `+behind, "dead rm")
+	if s := mustTrace(t, n, "000000000002.17-cancelled", httpapi.StepUnread).Steps[0]; !strings.Contains(s.Reason, behind) {
+		t.Errorf("%+v", s)
+	}
+}

@@ -1,0 +1,270 @@
+package each
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+const (
+	// windowFiles is the number of names that an ordered runner keeps in memory.
+	windowFiles = 1 << 16
+	// The pause after a listing is a multiple of its duration, so that a large inbox is not listed for
+	// every file. The first factor applies if files may be waiting for the next listing, and the second
+	// if that listing is only a precaution.
+	neededListingPause  = 4
+	routineListingPause = 50
+)
+
+// orderedInbox takes the files of a numbered inbox in order. It feeds a sequence from listings and
+// from file system events. The runner's goroutine owns it.
+type orderedInbox struct {
+	store   *store
+	finder  *intake.Finder // used only for its events
+	pattern *regexp.Regexp // Config.Key
+	seq     *sequence
+
+	horizon  uint64        // seq accounts for every file up to this number
+	stale    bool          // only a listing can bring seq up to date
+	listedAt time.Time     // when the last listing ended; zero if it failed
+	listTook time.Duration // the duration of that listing
+	deadSeen disk.Stat     // dead/ before that listing
+	skipped  Skipped       // as of that listing
+}
+
+// checkNumbered returns an error unless a node has marked the inbox as numbered.
+func checkNumbered(root *disk.Tree) error {
+	_, err := root.Stat(relayDir + "/" + spool.NumberedMarker)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector and start the node first", root.Path())
+	}
+	return err
+}
+
+// newOrderedInbox reads the files in backoff. The journal must have been recovered.
+func newOrderedInbox(s *store, key string, window int) (o *orderedInbox, err error) {
+	o = &orderedInbox{store: s, seq: newSequence(window), stale: true}
+	if key != "" {
+		if o.pattern, err = regexp.Compile(key); err != nil {
+			return nil, err
+		}
+	}
+	return o, eachLaterFile(s.each, o.pattern, o.seq.addLater)
+}
+
+// refresh reads the events, and lists the inbox if that is necessary and allowed. The claim
+// methods may be called only after it has succeeded.
+func (o *orderedInbox) refresh(ctx context.Context) error {
+	if err := o.readEvents(ctx); err != nil {
+		return err
+	}
+	o.seq.peek() // detects an exhausted window
+	if due := o.listingDue(); due.IsZero() || due.After(time.Now()) {
+		return nil
+	}
+	began := time.Now()
+	o.stale, o.listedAt, o.listTook = true, time.Time{}, 0
+	if err := o.list(ctx); err != nil {
+		return err
+	}
+	o.stale, o.listedAt, o.listTook = false, time.Now(), time.Since(began)
+	return nil
+}
+
+// listingDue returns the time of the next listing, or zero if none is needed.
+func (o *orderedInbox) listingDue() time.Time {
+	switch {
+	case !o.stale && !o.seq.exhausted:
+		return time.Time{}
+	case o.listedAt.IsZero():
+		return time.Now()
+	}
+	return o.listedAt.Add(neededListingPause * o.listTook)
+}
+
+// recheck requests a listing for the changes that cause no event, such as a removed dead letter.
+func (o *orderedInbox) recheck() {
+	dead, err := o.store.dead.Self()
+	if err != nil || !dead.Same(o.deadSeen) || time.Since(o.listedAt) > routineListingPause*o.listTook {
+		o.stale = true
+	}
+}
+
+// readEvents adds each new file whose number directly follows the horizon. After a gap in the
+// numbers, only a listing can tell whether an earlier file exists.
+func (o *orderedInbox) readEvents(ctx context.Context) error {
+	found, more, err := o.finder.Find(ctx, maxFoundFiles, acceptFile)
+	if more {
+		o.finder.Signal()
+	}
+	for _, file := range found {
+		switch f, ok := parseNumbered(file.Name, o.pattern); {
+		case !ok: // the next listing reports it
+		case f.number <= o.horizon && !o.seq.accountsFor(f): // a retried dead letter, or the numbers have restarted
+			o.stale, o.horizon = true, 0
+		case f.number == o.horizon+1 && !o.stale:
+			o.horizon++
+			o.seq.add(f)
+		case f.number > o.horizon:
+			o.stale = true
+		}
+	}
+	return err
+}
+
+// list rebuilds the window.
+func (o *orderedInbox) list(ctx context.Context) (err error) {
+	// Read dead/ first. A dead letter that is retried meanwhile is then seen at least once.
+	if o.deadSeen, err = o.store.dead.Self(); err != nil {
+		return err
+	}
+	clear(o.seq.dead)
+	if err := eachDeadFile(ctx, o.store.root.Path(), o.pattern, o.seq.addDead); err != nil {
+		return err
+	}
+	// A listing of a growing directory can show a file and miss an earlier one. The second listing
+	// cannot miss a file that was published before the last file of the first.
+	var last uint64
+	err = disk.Each(o.store.root, func(e disk.Entry) error {
+		if number, _, ok := spool.SplitNumberedName(e.Name); ok && isInput(e) {
+			last = max(last, number)
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	o.seq.reset()
+	o.skipped = Skipped{}
+	var batch []numberedFile
+	err = disk.Each(o.store.root, func(e disk.Entry) error {
+		switch f, ok := parseNumbered(e.Name, o.pattern); {
+		case e.Name[0] == '.':
+		case !ok || !isInput(e):
+			o.skipped.add(e.Name)
+		case f.number > last: // its event or the next listing adds it
+		case o.seq.isOutside(f):
+			o.seq.omit(f)
+		default:
+			if batch = append(batch, f); len(batch) >= o.seq.limit {
+				o.seq.merge(batch)
+				batch = nil
+			}
+		}
+		return ctx.Err()
+	})
+	o.seq.merge(batch)
+	o.horizon = max(o.horizon, last)
+	return err
+}
+
+func isInput(e disk.Entry) bool { return e.Type.IsRegular() && spool.CheckName(e.Name) == nil }
+
+// claimNew takes the first file out of the inbox whose key is free.
+func (o *orderedInbox) claimNew() (*input, error) {
+	for {
+		f, ok := o.seq.peek()
+		if !ok {
+			return nil, nil
+		}
+		t, err := o.store.claim(o.store.root, f.name, f.name, 1, 0)
+		if err != nil && !o.isRemoved(f, err) {
+			return nil, err // the file stays first
+		}
+		if o.seq.start(f); err == nil {
+			return t, nil
+		}
+		o.seq.finish(f.key)
+	}
+}
+
+// isRemoved reports whether a claim has failed because the file no longer exists. A missing
+// journal directory causes the same error, and must not let later files overtake the file.
+func (o *orderedInbox) isRemoved(f numberedFile, claimErr error) bool {
+	_, err := o.store.root.Stat(f.name)
+	return errors.Is(claimErr, fs.ErrNotExist) && errors.Is(err, fs.ErrNotExist)
+}
+
+// admitRetry reports whether a file that was claimed from its backoff may run. It may not if an
+// earlier file has its key, which happens after a run without --ordered or with another --key. The
+// caller must then return it to the inbox.
+func (o *orderedInbox) admitRetry(t *input) bool {
+	f, ok := parseNumbered(t.path, o.pattern)
+	if !ok {
+		return true
+	}
+	if !o.seq.mayRetry(f) {
+		return false
+	}
+	o.seq.removeLater(f)
+	o.seq.running[f.key] = true
+	return true
+}
+
+// returned records that a file has moved from its backoff to the inbox.
+func (o *orderedInbox) returned(t *input) {
+	f, _ := parseNumbered(t.path, o.pattern)
+	o.seq.removeLater(f)
+	o.seq.lane(f.key).omit(f)
+	o.stale = true
+}
+
+// record frees or blocks the key of a finished attempt.
+func (o *orderedInbox) record(res Result) {
+	f, ok := parseNumbered(res.Name, o.pattern)
+	if !ok {
+		return
+	}
+	switch res.Outcome {
+	case Done, Gone:
+	case DeadLettered:
+		o.seq.addDead(f)
+	default:
+		o.seq.addLater(f)
+	}
+	o.seq.finish(f.key)
+}
+
+// status describes the files that wait.
+func (o *orderedInbox) status() OrderStatus {
+	s := OrderStatus{Skipped: o.skipped}
+	s.Retrying, s.Dead = o.seq.blockedKeys()
+	return s
+}
+
+// eachLaterFile visits the numbered files in later/.
+func eachLaterFile(each disk.Dir, pattern *regexp.Regexp, visit func(numberedFile)) error {
+	return eachAttemptDir(each, func(sub disk.Dir, s slot) error {
+		return disk.Each(sub, func(e disk.Entry) error {
+			if f, ok := parseNumbered(e.Name, pattern); ok && s.due != 0 && isInput(e) {
+				visit(f)
+			}
+			return nil
+		})
+	})
+}
+
+// eachDeadFile visits the numbered dead letters. It reads a reason file only if the name is too
+// long for the directory entry.
+func eachDeadFile(ctx context.Context, inbox string, pattern *regexp.Regexp, visit func(numberedFile)) error {
+	add := func(name string) {
+		if f, ok := parseNumbered(name, pattern); ok {
+			visit(f)
+		}
+	}
+	long := Selection{Aside: DeadLetters{inbox}, Select: func(_ spool.ID, name string) bool {
+		add(name)
+		return name == ""
+	}}
+	return long.Each(ctx, func(d Dead) error {
+		add(d.Name)
+		return nil
+	})
+}
