@@ -34,6 +34,9 @@ type Arrival struct {
 	// Unbatched reports that the item is not part of a batch. If it is small and arrives in one Write,
 	// an idle inbox makes it durable during that Write, so Publish returns sooner.
 	Unbatched bool
+	// InOrder reports that the item must not be published unless the earlier InOrder items of the same
+	// batch are. If one of them fails, the item fails with [ErrBehind].
+	InOrder bool
 }
 
 // Staging is a file that an inbox is receiving. It is not safe for concurrent use. Exactly one of

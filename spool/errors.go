@@ -66,6 +66,9 @@ var (
 	// the sender might then deliver a second copy to another collector. The sender must retry with
 	// the same inbox.
 	ErrInDoubt = errors.New("cannot determine whether the file was published")
+	// ErrBehind is returned for an item with [Arrival.InOrder] when an earlier item of its batch has
+	// failed. Send the item again after that one.
+	ErrBehind = errors.New("an earlier file of the batch was not published")
 	// ErrUnknown is returned when the inbox has no record of an idempotency key.
 	ErrUnknown = errors.New("unknown item")
 )

@@ -45,6 +45,11 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if err := check(a.Name); err != nil {
 		return nil, err
 	}
+	if in.cfg.Numbered {
+		if err := checkNumberedName(a.Name); err != nil {
+			return nil, err
+		}
+	}
 	if in.cfg.MaxFileBytes > 0 && a.Size > in.cfg.MaxFileBytes {
 		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
 	}

@@ -35,6 +35,9 @@ type Config struct {
 	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
 	// directories.
 	Subdirectories bool
+	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
+	// Subdirectories and any OnConflict but ConflictSuffix. A name in use gets the next number.
+	Numbered bool
 	// FileMode is the mode of published files, regardless of the umask. 0 means 0o640.
 	FileMode fs.FileMode
 	// Group is the name or number of the group of published files. "" keeps the system's default.
@@ -127,6 +130,9 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	if c.Dir == "" {
 		return errors.New("inbox: no directory specified")
+	}
+	if c.Numbered && (c.Subdirectories || c.OnConflict != ConflictSuffix) {
+		return fmt.Errorf("inbox %s: a numbered inbox has no subdirectories and no conflict policy", c.Dir)
 	}
 	switch c.OnConflict {
 	case ConflictSuffix, ConflictReject, ConflictReplace:

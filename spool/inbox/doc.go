@@ -4,7 +4,8 @@
 //
 // arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
 // name. publish.go publishes files in groups, and spare.go is the fast path for a single small
-// file. recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
+// file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
+// recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. The package does not depend on the network or on clusters.
 //
 // # Terms
@@ -29,6 +30,7 @@
 //	  .relay/
 //	    lock                       flock held by the process that has the inbox open
 //	    ledger-id                  "bucket-relay ledger 1 <uuid>\n"
+//	    numbered                   empty; exists if Config.Numbered is set
 //	    ledger.db                  the record of published items (bbolt)
 //	    stage/
 //	      <id>                     content of an item from an outbox
@@ -73,6 +75,7 @@
 //	meta       version → 01
 //	           id      → uuid (16), the same as in ledger-id
 //	           times   → last file published (8), consumer last kept up (8) or 0
+//	           number  → the highest number given to a file (8); absent if none was
 //	prepared   k       → row        after S5, before S9
 //	delivered  k       → row        until settled or expired
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
@@ -81,7 +84,8 @@
 //	row  01 | size (8) | sha-256 (32) | expiry time or 0 (8)
 //	     | length (2) name | length (2) published name; empty if the same
 //	     | length (2) idempotency key as received; empty for 'i'
-//	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier | checksum (4)
+//	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier
+//	     | 02, only for an 'i' that must be published in order | checksum (4)
 //
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.

@@ -33,7 +33,8 @@ type Inbox struct {
 	health    health
 	scan      inboxScan // used only by Open, Follow and Close
 
-	ledgerUnusable bool // see reopenLedger; guarded by publisher.workMu
+	ledgerUnusable bool   // see reopenLedger; guarded by publisher.workMu
+	lastNumber     uint64 // the highest number given to a file; guarded by publisher.workMu
 }
 
 // phase is the lifecycle state of an inbox. It only increases.
@@ -83,7 +84,7 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	in := &Inbox{cfg: cfg, log: cfg.Logger.With("inbox", cfg.Dir), gid: gid, dirs: d, index: newIndex(), counts: &counts{}}
 	d.root.Group = gid
 	if former != nil {
-		in.counts = former.counts
+		in.counts, in.lastNumber = former.counts, former.lastNumber
 		in.health.fellBack.Store(former.health.fellBack.Load())
 	}
 	in.publisher = newPublisher(in)
@@ -109,6 +110,9 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		return err
 	}
 	if in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
+		return err
+	}
+	if err := in.markNumbered(); err != nil {
 		return err
 	}
 	dead, err := in.dirs.countDead()

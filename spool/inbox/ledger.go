@@ -81,6 +81,9 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 			return nil, err
 		}
 	}
+	if err := storeNumber(tx, w.prepare); err != nil {
+		return nil, err
+	}
 	if w.times != nil {
 		if err := tx.Bucket(bucketMeta).Put(metaTimes, w.times); err != nil {
 			return nil, err

@@ -43,6 +43,9 @@ func hasDuplicateNames(group []*staging) bool {
 // look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set or the
 // name has directories. Errors: ErrNameTaken, ErrIO.
 func (n *namePicker) choose(r *row) error {
+	if n.in.cfg.Numbered {
+		return n.in.assignNumber(r)
+	}
 	if n.in.cfg.OnConflict == ConflictReplace {
 		r.publishedAs = r.name // a directory of that name makes the rename fail
 		return nil
@@ -181,9 +184,14 @@ func (in *Inbox) rename(names *namePicker, group []*staging, between func()) (do
 			if try+i > 0 {
 				between()
 			}
+			if !s.mayBeRenamed() {
+				s.rejection, failed = spool.ErrBehind, append(failed, s)
+				continue
+			}
 			unpublished, err := in.renameOne(s.row.key.stageName(), s.row)
 			switch {
 			case err == nil:
+				s.renamed = true
 				done = append(done, s)
 			case !unpublished:
 				return done, failed, err

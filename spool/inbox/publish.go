@@ -24,7 +24,8 @@ const (
 
 // PublishAll is like Publish for several distinct Stagings of this inbox, and ends all of them.
 // They share the syncs and the transaction. They fail independently, except that a failed shared
-// sync rejects all of them. The results are in the order of the Stagings.
+// sync rejects all of them, and except for [spool.Arrival.InOrder]. The results are in the order of
+// the Stagings.
 func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	out := make([]spool.Result, len(all))
 	// Call begin on all stagings first, so that the deferred function ends all of them even after a
@@ -37,6 +38,7 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 			}
 		}
 	}()
+	linkInOrder(all)
 	for i := range all {
 		s := all[i].(*staging)
 		if out[i].Err = s.begin(); out[i].Err == nil {
@@ -45,10 +47,13 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 	}
 	var complete []*staging
 	for i, s := range begun {
-		if s == nil || s.content != nil && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
+		if s == nil || s.content != nil && (len(all) == 1 || !s.arrival.InOrder) && s.err == nil && s.hasDigest() && in.publisher.publishSpare(s) {
 			continue
 		}
-		if out[i].Err = s.finalize(); out[i].Err == nil {
+		if s.rejection = s.finalize(); s.rejection == nil && s.isBehindRejected() {
+			s.rejection = spool.ErrBehind
+		}
+		if out[i].Err = s.rejection; s.rejection == nil {
 			complete = append(complete, s)
 		}
 	}
@@ -75,9 +80,13 @@ func (s *staging) sendResult(receipt spool.Receipt, err error) {
 	}
 }
 
-// reportRejected sends each rejected item its error and returns the remaining items.
+// reportRejected sends each rejected item its error and returns the remaining items. It also rejects
+// the items that follow a rejected one.
 func reportRejected(group []*staging) (rest []*staging) {
 	for _, s := range group {
+		if s.rejection == nil && s.isBehindRejected() {
+			s.rejection = spool.ErrBehind
+		}
 		if s.rejection != nil {
 			s.sendResult(spool.Receipt{}, s.rejection)
 		} else {
@@ -173,11 +182,15 @@ func (p *publisher) flushWatermarks() {
 	}
 }
 
-// dequeue removes up to maxGroupFiles waiting items and returns them as the next group.
+// dequeue removes up to maxGroupFiles waiting items and returns them as the next group. It takes more
+// if it would otherwise split a chain.
 func (p *publisher) dequeue() []*staging {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := min(maxGroupFiles, len(p.waiting))
+	for n < len(p.waiting) && p.waiting[n].follows != nil {
+		n++
+	}
 	group := p.waiting[:n:n]
 	p.waiting = append([]*staging(nil), p.waiting[n:]...)
 	return group
@@ -258,7 +271,7 @@ func (p *publisher) publishGroup(group []*staging) {
 		return
 	}
 	names := newNamePicker(in)
-	names.checkFirst = p.hadConflict || hasDuplicateNames(group)
+	names.checkFirst = p.hadConflict || hasChain(group) || hasDuplicateNames(group) // a conflict at the rename would end a chain
 	for _, s := range group {
 		s.rejection = names.choose(&s.row)
 	}
@@ -378,7 +391,7 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 // countPublished counts an item that is in the inbox.
 func (in *Inbox) countPublished(r row) {
 	in.counts.published.Add(1)
-	if r.publishedAs != r.name {
+	if r.publishedAs != r.name && r.number() == 0 {
 		in.counts.renamed.Add(1)
 	}
 }

@@ -19,7 +19,8 @@ import (
 //  1. Remove the spare and its write-ahead row, which is already committed if it was valid. Sync
 //     stage/, the inbox and the target directories of prepared files, so that the next steps see
 //     only durable state.
-//  2. If a PREPARED row has a stage file, S6 did not happen. Rename the file.
+//  2. If a PREPARED row has a stage file, S6 did not happen. Rename the file. The files of an
+//     ordered outbox are renamed in their order.
 //  3. If a PREPARED row has no stage file, the file was published, because only S6 removes a
 //     prepared file. The inbox is not checked, because the consumer may have removed the file. If
 //     stage/ itself was missing, the outcome is unknown and the item is accepted again.
@@ -46,6 +47,9 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err != nil {
 		return nil, err
 	}
+	if err := in.loadNumber(); err != nil {
+		return nil, err
+	}
 	in.index.load(epochs)
 	in.publisher.sweeps = sweeps
 	var w ledgerWrite
@@ -58,6 +62,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err != nil {
 		return nil, err
 	}
+	restoreOrder(staged, w.undo)
 	done, failed, err := in.rename(newNamePicker(in), staged, func() { disk.Crash(disk.PointRecovered) })
 	if err != nil {
 		return nil, err

@@ -170,7 +170,13 @@ type row struct {
 	// versions did not record the sender (see spool.ScopedKey), so the row may belong to any
 	// sender.
 	ownerUnknown bool
+	// inOrder is set for an item from an outbox whose arrival had InOrder set.
+	inOrder bool
 }
+
+// inOrderFlag marks the row of an item from an outbox as inOrder. It is the byte before the checksum,
+// which versions up to 0.3.0 do not read.
+const inOrderFlag = 2
 
 // scopeAware marks the row of a foreign key as written by a version that distinguishes senders. It
 // is the byte before the checksum. Versions up to 0.3.0 neither write nor read it, so a row without
@@ -214,6 +220,9 @@ func (r row) encode() []byte {
 	if r.key.kind == keyForeign && !r.ownerUnknown {
 		b = append(b, scopeAware)
 	}
+	if r.inOrder {
+		b = append(b, inOrderFlag)
+	}
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
 }
 
@@ -244,6 +253,7 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 		*s, rest = string(rest[2:2+n]), rest[2+n:]
 	}
 	r.ownerUnknown = k.kind == keyForeign && firstByte(rest) != scopeAware
+	r.inOrder = k.kind == keyItem && firstByte(rest) == inOrderFlag
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}

@@ -62,6 +62,9 @@ type staging struct {
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
 	syncfsFailures uint64 // publisher.syncfsFailures when the upload began; see syncTogether
 
+	follows *staging // the item that must be published first; see order.go
+	renamed bool     // S6 is done
+
 	err       error             // the first failure; nothing is written or synced after it
 	rejection error             // why the item is definitely not published
 	result    chan spool.Result // capacity 1; read once
@@ -288,6 +291,7 @@ func (s *staging) finalize() error {
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
 	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
+	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
 	if s.row.key.kind == keyForeign {
 		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)
 	}
