@@ -192,6 +192,12 @@ func (o *orderedInbox) isRemoved(f numberedFile, claimErr error) bool {
 	return errors.Is(claimErr, fs.ErrNotExist) && errors.Is(err, fs.ErrNotExist)
 }
 
+// awaitsResult reports whether the previous attempt of a file has yet to be recorded.
+func (o *orderedInbox) awaitsResult(t *input) bool {
+	f, ok := parseNumbered(t.path, o.pattern)
+	return ok && o.seq.running[f.key] == f.name
+}
+
 // admitRetry reports whether a file that was claimed from its backoff may run. It may not if an
 // earlier file has its key, which happens after a run without --ordered or with another --key. The
 // caller must then return it to the inbox.
@@ -204,7 +210,7 @@ func (o *orderedInbox) admitRetry(t *input) bool {
 		return false
 	}
 	o.seq.removeLater(f)
-	o.seq.running[f.key] = true
+	o.seq.running[f.key] = f.name
 	return true
 }
 

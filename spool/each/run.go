@@ -306,8 +306,14 @@ func (r *runner) claimDue() (*input, error) {
 		t, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
 			return r.reportLeftovers(r.store.sweep(parent, name))
 		})
-		if t == nil || r.ordered == nil || r.ordered.admitRetry(t) {
+		if t == nil || r.ordered == nil {
 			return t, err
+		}
+		for r.ordered.awaitsResult(t) { // the backoff has ended before the attempt that began it
+			r.record(<-r.results)
+		}
+		if r.ordered.admitRetry(t) {
+			return t, nil
 		}
 		if !r.retryUntilDone(func() error { return r.store.returnToInbox(t) }) {
 			return nil, r.ctx.Err()

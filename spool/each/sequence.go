@@ -105,8 +105,8 @@ func (l *lane) omit(f numberedFile) {
 // owns it. Its window holds a bounded number of names, and none that are blocked.
 type sequence struct {
 	holds
-	running map[string]bool // the keys that have an attempt
-	limit   int             // the capacity of the window; one key may use a quarter of it
+	running map[string]string // the name of the file that has an attempt, by key
+	limit   int               // the capacity of the window; one key may use a quarter of it
 
 	lanes  map[string]*lane
 	size   int      // the number of names in lanes
@@ -117,7 +117,7 @@ type sequence struct {
 }
 
 func newSequence(limit int) *sequence {
-	s := &sequence{holds: newHolds(), running: map[string]bool{}, limit: limit}
+	s := &sequence{holds: newHolds(), running: map[string]string{}, limit: limit}
 	s.reset()
 	return s
 }
@@ -196,7 +196,7 @@ func (s *sequence) accountsFor(f numberedFile) bool {
 func (s *sequence) peek() (numberedFile, bool) {
 	for len(s.heads) > 0 {
 		f := s.heads[0]
-		if l := s.lanes[f.key]; l != nil && len(l.files) > 0 && l.files[0] == f && !s.running[f.key] {
+		if l := s.lanes[f.key]; l != nil && len(l.files) > 0 && l.files[0] == f && s.running[f.key] == "" {
 			return f, true
 		}
 		heap.Pop(&s.heads)
@@ -211,14 +211,14 @@ func (s *sequence) start(f numberedFile) {
 	l.files[0] = numberedFile{}
 	l.files = l.files[1:]
 	s.size--
-	s.running[f.key] = true
+	s.running[f.key] = f.name
 }
 
 // mayRetry reports whether a file that has left its backoff is the first one with its key.
 func (s *sequence) mayRetry(f numberedFile) bool {
 	l := s.lanes[f.key]
 	earlier := l != nil && (l.omittedFrom < f.number || len(l.files) > 0 && l.files[0].number < f.number)
-	return !earlier && !s.running[f.key] && s.barrier(f.key) >= f.number
+	return !earlier && s.running[f.key] == "" && s.barrier(f.key) >= f.number
 }
 
 // finish ends the attempt of a key. If the file has failed, it must already be in holds.
