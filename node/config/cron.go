@@ -18,9 +18,10 @@ var cronEpoch = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // ParseCron reads a schedule of six fields (second, minute, hour, day of month,
 // month, day of week), of five (then the second is 0), or a descriptor such as
-// @hourly or "@every 30s". Times are UTC.
+// @hourly or "@every 30s". A time zone may follow, as in "0 0 22 * * * Europe/Berlin", or precede
+// the schedule as CRON_TZ=Europe/Berlin. The default is UTC.
 //
-// It rejects input that the cron library mishandles: a leading time zone, which can make the
+// It rejects input that the cron library mishandles: an incomplete time zone, which can make the
 // library panic; an empty field or an impossible date, for which it would search through years; and
 // an interval below one second or with a fraction of a second, which it would round. ParseCron
 // never panics.
@@ -30,7 +31,10 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 			schedule, err = nil, errors.New("invalid schedule")
 		}
 	}()
-	spec = strings.TrimSpace(spec)
+	spec, zone, err := cutCronZone(strings.TrimSpace(spec))
+	if err != nil {
+		return nil, err
+	}
 	if err := checkCronText(spec); err != nil {
 		return nil, err
 	}
@@ -43,7 +47,7 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 		return schedule, nil
 	}
 	// By default the library uses the time zone of the time that is passed to Next.
-	fields.Location = time.UTC
+	fields.Location = zone
 	for _, bits := range []uint64{fields.Second, fields.Minute, fields.Hour, fields.Dom, fields.Month, fields.Dow} {
 		if bits == 0 {
 			return nil, errors.New("a field has no value")
@@ -52,7 +56,7 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	if schedule.Next(cronEpoch).IsZero() {
 		return nil, errors.New("the schedule never runs because the date does not exist")
 	}
-	return schedule, nil
+	return zonedSchedule{fields}, nil
 }
 
 // checkCronText rejects input that must not reach the cron library.
@@ -64,7 +68,7 @@ func checkCronText(spec string) error {
 	case len(spec) > maxBytes:
 		return fmt.Errorf("longer than %d bytes", maxBytes)
 	case strings.HasPrefix(spec, "TZ="), strings.HasPrefix(spec, "CRON_TZ="):
-		return errors.New("time zones are not supported")
+		return errors.New("the schedule has more than one time zone")
 	}
 	every, ok := strings.CutPrefix(spec, "@every")
 	if !ok {

@@ -28,12 +28,35 @@ func TestParseCronUsesUTC(t *testing.T) {
 	}
 }
 
+func TestParseCronFollowsATimeZone(t *testing.T) {
+	for _, c := range []struct{ spec, from, want string }{
+		{"0 0 22 * * * Europe/Berlin", "2026-01-05T12:00:00Z", "2026-01-05T21:00:00Z"},
+		{"0 22 * * MON Europe/Berlin", "2026-07-01T12:00:00Z", "2026-07-06T20:00:00Z"},
+		{"0 22 * * MON-FRI", "2026-07-01T12:00:00Z", "2026-07-01T22:00:00Z"},
+		{"CRON_TZ=Asia/Tokyo 0 0 9 * * *", "2026-01-05T12:00:00Z", "2026-01-06T00:00:00Z"},
+		{"@daily America/New_York", "2026-01-05T12:00:00Z", "2026-01-06T05:00:00Z"},
+		{"0 30 2 * * * Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-29T01:00:00Z"}, // 02:30 is skipped
+		{"0 30 2 * * * Europe/Berlin", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"},
+		{"0 30 3 * * * Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-29T01:30:00Z"},
+	} {
+		s, err := ParseCron(c.spec)
+		from, timeErr := time.Parse(time.RFC3339, c.from)
+		if err != nil || timeErr != nil {
+			t.Fatal(c.spec, err, timeErr)
+		}
+		if got := s.Next(from).UTC().Format(time.RFC3339); got != c.want {
+			t.Errorf("after %s, %q fires at %s, want %s", c.from, c.spec, got, c.want)
+		}
+	}
+}
+
 func TestParseCronRejectsInvalidSchedules(t *testing.T) {
 	for spec, want := range map[string]string{
 		"":                                      "empty",
 		"TZ=UTC":                                "time zone", // panics in the library
 		"CRON_TZ=":                              "time zone",
-		"TZ=UTC */10 * * * * *":                 "time zone",
+		"TZ=UTC */10 * * * * * UTC":             "more than one time zone",
+		"0 0 2 * * * Europe/Bern":               `unknown time zone "Europe/Bern"`,
 		"@every 0s":                             "less than 1s", // becomes 1s in the library
 		"@every 500ms":                          "less than 1s",
 		"@every -5s":                            "less than 1s",

@@ -48,14 +48,16 @@ func (d diagnosis) condition() spool.Condition {
 
 // sending returns the reason why the queue sends nothing, or why some files wait.
 func (d diagnosis) sending() spool.Condition {
-	q := d.q
+	q, period := d.q, d.q.u.period.Load()
 	switch {
 	case !q.collector.listed:
 		return d.unlisted()
 	case q.pause.active():
 		return pauseCondition(q.pause)
 	case q.schedule.Breaker.Open():
-		return d.failing()
+		return period.annotate(d.failing(), q.u.cfg.SendWindow)
+	case period.closed && d.files > q.schedule.FilesInFlight():
+		return period.condition(q.u.cfg.SendWindow)
 	case q.dir == nil:
 		return healthy
 	}
@@ -180,7 +182,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 
 // poolCondition explains why files wait in a pool. The caller must hold the uploader's mutex.
 func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
-	r, now := &p.u.router, time.Now()
+	r, period, now := &p.u.router, p.u.period.Load(), time.Now()
 	switch {
 	case p.fault != nil:
 		return spool.Stuck("cannot distribute files to the collectors: "+p.fault.Error(), diskRemedy(p.u.outbox))
@@ -191,6 +193,8 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 	case len(r.members[p.cluster]) == 0:
 		return spool.Stuck(fmt.Sprintf("cluster %s has no collectors", p.cluster),
 			fmt.Sprintf("start a collector in that cluster, or move the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
+	case period.closed && !p.files.HasUrgent():
+		return period.condition(p.u.cfg.SendWindow)
 	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
 		return spool.Waiting(fmt.Sprintf("no collector of cluster %s is accepting files", p.cluster),
 			fmt.Sprintf("if this persists, check the collectors of cluster %s and their nodes", p.cluster))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 )
 
 // Config configures an Uploader.
@@ -15,6 +16,8 @@ type Config struct {
 	Window  int           // files in memory, shared by the collectors
 	MaxAge  time.Duration // older files become dead letters; 0 means no limit
 	Rate    int64         // rate limit of the links in bytes per second; 0 for no limit
+	// SendWindow says when files without high priority may be sent. The zero value is always open.
+	SendWindow sendwindow.Windows
 	// Near reports whether the last connection to an address showed that it is on the LAN. It must not
 	// block. If it is nil, all collectors count as near.
 	Near func(address string) bool

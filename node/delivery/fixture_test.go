@@ -225,6 +225,7 @@ func (b *fixture) queues() []QueueStatus {
 // newIdleQueue returns a queue for a healthy collector, whose loop does not run.
 func newIdleQueue() *queue {
 	q := newQueue(&Uploader{cfg: Config{MaxConn: 8}, outbox: &outbox.Outbox{}}, "c", "a")
+	q.u.period.Store(&sendPeriod{})
 	q.collector.listed = true
 	return q
 }

@@ -91,11 +91,12 @@ func (q *queue) startProbe() {
 const recheckDelay = 10 * time.Second
 
 // recheckAtLocked returns when to probe a failing collector whose queue is empty, for example after a
-// failover. Without a probe, its last failure would be reported until the next file arrives. ok is
+// failover, or whose files wait for the send window.
+// Without a probe, its last failure would be reported until the next file arrives. ok is
 // false in any other state, and for a failure that lasts until an operator acts.
 func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 	at, ok = q.schedule.RetryAt()
-	if !ok || q.schedule.Breaker.Health() != schedule.Failing || !q.collector.listed || q.loaded > 0 {
+	if !ok || q.schedule.Breaker.Health() != schedule.Failing || !q.collector.listed || q.loaded > 0 && !q.u.period.Load().closed {
 		return at, false
 	}
 	code := q.collector.failureCode()
@@ -180,12 +181,14 @@ func (q *queue) startRequests() {
 	if !q.collector.listed || q.pause.active() || q.u.closing.Load() {
 		return
 	}
+	period := q.u.period.Load()
+	q.schedule.SetUrgentOnly(period.closed)
 	for {
 		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
 		if !ok {
 			return
 		}
-		newRequestLocked(scheduled, q, q).start()
+		newRequestLocked(scheduled, q, q, period).start()
 	}
 }
 

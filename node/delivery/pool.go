@@ -21,6 +21,9 @@ type pool struct {
 	wake    chan struct{} // capacity 1: a collector has capacity, or the table changed
 	turn    sync.Mutex    // held while distributing; other holders must wake loop afterwards
 	fault   error         // last error moving files or making dead letters; guarded by Uploader.mu
+
+	paused    bool      // guarded by Uploader.mu
+	resumedAt time.Time // when the last pause ended; guarded by Uploader.mu
 }
 
 // loop empties the pool until the uploader stops.

@@ -33,8 +33,9 @@ type queue struct {
 	dir       *directory // nil before the first file; set once, so it is read without mu afterwards
 	running   bool       // the loop has been started
 	pause     Pause
-	loaded    int // files in memory: in the schedule, in flight, or being moved or removed
-	promised  int // files that the running claim may add
+	resumedAt time.Time // when the last pause ended
+	loaded    int       // files in memory: in the schedule, in flight, or being moved or removed
+	promised  int       // files that the running claim may add
 	schedule  *schedule.Schedule[*file]
 	collector collector
 	failover  failover
@@ -81,6 +82,9 @@ func (q *queue) configure(window int, p Pause) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.schedule.SetWindow(window)
+	if q.pause.active() && !p.active() {
+		q.resumedAt = time.Now()
+	}
 	q.pause = p
 	signal(q.wake)
 }

@@ -20,6 +20,8 @@ type request struct {
 	from *queue // owns the files
 	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
 
+	period *sendPeriod // in which the files were chosen
+
 	// The receiving collector when the request started:
 	link            link.Link
 	generation      int
@@ -31,13 +33,14 @@ type request struct {
 	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
 	results       []spool.Result // one per file
 	took          time.Duration
+	windowClosed  bool // the end of the send window interrupted the request
 }
 
 // newRequestLocked returns a request that the schedule of to has started. The caller holds to.mu.
-func newRequestLocked(scheduled schedule.Request[*file], from, to *queue) *request {
+func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period *sendPeriod) *request {
 	c := &to.collector
 	return &request{
-		Request: scheduled, from: from, to: to,
+		Request: scheduled, from: from, to: to, period: period,
 		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks,
 	}
 }
@@ -78,7 +81,7 @@ func (r *request) send() {
 		offers = append(offers, o)
 	}
 	if len(offers) > 0 {
-		sent := r.link.Send(u.ctx, offers)
+		sent := r.link.Send(r.sendContext(), offers)
 		for i := range r.results {
 			if r.results[i].Err == nil {
 				r.results[i], sent = sent[0], sent[1:]
@@ -88,7 +91,7 @@ func (r *request) send() {
 	for _, release := range releases {
 		release()
 	}
-	r.took = time.Since(began)
+	r.took, r.windowClosed = time.Since(began), r.interrupted()
 }
 
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
@@ -110,18 +113,23 @@ func mayStream(f *file) bool {
 // finish records the results and acts on the result of each file.
 func (r *request) finish() {
 	q, u := r.from, r.from.u
-	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, stopping: u.ctx.Err() != nil}
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, stopping: u.ctx.Err() != nil || r.windowClosed}
 	if r.toStandIn() {
 		r.to.mu.Lock()
 		r.recordLocked(t.now, t.stopping)
 		r.to.mu.Unlock()
 		q.mu.Lock()
+		r.Files[0].resume = r.Files[0].resume || r.windowClosed
 		t.sortStandIn(r)
 		q.mu.Unlock()
 	} else {
 		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
 		r.recordLocked(t.now, t.stopping)
-		t.sort(r)
+		if r.windowClosed {
+			t.sortInterrupted(r)
+		} else {
+			t.sort(r)
+		}
 		q.mu.Unlock()
 	}
 	u.requests.Add(-1)
@@ -148,10 +156,10 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 	q.u.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)
 	for i, f := range r.Files {
-		if err := r.results[i].Err; err != nil {
-			q.totals.countFailure(link.ErrorOf(err).Code, 1)
-		} else {
+		if err := r.results[i].Err; err == nil {
 			q.totals.countDelivery(f, now)
+		} else if !r.windowClosed {
+			q.totals.countFailure(link.ErrorOf(err).Code, 1)
 		}
 	}
 	q.wakeLocked()

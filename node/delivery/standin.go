@@ -34,7 +34,8 @@ func (fo *failover) startStandIn() {
 	if len(others) == 0 {
 		return
 	}
-	id, due := fo.takeDue(cl, others, now)
+	period := q.u.period.Load()
+	id, due := fo.takeDue(cl, others, period, now)
 	if len(due) == 0 {
 		return
 	}
@@ -44,7 +45,7 @@ func (fo *failover) startStandIn() {
 
 	standIn.mu.Lock()
 	scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return standIn.schedule.Borrow(due, free) })
-	r := newRequestLocked(scheduled, q, standIn)
+	r := newRequestLocked(scheduled, q, standIn, period)
 	standIn.mu.Unlock()
 
 	q.mu.Lock()
@@ -76,7 +77,7 @@ func (fo *failover) endStandIn(standIn *queue, deliveredAny bool) {
 
 // takeDue removes files that are due for the same stand-in from the schedule: small files, or one
 // large file. It returns none while a request to a stand-in is in flight.
-func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, now time.Time) (standIn fsm.CollectorID, due []*file) {
+func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
 	q := fo.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -87,7 +88,7 @@ func (fo *failover) takeDue(cl fsm.Cluster, others []fsm.CollectorID, now time.T
 	due = q.schedule.Remove(func(f *file, _ bool) bool {
 		at, movable := f.movableAt(q.collector.failoverAfter)
 		large := schedule.IsLarge(f.item.Size)
-		if !f.inDoubt() || !movable || now.Before(at) || taken == schedule.MaxBatchFiles || taken > 0 && (tookLarge || large) {
+		if period.holds(f) || !f.inDoubt() || !movable || now.Before(at) || taken == schedule.MaxBatchFiles || taken > 0 && (tookLarge || large) {
 			return false
 		}
 		id := fo.chooseStandInLocked(f, cl, others, now)

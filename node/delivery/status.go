@@ -18,6 +18,9 @@ type QueueStatus struct {
 	Collector fsm.CollectorID // empty for a pool
 	Depth     outbox.Depth    // includes the files in flight
 	Condition spool.Condition // its Status is never empty
+	// Late is how long the oldest file has waited, without closed send windows and since the last
+	// pause. It is 0 during a pause.
+	Late time.Duration
 	// HasDirectory is false until the queue has received its first file.
 	HasDirectory bool
 
@@ -60,7 +63,10 @@ func (u *Uploader) Status() []QueueStatus {
 	}
 	for _, p := range u.router.pools {
 		depth := p.files.Depth()
-		all = append(all, QueueStatus{Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: poolCondition(p, depth), HasDirectory: true})
+		all = append(all, QueueStatus{
+			Name: p.files.Name(), Cluster: p.cluster, Depth: depth, Condition: poolCondition(p, depth), HasDirectory: true,
+			Late: p.lateLocked(depth.Oldest),
+		})
 	}
 	slices.SortFunc(all, func(a, b QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
 	return all
@@ -77,6 +83,7 @@ func (q *queue) status() QueueStatus {
 	s.Totals.Failures = maps.Clone(s.Totals.Failures)
 	if q.dir != nil {
 		s.HasDirectory, s.Depth = true, q.dir.files.Depth()
+		s.Late = q.lateLocked(s.Depth.Oldest)
 	}
 	s.Condition = diagnosis{q, s.Depth.Files}.condition()
 	switch {
@@ -118,12 +125,14 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	s := FileStatus{Condition: q.status().Condition}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	period := q.u.period.Load()
+	held := period.closed
 	for f := range q.schedule.Waiting() {
 		if f.item.ID == id {
-			s.Attempts, s.Claimed = f.attempts, f.item.Since
+			s.Attempts, s.Claimed, held = f.attempts, f.item.Since, period.holds(f)
 		}
 	}
-	if q.pause.active() {
+	if q.pause.active() || held {
 		return s // no attempt is scheduled, whatever failed before
 	}
 	if q.collector.listed && q.schedule.Breaker.Open() {

@@ -39,8 +39,9 @@ type Uploader struct {
 	closing  atomic.Bool  // no new work starts
 	requests atomic.Int64 // in flight
 
-	routesChanged atomic.Bool           // claims in format version 1 must be routed again
-	claimErr      atomic.Pointer[error] // why the last claim failed; nil if it succeeded
+	period        atomic.Pointer[sendPeriod] // the state of the send window; never nil
+	routesChanged atomic.Bool                // claims in format version 1 must be routed again
+	claimErr      atomic.Pointer[error]      // why the last claim failed; nil if it succeeded
 
 	mu       sync.Mutex // guards the fields below
 	router   router
@@ -61,6 +62,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
 		router: router{pools: map[fsm.ClusterName]*pool{}}, queues: map[string]*queue{},
 	}
+	u.startSendWindow()
 	u.SetRoutes(r)
 	u.attachAll()
 	u.wg.Go(u.claimLoop)
@@ -123,6 +125,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		q.configure(u.cfg.Window/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
 	for _, p := range u.router.pools {
+		p.setPausedLocked(r.pauseOf(p.cluster, "").active())
 		signal(p.wake)
 	}
 	u.mu.Unlock()

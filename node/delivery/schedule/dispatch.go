@@ -1,6 +1,9 @@
 package schedule
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // eagerRequests is the number of batches in flight below which a partial batch may start. On a
 // long link, four evenly spaced requests delay a file by an eighth of its transfer time. More would
@@ -59,6 +62,9 @@ func (s *Schedule[F]) takeTrial(now time.Time) []F {
 	if s.inFlight.large == 0 {
 		lanes = append(lanes, &s.urgent.large, &s.normal.large)
 	}
+	if s.urgentOnly {
+		lanes = slices.DeleteFunc(lanes, func(l *lane[F]) bool { return l == &s.normal.small || l == &s.normal.large })
+	}
 	for _, l := range lanes {
 		if l.hasTrusted() {
 			return l.takeTrial()
@@ -79,6 +85,9 @@ func (s *Schedule[F]) take(freeDescriptors int) (files []F, descriptors int) {
 		order[0], order[1] = order[1], order[0]
 	}
 	for _, c := range order {
+		if s.urgentOnly && c == &s.normal {
+			continue
+		}
 		if files, descriptors = s.takeFrom(c, freeDescriptors); files == nil {
 			continue
 		}

@@ -73,13 +73,14 @@ type Schedule[F File] struct {
 	maxSmall       int64        // size of the largest file in a small lane
 	delayed        []delayed[F] // soonest first
 
-	inFlight  inFlight
-	probing   bool // a probe is in flight
-	overtakes int  // urgent requests since the last normal one, while normal files waited
-	budget    budget
-	share     shareClock
-	limiter   limiter
-	pace      int // files that the collector accepts in about a second
+	inFlight   inFlight
+	urgentOnly bool // no request starts for normal files
+	probing    bool // a probe is in flight
+	overtakes  int  // urgent requests since the last normal one, while normal files waited
+	budget     budget
+	share      shareClock
+	limiter    limiter
+	pace       int // files that the collector accepts in about a second
 }
 
 // delayed is a file in its own backoff.
@@ -112,6 +113,9 @@ func (s *Schedule[F]) SetBatching(b Batching) { s.batching = b }
 func (s *Schedule[F]) SetDistant(distant bool) {
 	s.budget.distant, s.limiter.distant = distant, distant
 }
+
+// SetUrgentOnly holds the files without high priority back, or releases them. They keep their positions.
+func (s *Schedule[F]) SetUrgentOnly(only bool) { s.urgentOnly = only }
 
 // Add appends a file to its lane.
 func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }

@@ -1,0 +1,179 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// windowCheckInterval is the longest time between two readings of the wall clock. Timers follow
+// neither a change of that clock nor a suspend of the machine.
+const windowCheckInterval = 30 * time.Second
+
+// sendPeriod is the immutable state of the send window between two changes.
+type sendPeriod struct {
+	closed bool
+	since  time.Time
+	until  time.Time // zero if the state never changes
+	// ctx ends when the window closes or the uploader stops.
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// startSendWindow sets the first period. It must run before any queue starts.
+func (u *Uploader) startSendWindow() {
+	u.period.Store(u.periodAt(time.Now()))
+	if !u.cfg.SendWindow.IsZero() {
+		u.wg.Go(u.sendWindowLoop)
+	}
+}
+
+func (u *Uploader) periodAt(now time.Time) *sendPeriod {
+	p := &sendPeriod{closed: !u.cfg.SendWindow.IsOpen(now), since: now}
+	p.until, _ = u.cfg.SendWindow.NextChange(now)
+	p.ctx, p.cancel = context.WithCancel(u.ctx)
+	return p
+}
+
+// sendWindowLoop opens and closes the send window until the uploader stops.
+func (u *Uploader) sendWindowLoop() {
+	for {
+		was, wait := u.period.Load(), windowCheckInterval
+		if !was.until.IsZero() {
+			wait = min(wait, time.Until(was.until.Round(0)))
+		}
+		select {
+		case <-u.ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		u.advancePeriod(was, time.Now())
+	}
+}
+
+func (u *Uploader) advancePeriod(was *sendPeriod, now time.Time) {
+	if was.closed != u.cfg.SendWindow.IsOpen(now) {
+		same := *was
+		same.until, _ = u.cfg.SendWindow.NextChange(now) // the clock may have been set
+		u.period.Store(&same)
+		return
+	}
+	next := u.periodAt(now)
+	u.period.Store(next) // first, so that an interrupted upload does not start again
+	was.cancel()
+	if next.closed {
+		u.cfg.Logger.Info("send window closed", "until", next.until)
+	} else {
+		u.cfg.Logger.Info("send window opened", "until", next.until)
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, q := range u.queues {
+		signal(q.wake)
+	}
+}
+
+// holds reports whether f has to wait for the next window.
+func (p *sendPeriod) holds(f *file) bool { return p.closed && !f.Urgent() }
+
+// condition describes files that wait for the next window.
+func (p *sendPeriod) condition(ws sendwindow.Windows) spool.Condition {
+	c := spool.Waiting(fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")),
+		fmt.Sprintf("to send earlier, change send_window (%s) and reload", ws))
+	c.Since = p.since
+	return c
+}
+
+// annotate adds a closed window to the reason of another condition.
+func (p *sendPeriod) annotate(c spool.Condition, ws sendwindow.Windows) spool.Condition {
+	if p.closed {
+		c.Reason += "; " + p.condition(ws).Reason
+	}
+	return c
+}
+
+// sendContext returns the context of a request. The end of the send window interrupts only an upload
+// that can be resumed. A batch takes seconds, and an upload to a Node.js collector would start from
+// the beginning in every window.
+func (r *request) sendContext() context.Context {
+	if f := r.Files[0]; len(r.Files) > 1 || f.Urgent() || r.legacy || f.item.Size < minResumedSize {
+		return r.from.u.ctx
+	}
+	return r.period.ctx
+}
+
+// interrupted reports whether the end of the send window has stopped the request.
+func (r *request) interrupted() bool {
+	return r.results[0].Err != nil && r.sendContext().Err() != nil && r.from.u.ctx.Err() == nil
+}
+
+// sortInterrupted keeps the file of an interrupted request for the next window. The attempt does not
+// count as a failure. The file is in doubt, because only its receipt may have been cut off.
+func (t *triage) sortInterrupted(r *request) {
+	f := r.Files[0]
+	f.resume = true
+	if !f.inDoubt() {
+		f.doubtSince = t.now
+	}
+	t.schedule.Requeue(r.Files)
+}
+
+// lateLocked returns how long the queue's oldest file has waited while it was allowed to go.
+func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
+	if q.pause.active() {
+		return 0
+	}
+	late = q.u.lateSince(oldest, q.resumedAt)
+	for f := range q.schedule.Waiting() { // urgent files come first, and need no window
+		if !f.Urgent() {
+			break
+		}
+		late = max(late, time.Since(later(f.item.Since, q.resumedAt)))
+	}
+	return late
+}
+
+// lateLocked is like [queue.lateLocked]. The caller must hold the uploader's mutex.
+func (p *pool) lateLocked(oldest time.Time) time.Duration {
+	members, paused := p.u.router.members[p.cluster], 0
+	resumedAt := p.resumedAt
+	for _, q := range members {
+		q.mu.Lock()
+		if resumedAt = later(resumedAt, q.resumedAt); q.pause.active() {
+			paused++
+		}
+		q.mu.Unlock()
+	}
+	switch {
+	case oldest.IsZero() || p.u.router.pauseOf(p.cluster, "").active() || paused > 0 && paused == len(members):
+		return 0
+	case p.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
+		return max(0, time.Since(later(oldest, resumedAt)))
+	}
+	return p.u.lateSince(oldest, resumedAt)
+}
+
+// setPausedLocked records when the pool's pause ends. The caller must hold the uploader's mutex.
+func (p *pool) setPausedLocked(paused bool) {
+	if p.paused && !paused {
+		p.resumedAt = time.Now()
+	}
+	p.paused = paused
+}
+
+func (u *Uploader) lateSince(oldest, resumedAt time.Time) time.Duration {
+	if oldest.IsZero() {
+		return 0
+	}
+	return u.cfg.SendWindow.OpenTime(later(oldest, resumedAt), time.Now())
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

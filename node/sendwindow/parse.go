@@ -1,0 +1,142 @@
+package sendwindow
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // see the package comment
+)
+
+// Parse reads one text per entry of send_window. No texts mean that sending is always allowed.
+//
+// A text has up to three parts, in this order: weekdays such as "Mon-Fri,Sun", times such as
+// "12:00-13:00,22:00-06:00", and a time zone. It needs weekdays or times. The defaults are every
+// day, the whole day and UTC. A window that crosses midnight belongs to the day on which it opens.
+func Parse(texts ...string) (Windows, error) {
+	var all Windows
+	for _, text := range texts {
+		ws, err := parseEntry(text)
+		if err != nil {
+			return Windows{}, fmt.Errorf("%.100q: %w", text, err)
+		}
+		all.windows = append(all.windows, ws...)
+	}
+	all.text = strings.Join(texts, "; ")
+	return all, nil
+}
+
+// spacedSeparator matches a comma or a dash with the spaces around it.
+var spacedSeparator = regexp.MustCompile(`\s*([,-])\s*`)
+
+func parseEntry(text string) (ws []window, err error) {
+	fields := strings.Fields(spacedSeparator.ReplaceAllString(text, "$1"))
+	if len(fields) == 0 {
+		return nil, errors.New("the window is empty")
+	}
+	days, times, zone := everyDay, "00:00-24:00", time.UTC
+	if !startsWithDigit(fields[0]) {
+		if days, err = parseDays(fields[0]); err != nil {
+			return nil, err
+		}
+		fields = fields[1:]
+	}
+	if len(fields) > 0 && startsWithDigit(fields[0]) {
+		times, fields = fields[0], fields[1:]
+	}
+	if len(fields) > 1 {
+		return nil, errors.New("too many parts: the order is weekdays, times, time zone, and commas separate several weekdays or times")
+	}
+	if len(fields) == 1 {
+		if _, err := parseDays(fields[0]); err == nil {
+			return nil, errors.New("the weekdays must come first, separated by commas")
+		}
+		if zone, err = LoadZone(fields[0]); err != nil {
+			return nil, err
+		}
+	}
+	for span := range strings.SplitSeq(times, ",") {
+		w := window{days: days, zone: zone}
+		if w.opens, w.closes, err = parseSpan(span); err != nil {
+			return nil, err
+		}
+		ws = append(ws, w)
+	}
+	return ws, nil
+}
+
+func startsWithDigit(s string) bool { return s[0] >= '0' && s[0] <= '9' }
+
+// LoadZone returns the time zone with an IANA name. "Local" is the zone of the machine.
+func LoadZone(name string) (*time.Location, error) {
+	zone, err := time.LoadLocation(name)
+	if err != nil || name == "" {
+		return nil, fmt.Errorf("unknown time zone %.60q: use a name such as Europe/Berlin, America/New_York or UTC", name)
+	}
+	return zone, nil
+}
+
+// parseDays reads a list of weekdays and ranges. A range may wrap around, as in Fri-Mon.
+func parseDays(list string) (days weekdays, err error) {
+	for item := range strings.SplitSeq(list, ",") {
+		from, to, isRange := strings.Cut(item, "-")
+		if !isRange {
+			to = from
+		}
+		first, err := parseDay(from)
+		if err != nil {
+			return 0, err
+		}
+		last, err := parseDay(to)
+		if err != nil {
+			return 0, err
+		}
+		for days |= 1 << last; first != last; first = (first + 1) % 7 {
+			days |= 1 << first
+		}
+	}
+	return days, nil
+}
+
+func parseDay(name string) (time.Weekday, error) {
+	for day := time.Sunday; day <= time.Saturday; day++ {
+		if strings.EqualFold(name, day.String()) || strings.EqualFold(name, day.String()[:3]) {
+			return day, nil
+		}
+	}
+	return 0, fmt.Errorf("%.40q is not a weekday: use Mon, Tue, Wed, Thu, Fri, Sat or Sun", name)
+}
+
+// parseSpan reads "22:00-06:00" as minutes after midnight.
+func parseSpan(span string) (opens, closes int, err error) {
+	from, to, ok := strings.Cut(span, "-")
+	if !ok {
+		return 0, 0, fmt.Errorf("%.40q is not a range of times such as 22:00-06:00", span)
+	}
+	if opens, err = parseClock(from); err != nil {
+		return 0, 0, err
+	}
+	if closes, err = parseClock(to); err != nil {
+		return 0, 0, err
+	}
+	switch {
+	case opens == minutesPerDay:
+		return 0, 0, errors.New("a window cannot open at 24:00: use 00:00")
+	case opens == closes:
+		return 0, 0, fmt.Errorf("%s opens and closes at the same time: use 00:00-24:00 for the whole day", span)
+	}
+	return opens, closes, nil
+}
+
+func parseClock(text string) (minutes int, err error) {
+	hh, mm, _ := strings.Cut(text, ":")
+	hour, hourErr := strconv.ParseUint(hh, 10, 8)
+	minute, minuteErr := strconv.ParseUint(mm, 10, 8)
+	minutes = int(hour*60 + minute)
+	if hourErr != nil || minuteErr != nil || len(mm) != 2 || minute > 59 || minutes > minutesPerDay {
+		return 0, fmt.Errorf("%.40q is not a time between 00:00 and 24:00", text)
+	}
+	return minutes, nil
+}
