@@ -644,6 +644,7 @@ paths:
       x-right: deliver
       summary: Deliver up to 1024 small files
       parameters:
+        - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-To' }
       requestBody:
@@ -681,6 +682,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Hops' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
+        - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-To' }
         - { $ref: '#/components/parameters/Relay-Digest-Follows' }
         - { $ref: '#/components/parameters/Upload-Offset' }
@@ -712,6 +714,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Hops' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
+        - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-To' }
         - { $ref: '#/components/parameters/Relay-Digest-Follows' }
         - { $ref: '#/components/parameters/Upload-Offset' }
@@ -773,6 +776,7 @@ components:
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
+    Relay-In-Order: { name: Relay-In-Order, in: header, schema: { type: string, example: '?1' }, description: 'The first part of a batch that fails ends the batch, and the later parts get the code `behind`. A collector that supports this repeats the header in its response, also for a single file' }
     Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector rejects the request' }
     Relay-Digest-Follows: { name: Relay-Digest-Follows, in: header, schema: { type: string, example: '?1' }, description: '`Repr-Digest` is sent as a trailer' }
     Upload-Offset: { name: Upload-Offset, in: header, schema: { type: integer, format: int64 }, description: The offset in the file at which the body begins. It must be 0 for `PUT` }

@@ -90,6 +90,7 @@ var problemKinds = []problemKind{
 	{ErrUnavailable, 503, "unavailable", "Temporarily unavailable", time.Second, false},
 	{spool.ErrClosed, 503, "unavailable", "Temporarily unavailable", time.Second, false},
 	{spool.ErrInFlight, 409, "under-way", "An upload with the same idempotency key is in progress", time.Second, false},
+	{spool.ErrBehind, 424, "behind", "An earlier file of the ordered batch was not published", 0, false},
 	{ErrWrongCluster, 409, "wrong-cluster", "The collector belongs to another cluster", 2 * time.Second, true},
 	{ErrWrongCollector, 409, "wrong-collector", "The request is for another collector", 2 * time.Second, true},
 	{ErrTooManyHops, 508, "too-many-hops", "The file has passed through too many nodes", 0, true},

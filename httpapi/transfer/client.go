@@ -104,6 +104,10 @@ func (c *Client) Close() { c.pooled.CloseIdleConnections() }
 // compression and including TLS. It does not count TCP and IP headers or retransmissions.
 func (c *Client) WireBytes(address string) uint64 { return c.peers.get(address).wireBytes.Load() }
 
+// KeepsOrder reports whether the collector's last response has confirmed that it supports
+// [spool.Arrival.InOrder] in a batch. Only the response to an offer with InOrder confirms that.
+func (c *Client) KeepsOrder(to link.Endpoint) bool { return c.peers.get(to.Address).keepsOrder.Load() }
+
 // Put delivers one file. A nil error means that the collector published the file durably, and that
 // its receipt matches the offer's id, size and digest. If Receipt.Legacy is set, the peer is the
 // Node.js collector, which responds only "success" and gives weaker guarantees.
@@ -167,6 +171,9 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	req.URL.Opaque = target
 	h := req.Header
 	offerHeaders{c.withHop(o), o.Unchanged != nil}.each(h.Set)
+	if o.InOrder { // the response then shows whether the collector can be sent ordered batches
+		h.Set(headerInOrder, formatBool(true))
+	}
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
 	}

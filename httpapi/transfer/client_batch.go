@@ -52,6 +52,9 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]spool.Result, error) {
 	req, offers := c.newRequest(http.MethodPost, to, ""), b.offers
 	req.Header.Set("Content-Type", b.contentType())
+	if len(offers) > 0 && offers[0].InOrder {
+		req.Header.Set(headerInOrder, formatBool(true))
+	}
 	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access, peer: c.peers.get(to.Address)}
 	for _, o := range offers {
 		if paced, ok := o.Body.(link.PacedBody); ok {

@@ -39,6 +39,7 @@ type peer struct {
 	wireBytes       atomic.Uint64 // sent and received, including TLS
 	compact         atomic.Bool   // the last response announced compact batches
 	compactRejected atomic.Bool   // a compact batch was rejected despite that; final
+	keepsOrder      atomic.Bool   // the last response repeated headerInOrder
 	used            time.Time
 }
 
@@ -122,6 +123,7 @@ func roundTrip(via *http.Transport, req *http.Request) (*http.Response, error) {
 // observe records what the response to a delivery says about the collector and the link.
 func (p *peer) observe(resp *http.Response) {
 	p.compact.Store(resp.Header.Get(headerAcceptPost) == acceptedBatches)
+	p.keepsOrder.Store(resp.Header.Get(headerInOrder) == formatBool(true))
 	if resp.Header.Get(headerSlowLink) == formatBool(true) {
 		p.compression.RecordSlow()
 	}

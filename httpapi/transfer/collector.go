@@ -114,6 +114,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.Subdirectories {
 		w.Header().Set(headerSubdirectories, formatBool(true))
 	}
+	if isInOrder(r) {
+		w.Header().Set(headerInOrder, formatBool(true))
+	}
 	if r.Method == methodWho {
 		w.Header().Set(headerExtendedNames, formatBool(true))
 	}
@@ -264,7 +267,7 @@ const warningPause = time.Minute
 // routineCodes holds the codes of rejections that need no operator action.
 var routineCodes = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
-	httpapi.CodeOffset: true,
+	httpapi.CodeOffset: true, link.CodeBehind: true,
 }
 
 // logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per

@@ -25,7 +25,7 @@ const slotWait = time.Second
 // batch receives many files in one request and responds with a result for each. Parts are staged as
 // they arrive and then published together, so that they share syncs and one group commit. Once the
 // first part is read, the status is 200 regardless of the results. A bad part does not affect the
-// others, and a broken connection loses only the incomplete parts.
+// others, unless the batch is in order. A broken connection loses only the incomplete parts.
 func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error) {
 	parts, err := newPartReader(r.Header.Get("Content-Type"), io.LimitReader(body, maxBatchBytes))
 	if err != nil {
@@ -41,7 +41,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), upload: uploadOf(r.Context())}
+	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()
@@ -58,6 +58,9 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 		_, _ = w.Write(encodeResults(b.results))
 	}, nil
 }
+
+// isInOrder reports whether a request asks that no file be published after one that has failed.
+func isInOrder(r *http.Request) bool { return r.Header.Get(headerInOrder) == formatBool(true) }
 
 // partReader reads the files of a batch in one of its formats.
 type partReader interface {
@@ -85,6 +88,8 @@ type batchRun struct {
 	*Collector
 	upload         *upload
 	slotsExhausted bool // a wait for a slot has timed out
+	inOrder        bool // the first failure ends the batch
+	failed         bool // a part has been rejected
 	peer           string
 	scope          string         // of the idempotency keys
 	results        []spool.Result // one for each part so far
@@ -138,7 +143,12 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 			<-b.slots
 		}
 	}()
-	if part.staging, err = b.cfg.Inbox().Begin(part.arrival()); err != nil {
+	if b.inOrder && b.failed { // checked after acquireSlot, which may publish the earlier parts
+		return spool.ErrBehind
+	}
+	arrival := part.arrival()
+	arrival.InOrder = b.inOrder
+	if part.staging, err = b.cfg.Inbox().Begin(arrival); err != nil {
 		return err
 	}
 	defer func() {
@@ -220,7 +230,7 @@ func (b *batchRun) setResult(part *delivery, r spool.Receipt, err error) {
 	receipt, err := b.receipt(r, err, part.Name)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
-		b.results[part.number].Err = p
+		b.results[part.number].Err, b.failed = p, true
 		b.logRejection(p, err, "peer", b.peer, "item", part.Key, "name", part.Name)
 		return
 	}

@@ -30,6 +30,7 @@ const (
 	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
+	headerInOrder           = "Relay-In-Order"       // in a request: the first failure ends the batch; a collector that supports this repeats the header
 	headerAcceptPost        = "Accept-Post"          // in every response: the formats of a batch
 
 	headerOffset   = "Upload-Offset"

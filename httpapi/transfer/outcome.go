@@ -25,6 +25,8 @@ var outcomeOfCode = map[string]link.Outcome{
 	"short-body":       link.Transient,
 	"too-slow":         link.Transient,
 	httpapi.CodeOffset: link.Transient,
+	// An earlier file of an ordered batch has failed.
+	link.CodeBehind: link.Refused,
 	// The disk failed before the file was recorded, and the file was dropped.
 	"io": link.Transient,
 }

@@ -33,6 +33,9 @@ type Collector struct {
 	OnConflict string
 	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
 	Subdirectories bool
+	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories and
+	// any OnConflict but the default.
+	Numbered bool
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
 	FileMode fs.FileMode
@@ -61,6 +64,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"spool", f.path(&c.Spool)},
 			field{"on_conflict", f.text(&c.OnConflict)},
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
+			field{"numbered", f.boolean(&c.Numbered)},
 			field{"file_mode", f.fileMode(&c.FileMode)},
 			field{"file_group", f.group(&c.FileGroup)},
 			field{"max_file_size", f.size(&c.MaxFileBytes)},
@@ -144,6 +148,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	}
 	c.checkListing(k, col)
 	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
+	checkNumbered(k, col)
 	if col.FileMode&0o400 == 0 {
 		k.problem("file_mode", `include read permission for the owner, as in "0640"`, "file_mode %#o does not let the owner read the files", col.FileMode)
 	}

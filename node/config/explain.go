@@ -70,7 +70,7 @@ func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 		r.Priority = priorityHigh
 	}
 	for _, name := range d.Clusters {
-		r.Targets = append(r.Targets, choice(t, name, f))
+		r.Targets = append(r.Targets, choice(t, name, f, u.Ordered))
 	}
 	return r
 }
@@ -112,7 +112,7 @@ func renameWaitReason(u Uploader, name string) string {
 }
 
 // choice returns the collectors of a cluster that could receive a file.
-func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice {
+func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts, ordered bool) RouteChoice {
 	c := RouteChoice{Cluster: name}
 	cl, ok := t.Clusters[name]
 	if !ok {
@@ -137,10 +137,16 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts) RouteChoice 
 		c.Note = "each collector gets a copy"
 	case fsm.ModeOne:
 		c.Note = "the least busy collector gets the file"
+		if ordered {
+			c.Note = "all files of the ordered outbox go to the same one of these collectors"
+		}
 	case fsm.ModeKey:
 		c.Key = routing.KeyOf(cl, f.Name)
 		slices.SortStableFunc(c.Collectors, routing.Prefer(c.Key))
 		c.Note = fmt.Sprintf("the first available collector gets the file (routing key %s)", quote(c.Key))
+		if ordered {
+			c.Note = fmt.Sprintf("the first collector gets the file, even while it is unavailable (routing key %s)", quote(c.Key))
+		}
 	}
 	return c
 }

@@ -112,7 +112,7 @@ func (c Config) outboxes() (all []spoolSettings) {
 		all = append(all, spoolSettings{u.Spool, []namedValue{
 			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", patternText(u.Filter)}, {"ignore", patternText(u.Ignore)}, {"final_names", patternText(u.FinalNames)},
 			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
-			{"subdirectories", u.Subdirectories}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window}, {"compress", u.Compress},
+			{"subdirectories", u.Subdirectories}, {"ordered", u.Ordered}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window}, {"compress", u.Compress},
 		}})
 	}
 	return all
@@ -122,7 +122,7 @@ func (c Config) inboxes() (all []spoolSettings) {
 	for _, col := range c.Collectors {
 		all = append(all, spoolSettings{col.Spool, []namedValue{
 			{"cluster", col.Cluster}, {"id", col.ID}, {"address", col.Address}, {"port", col.Port}, {"on_conflict", col.OnConflict},
-			{"subdirectories", col.Subdirectories}, {"file_mode", col.FileMode}, {"file_group", col.FileGroup}, {"max_file_size", col.MaxFileBytes}, {"reserve", col.ReserveBytes},
+			{"subdirectories", col.Subdirectories}, {"numbered", col.Numbered}, {"file_mode", col.FileMode}, {"file_group", col.FileGroup}, {"max_file_size", col.MaxFileBytes}, {"reserve", col.ReserveBytes},
 		}})
 	}
 	return all

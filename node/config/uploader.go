@@ -23,6 +23,9 @@ type Uploader struct {
 	Spool string
 	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
 	Subdirectories bool
+	// Ordered delivers the files in the order in which they were completed. It excludes priorities,
+	// MaxAge, Subdirectories and the Ready mode "done-file".
+	Ordered bool
 	// CronTime is the schedule for scanning the outbox, in the format of ParseCron. It applies with
 	// or without Watch. The default is every ten seconds.
 	CronTime string
@@ -107,6 +110,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"name", f.text(&u.Name)},
 			field{"spool", f.path(&u.Spool)},
 			field{"subdirectories", f.boolean(&u.Subdirectories)},
+			field{"ordered", f.boolean(&u.Ordered)},
 			field{"cron_time", f.text(&u.CronTime)},
 			field{"watch", f.boolean(&u.Watch)},
 			field{"max_conn", f.integer(&u.MaxConn)},
@@ -155,6 +159,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}
 	k.oneOf("ready", u.Ready, "auto", "done-file", "quiet", "rename")
+	checkOrdered(k, u)
 	k.oneOf("compress", u.Compress, "auto", "never", "always")
 	k.inRange("max_conn", u.MaxConn, 1, 1000)
 	k.inRange("window", u.Window, 1, 1_000_000)

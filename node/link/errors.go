@@ -69,6 +69,13 @@ const (
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
 )
 
+// CodeBehind is the code of an offer with InOrder that was not published because an earlier offer
+// failed. It says nothing about the file or the collector.
+const CodeBehind = "behind"
+
+// ErrBehind is the error of an offer with InOrder that was not sent because an earlier offer failed.
+var ErrBehind = &Error{Outcome: Refused, Code: CodeBehind, Detail: "an earlier file was not delivered"}
+
 // Codes with which a collector rejects the sender's credentials.
 const (
 	CodeNoToken   = "no-token"  // the sender has no valid token
@@ -165,10 +172,10 @@ func (e *Error) timedOut() bool {
 // Unwrap returns the underlying error.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Local reports whether the attempt failed at the sender. Such an error says nothing about the
-// collector's health.
+// Local reports whether the attempt failed at the sender, or only because an earlier file did. Such
+// an error says nothing about the collector's health.
 func (e *Error) Local() bool {
-	return e.Code == CodeSource || e.Code == CodeBadOffer || e.Code == CodeCanceled
+	return e.Code == CodeSource || e.Code == CodeBadOffer || e.Code == CodeCanceled || e.Code == CodeBehind
 }
 
 // FileSpecific reports whether the error concerns only this file, so that the collector may still

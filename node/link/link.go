@@ -18,6 +18,9 @@ type Link interface {
 	//
 	// Send accepts any offers. Small files share one request if [Capabilities.Batches] is set.
 	// Otherwise the files are sent one after another, until the collector as a whole fails.
+	//
+	// Either all offers have InOrder set, or none. If they do, the collector publishes them in their
+	// order, and publishes none after the first that it lacks.
 	Send(ctx context.Context, offers []Offer) []spool.Result
 
 	// Probe checks that the collector is reachable. It stores nothing at the collector and is

@@ -39,6 +39,9 @@ func (l *relayLink) Capabilities() link.Capabilities {
 
 // Send implements link.Link.
 func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	if len(offers) > 0 && offers[0].InOrder {
+		return l.sendInOrder(ctx, offers)
+	}
 	if len(offers) > 1 && l.Capabilities().Batches {
 		return l.sendBatch(ctx, offers)
 	}
@@ -179,7 +182,8 @@ func (l *relayLink) identify(ctx context.Context) (link.Capabilities, error) {
 }
 
 // sendEach sends the offers one after another. After a failure of the collector as a whole, the
-// remaining files are not sent, and they get the same error with the outcome Refused.
+// remaining files are not sent, and they get the same error with the outcome Refused. Any
+// failure of an offer with InOrder ends the sending too.
 func sendEach(ctx context.Context, offers []link.Offer, send func(context.Context, link.Offer) spool.Result) []spool.Result {
 	results := make([]spool.Result, len(offers))
 	var unsent error
@@ -193,6 +197,8 @@ func sendEach(ctx context.Context, offers []link.Offer, send func(context.Contex
 		if e := *link.ErrorOf(results[i].Err); !e.FileSpecific() && e.Code != link.CodeSource {
 			e.Outcome = link.Refused
 			unsent = &e
+		} else if o.InOrder {
+			unsent = link.ErrBehind
 		}
 	}
 	return results

@@ -46,8 +46,8 @@ func StartCollector(t *testing.T) *Collector {
 	}, func(h http.Handler) http.Handler { return h })
 }
 
-// StartOlderCollector is like StartCollector, but the collector supports neither compression nor
-// compact batches. It is also what a sender sees through an HTTP proxy that drops unknown headers.
+// StartOlderCollector is like StartCollector, but the collector supports no compression, no
+// compact batches and no ordered batches. It is also what a sender sees through an HTTP proxy that drops unknown headers.
 func StartOlderCollector(t *testing.T) *Collector {
 	t.Helper()
 	return startCollector(t, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
@@ -55,6 +55,7 @@ func StartOlderCollector(t *testing.T) *Collector {
 			if r.Method == http.MethodPost && !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/mixed") {
 				t.Errorf("a batch has the type %s, which was not announced", r.Header.Get("Content-Type"))
 			}
+			r.Header.Del("Relay-In-Order")
 			h.ServeHTTP(unannounced{w}, r)
 		})
 	})

@@ -41,6 +41,7 @@ func Run(t *testing.T, open link.Opener, start func(*testing.T) *Collector) {
 		"withholds unsupported names":             testUnsupportedName,
 		"invalid offer does not affect others":    testInvalidOffer,
 		"another collector refuses":               testWrongCollector,
+		"ordered files end at the first failure":  testInOrder,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

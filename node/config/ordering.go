@@ -1,0 +1,47 @@
+package config
+
+import (
+	"fmt"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// checkOrdered rejects the settings of an uploader that contradict `ordered`.
+func checkOrdered(k checker, u Uploader) {
+	if !u.Ordered {
+		return
+	}
+	for i, rule := range u.Nexthop.List() {
+		if rule.Urgent {
+			k.problem(fmt.Sprintf("nexthop[%d].priority", i), "remove priority, or send the urgent files from another outbox",
+				"priority contradicts ordered: an urgent file would overtake earlier files")
+		}
+	}
+	if u.MaxAge != 0 {
+		k.problem("max_age", "remove max_age; `bucket-relay queue skip` gives up on a file that blocks its queue",
+			"max_age contradicts ordered: later files would be delivered without a file that has expired")
+	}
+	if u.Subdirectories {
+		k.problem("subdirectories", "remove subdirectories, and put the files into the outbox itself",
+			"subdirectories contradicts ordered: the node cannot tell in which order the files of a new directory were completed")
+	}
+	if u.Ready == string(intake.DoneFile) {
+		k.problem("ready", "remove ready, and rename each file into the outbox; a .done file is then delivered after its data file",
+			"ready: done-file contradicts ordered: a claim that is interrupted changes the time of the .done files, which is the only record of their order")
+	}
+}
+
+// checkNumbered rejects the settings of a collector that contradict `numbered`.
+func checkNumbered(k checker, col Collector) {
+	if !col.Numbered {
+		return
+	}
+	if col.Subdirectories {
+		k.problem("subdirectories", "remove one of the two settings",
+			"subdirectories contradicts numbered: files in different directories cannot be sorted by name")
+	}
+	if col.OnConflict == "reject" || col.OnConflict == "replace" {
+		k.problem("on_conflict", "remove on_conflict",
+			"on_conflict: %s contradicts numbered: every file gets a new name, so no name is ever in use", col.OnConflict)
+	}
+}
