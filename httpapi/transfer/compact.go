@@ -88,26 +88,22 @@ func newCompactBatch(offers []link.Offer) *batch {
 	return w.batch
 }
 
-// loadSmallFiles replaces the body of each small file with a copy in memory, so that the bytes that
-// were checked are the bytes that are sent. It reports which copies match their digests.
+// loadSmallFiles reports which small files match their digests. It replaces a body that is not in
+// memory with a copy, so that the bytes that were checked are the bytes that are sent.
 func loadSmallFiles(offers []link.Offer) (intact []bool) {
-	var total int64
-	for _, o := range offers {
-		if o.Size <= maxGroupedBytes {
-			total += o.Size
-		}
-	}
-	intact, space := make([]bool, len(offers)), make([]byte, total)
+	intact, scratch := make([]bool, len(offers)), make([]byte, maxGroupedBytes)
 	for i, o := range offers {
 		if o.Size > maxGroupedBytes {
 			continue
 		}
-		content := space[:o.Size]
-		space = space[o.Size:]
+		content := scratch[:o.Size]
 		if _, err := io.ReadFull(io.NewSectionReader(o.Body, 0, o.Size), content); err != nil {
 			continue // the error recurs when the file is sent
 		}
-		offers[i].Body, intact[i] = bytes.NewReader(content), sha256.Sum256(content) == *o.Digest
+		if _, inMemory := o.Body.(*bytes.Reader); !inMemory {
+			offers[i].Body = bytes.NewReader(bytes.Clone(content))
+		}
+		intact[i] = sha256.Sum256(content) == *o.Digest
 	}
 	return intact
 }
