@@ -24,6 +24,15 @@ const (
 	// assumedRate, in bytes per second, estimates when written data has reached a distant peer if
 	// the kernel does not report it.
 	assumedRate = 1 << 10
+	// patientResends is the number of retransmission timeouts that covers a packet that is lost twice,
+	// because TCP doubles its timeout each time.
+	patientResends = 4
+	// stallResends replaces it for unacknowledged data on an established connection. After two losses, a
+	// new connection is as quick as the next retransmission, and it also cures a NAT rebinding.
+	stallResends = 2
+	// establishedAfter is the age from which a connection counts as established. A younger one has just
+	// shown that the path works.
+	establishedAfter = 15 * time.Second
 )
 
 // Conn is a connection from a [Dialer]. It fails if its peer stops acknowledging data, which TCP
@@ -40,6 +49,7 @@ type Conn struct {
 	stall    time.Duration // 0 for no limit
 	paths    *paths
 	peer     *peer
+	openedAt time.Time // zero for a relayed connection
 
 	mu         sync.Mutex  // guards the fields below
 	near       bool        // once set, it stays set
@@ -57,7 +67,7 @@ type Conn struct {
 // newConn wraps a connection to address whose handshake has just completed.
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
 	to, now := peerOf(conn), time.Now()
-	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
+	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), openedAt: now, progressAt: now, heardAt: now}
 	if c.state, c.observed = readSocket(conn); c.state.least == 0 {
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse
 		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
@@ -94,7 +104,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	case c.relay != nil:
 		n, err = c.writeRelayed(p)
 	case c.observed || c.stall == 0:
-		n, err = c.Conn.Write(p)
+		n, err = c.writeWithinWindow(p)
 	default:
 		n, err = c.writeUnobserved(p)
 	}
@@ -145,7 +155,7 @@ func (c *Conn) Remaining(timeout time.Duration, start time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sampleLocked()
-	return c.remainingLocked(timeout, start)
+	return c.remainingLocked(timeout, patientResends, start)
 }
 
 // Pending reports whether written data has not reached the peer yet. The connection fails by itself
@@ -264,7 +274,11 @@ func (c *Conn) check() {
 		c.watchdog.Reset(c.checkInterval())
 		return
 	}
-	if left := c.remainingLocked(c.stall, c.busySince); left > 0 {
+	resends := patientResends
+	if c.observed && c.relay == nil && latest(c.busySince, c.progressAt).Sub(c.openedAt) >= establishedAfter {
+		resends = stallResends
+	}
+	if left := c.remainingLocked(c.stall, resends, c.busySince); left > 0 {
 		c.watchdog.Reset(min(left, c.checkInterval()))
 		return
 	}
@@ -325,12 +339,12 @@ func (c *Conn) isNearLocked() bool { return c.near && !c.isFarBeyond() }
 
 func (c *Conn) pendingLocked() bool { return c.writers > 0 || c.state.pending }
 
-// remainingLocked implements Remaining. Four retransmission timeouts cover a packet that is lost
-// twice, because TCP doubles its timeout each time.
-func (c *Conn) remainingLocked(timeout time.Duration, start time.Time) time.Duration {
+// remainingLocked implements Remaining. On a slow link it waits for the given number of retransmission
+// timeouts.
+func (c *Conn) remainingLocked(timeout time.Duration, resends int, start time.Time) time.Duration {
 	if !c.near || c.state.smoothed >= congested {
 		resend := max(c.state.retransmitTimeout(), c.state.least+c.paths.queueDelay())
-		timeout = max(timeout+c.state.least, min(4*resend, maxPatience))
+		timeout = max(timeout+c.state.least, min(time.Duration(resends)*resend, maxPatience))
 	}
 	return max(timeout, c.relayedPatience()) - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
 }

@@ -17,6 +17,8 @@ type socketState struct {
 	rate      int64         // recent delivery rate in bytes per second
 	delivered uint64        // changes whenever the peer acknowledges new data, also selectively
 	sinceAck  time.Duration // time since the last acknowledgement
+	segment   int           // payload of a full packet in bytes
+	sacked    int           // packets that have arrived behind a lost one
 	pending   bool          // the socket buffer holds unsent or unacknowledged data
 }
 

@@ -26,6 +26,8 @@ func readSocket(conn net.Conn) (s socketState, ok bool) {
 			rate:      int64(info.Delivery_rate),
 			delivered: info.Bytes_acked + uint64(info.Sacked),
 			sinceAck:  time.Duration(info.Last_ack_recv) * time.Millisecond,
+			segment:   int(info.Snd_mss),
+			sacked:    int(info.Sacked),
 			pending:   info.Unacked > 0 || info.Notsent_bytes > 0,
 		}
 		if info.Min_rtt != math.MaxUint32 {
@@ -33,6 +35,17 @@ func readSocket(conn net.Conn) (s socketState, ok bool) {
 		}
 	})
 	return s, ok
+}
+
+// undelivered returns how many written bytes are not known to have arrived, or 0 if the connection has
+// ended. s is the connection's current state.
+func undelivered(conn net.Conn, s socketState) (bytes int) {
+	control(conn, func(fd int) {
+		if n, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ); err == nil && s.pending {
+			bytes = max(0, n-s.sacked*s.segment)
+		}
+	})
+	return bytes
 }
 
 // tuneForDistance requests BBR, which tolerates random loss and keeps the link's queue short, and

@@ -9,3 +9,6 @@ func readSocket(net.Conn) (socketState, bool) { return socketState{}, false }
 
 // tuneForDistance does nothing on this system.
 func tuneForDistance(net.Conn) {}
+
+// undelivered is not used on this system, where no connection has a window.
+func undelivered(net.Conn, socketState) int { return 0 }

@@ -1,0 +1,98 @@
+package dial
+
+import "time"
+
+// On a slow link, TCP keeps many seconds of data in the link's buffer. Every other connection waits
+// behind that data. When the buffer overflows, the data behind each lost packet is useless if the
+// connection breaks. A Conn therefore holds back what the link cannot deliver soon.
+
+const (
+	// maxQueueTime is how long the data of a connection may wait for the link.
+	maxQueueTime = time.Second
+	// maxWindow is the size in bytes from which the window is left to TCP.
+	maxWindow = 128 << 10
+	// minSegments lets TCP detect a lost packet without a timeout.
+	minSegments = 4
+	// initialSegments is TCP's initial window (RFC 6928). It is the minimum until packets have to wait.
+	initialSegments = 10
+	// noticeableQueue is the queueing delay from which a low rate is the link's, and not the sender's.
+	noticeableQueue = 50 * time.Millisecond
+	// maxUnheld is the size in bytes up to which a write never waits. Closing a TLS connection must
+	// not wait for the link.
+	maxUnheld = 256
+	// recordOverhead covers the header and the tag of a TLS record.
+	recordOverhead = 32
+)
+
+// window returns how many bytes may be on their way: what the link delivers in a round trip plus
+// maxQueueTime. 0 means no limit. While the link has spare capacity, the rate and the window
+// grow with every round trip.
+func (s socketState) window() int {
+	segments := initialSegments
+	if s.smoothed-s.least >= noticeableQueue {
+		segments = minSegments
+	}
+	window := float64(s.rate) * (s.least + maxQueueTime).Seconds()
+	if window >= maxWindow {
+		return 0
+	}
+	return max(int(window), segments*s.segment)
+}
+
+// RecordSize returns the most bytes that a caller should put into a unit that is useless until it is
+// complete, such as a TLS record. That is about a second of a slow link, and fills whole packets. The
+// result is 0 if the link is fast or unknown.
+func (c *Conn) RecordSize() int {
+	if c == nil {
+		return 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.windowLocked() == 0 {
+		return 0
+	}
+	return max(2, int(c.state.rate)/c.state.segment)*c.state.segment - recordOverhead
+}
+
+// windowLocked samples the socket and returns the window, or 0 if there is none. Only a connection with
+// a stall timeout has a window, because nothing else would end the wait for it.
+func (c *Conn) windowLocked() int {
+	if c.near || !c.observed || c.stall == 0 || c.failure != nil {
+		return 0
+	}
+	if c.sampleLocked(); c.state.segment == 0 {
+		return 0
+	}
+	return c.state.window()
+}
+
+// writeWithinWindow writes p as the window permits. The kernel cannot signal that, so it polls.
+func (c *Conn) writeWithinWindow(p []byte) (sent int, err error) {
+	if len(p) <= maxUnheld {
+		return c.Conn.Write(p)
+	}
+	for sent < len(p) && err == nil {
+		n, pause := c.admit(len(p) - sent)
+		if n == 0 {
+			time.Sleep(pause)
+			continue
+		}
+		n, err = c.Conn.Write(p[sent : sent+n])
+		sent += n
+	}
+	return sent, err
+}
+
+// admit returns how many of the wanted bytes may be written now. If that is 0, the caller must ask again
+// after the pause.
+func (c *Conn) admit(wanted int) (n int, pause time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	window := c.windowLocked()
+	if window == 0 {
+		return wanted, 0
+	}
+	segment := c.state.segment
+	room := max(0, window-undelivered(c.socket, c.state)+segment/2) / segment * segment
+	return min(wanted, room), min(max(c.state.least/16, time.Millisecond), 100*time.Millisecond)
+}
