@@ -1,0 +1,133 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+)
+
+// The benchmarks in this file measure what a remote site waits for. They mostly wait themselves, so
+// several may run at once. Use -benchtime 1x.
+
+// onSlowLinks runs f for each of the slowest links, behind a NAT. The site has delivered one file.
+func onSlowLinks(b *testing.B, f func(b *testing.B, w *wanWorld, out *outbox, in *inbox)) {
+	lossless := wan.Worst()
+	lossless.Name, lossless.Loss = "lossless", 0
+	for _, p := range []wan.Profile{wan.GPRS(), lossless, wan.Worst()} {
+		b.Run(p.Name, func(b *testing.B) {
+			p.NAT, p.Seed = true, uint64(time.Now().UnixNano())
+			w := newWANWorld(b, p)
+			out, in := w.upstream()
+			out.nexthop = alarmRules
+			w.start()
+			w.deliver(out, in, wan.Readings(0, 1)...)
+			f(b, w, out, in)
+			b.ReportMetric(0, "ns/op")
+			w.site.kill() // a clean stop would wait for the large file
+		})
+	}
+}
+
+// timeDelivery returns the seconds from dropping a small file until it is in the inbox.
+func (w *wanWorld) timeDelivery(out *outbox, in *inbox, name string) float64 {
+	file := wan.File{Name: name, Data: alarm.Data}
+	w.drop(out, file)
+	start := time.Now()
+	w.await(in, file)
+	return time.Since(start).Seconds()
+}
+
+var bytesReceived = regexp.MustCompile(`bytes_received:(\d+)`)
+
+// mostReceived returns the most bytes that TCP has received on one of the centre's connections.
+func (w *wanWorld) mostReceived() (most int64) {
+	sockets, err := w.link.Centre.Command(w.t.Context(), "ss", "--tcp", "--info").Output()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for _, match := range bytesReceived.FindAllSubmatch(sockets, -1) {
+		n, _ := strconv.ParseInt(string(match[1]), 10, 64) // it consists of digits
+		most = max(most, n)
+	}
+	return most
+}
+
+// BenchmarkAlarmBehindALargeFile also reports the rate of the large file, which a short queue may lower.
+func BenchmarkAlarmBehindALargeFile(b *testing.B) {
+	onSlowLinks(b, func(b *testing.B, w *wanWorld, out *outbox, in *inbox) {
+		w.drop(out, wan.Incompressible(1, 4<<20))
+		start := time.Now()
+		var delays []float64
+		<-time.After(30 * time.Second)
+		for i := range 7 {
+			delays = append(delays, w.timeDelivery(out, in, fmt.Sprint("alarm-", i)))
+			<-time.After(7 * time.Second)
+		}
+		b.ReportMetric(float64(w.mostReceived())/time.Since(start).Seconds(), "large-B/s")
+		b.ReportMetric(delays[0], "first-s")
+		slices.Sort(delays)
+		b.ReportMetric(delays[len(delays)/2], "median-s")
+		b.ReportMetric(delays[len(delays)-1], "max-s")
+	})
+}
+
+func BenchmarkFileAfterARebinding(b *testing.B) {
+	onSlowLinks(b, func(b *testing.B, w *wanWorld, out *outbox, in *inbox) {
+		var delays []float64
+		for i := range 3 {
+			for j := range 3 { // the connection measures its round trip
+				w.deliver(out, in, wan.Readings(1+3*i+j, 1)...)
+			}
+			<-time.After(5 * time.Second)
+			w.link.Rebind()
+			delays = append(delays, w.timeDelivery(out, in, fmt.Sprint("after-", i)))
+			out.awaitEmpty(waitLimit)
+		}
+		slices.Sort(delays)
+		b.ReportMetric(delays[1], "median-s")
+		b.ReportMetric(delays[2], "max-s")
+	})
+}
+
+// cutUpload cuts an upload when the centre's TCP has received at least the given bytes of it. It
+// returns those bytes, and how many of them the collector has kept.
+func (w *wanWorld) cutUpload(out *outbox, in *inbox, after int64) (received, kept int64) {
+	before := w.mostReceived()
+	w.drop(out, wan.Incompressible(1, 4<<20))
+	nodetest.Within(w.t, waitLimit, "a part of the file", func() (bool, string) {
+		<-time.After(200 * time.Millisecond) // ss is a process
+		received = w.mostReceived() - before
+		return received >= after, fmt.Sprint(received, " bytes")
+	})
+	w.link.Silence()
+	received = w.mostReceived() - before
+	nodetest.Within(w.t, waitLimit, "the collector to keep the part", func() (bool, string) {
+		parts, err := filepath.Glob(filepath.Join(in.dir, ".relay", "stage", "*-*"))
+		for _, part := range parts {
+			if info, err := os.Stat(part); err == nil {
+				kept = max(kept, info.Size())
+			}
+		}
+		return kept > 0, fmt.Sprint(parts, err)
+	})
+	return received, kept
+}
+
+// BenchmarkCutUpload reports the bytes that reached the collector's machine and must be sent again.
+// Each run cuts at a random point.
+func BenchmarkCutUpload(b *testing.B) {
+	onSlowLinks(b, func(b *testing.B, w *wanWorld, out *outbox, in *inbox) {
+		received, kept := w.cutUpload(out, in, 140<<10+time.Now().UnixMicro()%(32<<10))
+		b.ReportMetric(float64(received-kept), "lost-B")
+	})
+}
