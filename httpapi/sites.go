@@ -48,7 +48,7 @@ type Site struct {
 	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
-	// Spools has the name, kind, path, counts and condition of each outbox and inbox.
+	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes.
 	Spools []Spool `json:"spools,omitempty"`
 }
 

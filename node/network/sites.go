@@ -1,7 +1,175 @@
 package network
 
-import "github.com/bucket-relay/bucket-relay/httpapi"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// ReportWith sets the function that returns a client node's report. Call it before Open. Without it, the
+// node sends no reports.
+func (n *Network) ReportWith(current func() httpapi.SiteReport) {
+	if n.cfg.Kind() == config.KindClient {
+		n.reports = fleet.NewReporter(n.cfg.Network.Heartbeat, current)
+	}
+}
+
+// SitesAPI returns the site operations of the admin API, or nil for a static network.
+func (n *Network) SitesAPI() httpapi.Sites {
+	if n.cfg.Kind() == config.KindStatic {
+		return nil
+	}
+	return n
+}
 
 // Sites returns the client nodes that this member knows, sorted by name, without blocking. It returns
 // nil on other kinds of nodes.
-func (n *Network) Sites() []httpapi.Site { return nil }
+func (n *Network) Sites() []httpapi.Site {
+	if m, _ := n.parts(); m != nil {
+		return m.listSites()
+	}
+	return nil
+}
+
+func (m *member) listSites() []httpapi.Site {
+	if m.sites.IsEmpty() {
+		return nil
+	}
+	around := fleet.Surroundings{}
+	around.Table, _ = m.tables.get()
+	for _, one := range m.pool.Members() {
+		around.Members = append(around.Members, one.Name, one.NodeID)
+		around.HasOlderMembers = around.HasOlderMembers || reachable(one) && one.Level < fsm.LevelFleet
+	}
+	for _, one := range m.peer.FSM().View().Nodes { // gossip may not know a stopped member
+		around.Members = append(around.Members, one.Name, one.ID)
+	}
+	return m.sites.List(around)
+}
+
+// ListSites implements httpapi.Sites.
+func (n *Network) ListSites() (httpapi.SiteList, error) {
+	m, err := n.asMember()
+	if err != nil {
+		return httpapi.SiteList{}, err
+	}
+	return httpapi.SiteList{Sites: m.listSites()}, nil
+}
+
+// RecordContact implements httpapi.Sites. It ignores a caller that uses the id of a node with a key pair
+// without that node's certificate.
+func (n *Network) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
+	m, _ := n.parts()
+	return m != nil && (c.Proven || !keyring.IsClient(c.NodeID)) && m.sites.RecordContact(c)
+}
+
+// MergeSites implements httpapi.Sites.
+func (n *Network) MergeSites(records httpapi.SiteRecords) error {
+	m, err := n.asMember()
+	if err == nil {
+		m.sites.Merge(records.Sites)
+	}
+	return err
+}
+
+// ForgetSite implements httpapi.Sites.
+func (n *Network) ForgetSite(nodeID string) error {
+	m, err := n.asMember()
+	if err == nil {
+		m.sites.Remove(nodeID)
+	}
+	return err
+}
+
+// RemoveSite implements httpapi.Sites. It removes the collectors first, so that a failed removal can be
+// repeated.
+func (n *Network) RemoveSite(ctx context.Context, name string, force bool) error {
+	m, err := n.asMember()
+	if err != nil {
+		return err
+	}
+	sites := m.listSites()
+	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
+	if i < 0 {
+		return fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, name)
+	}
+	site := sites[i]
+	if !force && !site.Silent && !m.tables.isRevoked(site.Token) {
+		return fmt.Errorf("%w: site %s was in contact %v ago and would return; run `bucket-relay leave` on it, revoke its token, or stop it and use --force",
+			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second))
+	}
+	table, _ := m.tables.get()
+	for _, id := range site.Collectors {
+		c, listed := table.Collector(fsm.CollectorID(id))
+		if !listed || c.Node != site.NodeID || !c.External {
+			continue
+		}
+		if err := n.DeleteCollector(ctx, string(c.Cluster), id); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+			return fmt.Errorf("remove collector %s: %w", id, err)
+		}
+	}
+	m.sites.Remove(site.NodeID)
+	return nil
+}
+
+// absorbHeartbeat records a registration that only repeats a site's entry in the table. It reports
+// whether that is enough, so that the registration needs no raft write.
+//
+// The leader does this for any registration. Other members do it only for a poll, because their table
+// may lack a change that the registration is meant to undo.
+func (m *member) absorbHeartbeat(ctx context.Context, b fsm.CollectorPut) (httpapi.Registered, bool) {
+	role := m.peer.Status().Role
+	if !b.External || b.Node == "" || role != consensus.RoleLeader && !httpapi.IsHeartbeat(ctx) {
+		return httpapi.Registered{}, false
+	}
+	table, _ := m.tables.get()
+	if inRaft(role) {
+		table = m.peer.FSM().View().Table
+	}
+	old, listed := table.Clusters[b.Cluster].Collector(b.ID)
+	// A member outside raft has no token ids in its table, so it forwards a heartbeat with a token to the leader.
+	same := listed && old.External && old.Node == b.Node && old.Address == b.Address && old.Port == b.Port && old.Token == b.Token
+	if !same || !m.sites.RecordBeat(b.Node, b.ID, time.Duration(b.EveryMS)*time.Millisecond, m.peer.FSM().Beat(b.ID).Last) {
+		return httpapi.Registered{}, false
+	}
+	return httpapi.Registered{ID: string(old.ID), Port: old.Port, Index: table.Index}, m.sharesHeartbeats()
+}
+
+// sharesHeartbeats reports whether all raft members learn of heartbeats without raft. An older raft member
+// would consider a collector absent unless its heartbeats are in the log.
+func (m *member) sharesHeartbeats() bool {
+	if len(m.peer.Outdated(fsm.LevelFleet)) > 0 {
+		return false
+	}
+	for _, one := range m.pool.Members() {
+		if reachable(one) && inRaft(one.Role) && one.Level < fsm.LevelFleet {
+			return false
+		}
+	}
+	return true
+}
+
+// leaveSites removes a leaving client node from the list of sites. A failure does not prevent leaving: the
+// site then becomes silent, and an operator removes it.
+func (c *client) leaveSites(ctx context.Context) {
+	c.follower.watcher.hasLeft.Store(true)
+	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		if legacy {
+			return nil
+		}
+		return server.LeaveSites(ctx, c.id.Get().NodeID)
+	})
+	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
+		c.log.Warn("cannot remove this node from the list of sites; run `bucket-relay sites rm` on a member", "err", err)
+	}
+}

@@ -1,0 +1,104 @@
+package httpapi
+
+import (
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// The limits of a [SiteReport]. They bound the memory that one site can occupy on every member.
+const (
+	maxSiteSpools = 16
+	maxSiteQueues = 32
+	maxSiteName   = 100 // bytes of a name or a version
+	maxSiteText   = 400 // bytes of a reason or a remedy
+	maxSiteAgeS   = 100 * 365 * 24 * 60 * 60
+	maxSiteFiles  = 1 << 30
+)
+
+// SiteReport is the optional body of POST /v1/watch: the state of a client node. It has ages instead
+// of times, because the clock of a site may be wrong. Members ignore unknown fields.
+type SiteReport struct {
+	Name    string `json:"name"` // from the configuration; a name in the token takes precedence
+	Version string `json:"version"`
+	SiteState
+	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
+	Spools []SiteSpool `json:"spools,omitempty"`
+	Sends  []SiteQueue `json:"sends,omitempty"` // at most 32
+}
+
+// SiteState has the counts and the condition of a site, or of one of its spools.
+type SiteState struct {
+	Files   int    `json:"files,omitempty"`    // queued or in flight; for the site, only in outboxes
+	OldestS int64  `json:"oldest_s,omitempty"` // age of the oldest of these files in seconds
+	Dead    int    `json:"dead,omitempty"`     // dead letters
+	Status  string `json:"status" schema:"Condition"`
+	Reason  string `json:"reason,omitempty"`
+	Remedy  string `json:"remedy,omitempty"`
+	SinceS  int64  `json:"since_s,omitempty"` // seconds since the status became waiting or stuck
+}
+
+// SiteSpool is an outbox or inbox in a [SiteReport].
+type SiteSpool struct {
+	Name string `json:"name"`
+	Kind Kind   `json:"kind"` // outbox or inbox
+	SiteState
+}
+
+// Bounded returns a copy of the report that is within the limits. Texts are shortened and lose their
+// control characters, and unusable values are dropped. A report is never rejected, because the poll
+// that carries it also carries the heartbeats.
+func (r SiteReport) Bounded() SiteReport {
+	out := SiteReport{Version: boundedText(r.Version, maxSiteName), SiteState: r.bounded()}
+	if fsm.CheckIdent(r.Name) == nil {
+		out.Name = r.Name
+	}
+	for _, s := range r.Spools {
+		if len(out.Spools) < maxSiteSpools && (s.Kind == KindOutbox || s.Kind == KindInbox) {
+			out.Spools = append(out.Spools, SiteSpool{Name: boundedText(s.Name, maxSiteName), Kind: s.Kind, SiteState: s.bounded()})
+		}
+	}
+	for _, q := range r.Sends {
+		if len(out.Sends) < maxSiteQueues && fsm.CheckIdent(q.Cluster) == nil {
+			out.Sends = append(out.Sends, SiteQueue{Cluster: q.Cluster, Queued: min(max(q.Queued, 0), maxSiteFiles)})
+		}
+	}
+	return out
+}
+
+func (s SiteState) bounded() SiteState {
+	if !slices.Contains([]string{StatusOK, StatusWaiting}, s.Status) {
+		s.Status = StatusStuck // an operator should look at a status that this version does not know
+	}
+	s.Files, s.Dead = min(max(s.Files, 0), maxSiteFiles), min(max(s.Dead, 0), maxSiteFiles)
+	s.OldestS, s.SinceS = min(max(s.OldestS, 0), maxSiteAgeS), min(max(s.SinceS, 0), maxSiteAgeS)
+	s.Reason, s.Remedy = boundedText(s.Reason, maxSiteText), boundedText(s.Remedy, maxSiteText)
+	return s
+}
+
+// Condition returns the condition in a report that was made at the given time.
+func (s SiteState) Condition(reported time.Time) spool.Condition {
+	c := spool.Condition{Status: spool.Status(s.Status), Reason: s.Reason, Remedy: s.Remedy}
+	if !c.OK() {
+		c.Since = reported.Add(-time.Duration(s.SinceS) * time.Second)
+	}
+	return c
+}
+
+// boundedText returns at most limit bytes of text, with spaces instead of control characters.
+func boundedText(text string, limit int) string {
+	const ellipsis = "…"
+	if len(text) > limit {
+		text = text[:limit-len(ellipsis)] + ellipsis
+	}
+	return strings.Clone(strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(text, "")))
+}

@@ -1,0 +1,304 @@
+package fleet
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const (
+	// missedContacts is how many intervals may pass without a contact before a site is silent.
+	missedContacts = 3
+	// maxSites bounds the records of a book. Further sites work, but are not listed.
+	maxSites = 20_000
+	// maxPerNamedToken bounds the records for a token that names a site. Its holder can create any
+	// number of node ids, but uses a new one only after losing its data directory.
+	maxPerNamedToken = 4
+	// maxBeats bounds the collectors of one site whose heartbeats the book records.
+	maxBeats = 1000
+	// tombstoneLifetime is how long a removal is remembered. A member that was down for longer brings
+	// the site back into the list.
+	tombstoneLifetime = 90 * 24 * time.Hour
+)
+
+// Book is a member's record of the sites. Safe for concurrent use.
+type Book struct {
+	server string // the member's name
+	log    *slog.Logger
+	urgent chan struct{} // capacity 1: a change should be saved soon
+	saving sync.Mutex    // serializes writes of the file; taken before mu
+
+	mu      sync.Mutex
+	entries map[string]*entry // by node id
+	serial  uint64            // counts the changes
+	changed chan struct{}     // closed and replaced at each change
+	isFull  bool              // a site was not recorded, and that has been logged
+
+	// Silence is measured only while the network has a leader, and afresh under each leader.
+	epoch      string
+	epochBegan time.Time
+	slack      time.Duration // how long news from other members may take
+}
+
+// entry is the record of one site. Its AgeMS is unused, and its Silent is set only if the site was
+// silent when the current epoch began or when the record arrived.
+type entry struct {
+	httpapi.SiteRecord
+	heard time.Time // the last contact, by the monotonic clock
+	// The values of Book.serial at the last change of the record, and of its report.
+	changedAt, reportedAt uint64
+}
+
+// NewBook returns an empty book for the member with the given name.
+func NewBook(server string, log *slog.Logger) *Book {
+	return &Book{server: server, log: log, urgent: make(chan struct{}, 1), entries: map[string]*entry{}, changed: make(chan struct{})}
+}
+
+// RecordContact records a site's poll. It reports whether the book lacks the site's current report.
+func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := b.entries[c.NodeID]
+	if e == nil || e.Removed {
+		if !b.hasRoomLocked(c.NodeID, c.Caller) {
+			return false
+		}
+		if c.Serial != "" && c.Report == nil { // listing it now would show a site without its name
+			return true
+		}
+	}
+	e = b.touchLocked(c.NodeID)
+	if e.TokenName != c.Caller.Site {
+		signal(b.urgent)
+	}
+	e.EveryMS, e.Address, e.Server = c.Every.Milliseconds(), c.Address, b.server
+	e.Token, e.TokenName, e.TokenExpires = c.Caller.Token, c.Caller.Site, c.Caller.Expires
+	if c.Report != nil {
+		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
+	}
+	return c.Serial != "" && (e.Report == nil || e.Report.Serial != c.Serial)
+}
+
+// RecordBeat records the heartbeat of a site's collector. replicated is the time of its last heartbeat in
+// raft's log. RecordBeat returns false if the book has no room.
+func (b *Book) RecordBeat(node string, collector fsm.CollectorID, every time.Duration, replicated time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.entries[node]; (e == nil || e.Removed) && !b.hasRoomLocked(node, httpapi.Caller{}) {
+		return false
+	}
+	e := b.touchLocked(node)
+	if e.Report == nil {
+		e.EveryMS = max(e.EveryMS, every.Milliseconds())
+	}
+	if _, known := e.Beats[string(collector)]; !known && len(e.Beats) >= maxBeats {
+		return false
+	}
+	if e.Beats == nil {
+		e.Beats = map[string]httpapi.SiteBeat{}
+	}
+	at := laterThan(laterThan(e.Contact, replicated), e.Beats[string(collector)].At)
+	e.Beats[string(collector)] = httpapi.SiteBeat{At: at, EveryMS: every.Milliseconds()}
+	return true
+}
+
+// UpdateBeats replaces each heartbeat in beats for which the book has a later one. beats has the
+// heartbeats that went through raft, for all external collectors. The book forgets old heartbeats of
+// other collectors.
+func (b *Book) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) {
+	const retention = time.Hour // raft may still be replaying the collector's registration
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, e := range b.entries {
+		for id, beat := range e.Beats {
+			old, listed := beats[fsm.CollectorID(id)]
+			switch {
+			case listed && beat.At.After(old.Last):
+				beats[fsm.CollectorID(id)] = fsm.Beat{Last: beat.At, Every: time.Duration(beat.EveryMS) * time.Millisecond}
+			case !listed && e.Contact.Sub(beat.At) > retention:
+				delete(e.Beats, id)
+			}
+		}
+	}
+}
+
+// Remove removes a site from the list of all members. The site returns with its next report.
+func (b *Book) Remove(node string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.entries[node]; e != nil && !e.Removed {
+		b.touchLocked(node)
+		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true}
+		signal(b.urgent)
+	}
+}
+
+// SetEpoch says which leader the network has, or "" if it has none. Without a leader the members may
+// be unable to share their contacts, so no site becomes silent. A new epoch restarts the timeouts of the
+// sites that are not silent yet. slack is how long a contact with another member may take to arrive.
+func (b *Book) SetEpoch(epoch string, slack time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.slack = slack; epoch == b.epoch {
+		return
+	}
+	now := time.Now()
+	for _, e := range b.entries {
+		e.Silent = b.isSilentLocked(e, now)
+	}
+	b.epoch, b.epochBegan = epoch, now
+}
+
+func (b *Book) isSilentLocked(e *entry, now time.Time) bool {
+	limit := missedContacts*time.Duration(e.EveryMS)*time.Millisecond + b.slack
+	return !e.Removed && (e.Silent || b.epoch != "" && min(now.Sub(e.heard), now.Sub(b.epochBegan)) > limit)
+}
+
+// Merge adds the records of another member. The order of calls does not affect the result.
+func (b *Book) Merge(records []httpapi.SiteRecord) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, r := range records {
+		if fsm.CheckIdent(r.NodeID) == nil && (b.entries[r.NodeID] != nil || b.hasRoomLocked(r.NodeID, httpapi.Caller{})) {
+			b.mergeLocked(r)
+		}
+	}
+}
+
+func (b *Book) mergeLocked(r httpapi.SiteRecord) {
+	e := b.entries[r.NodeID]
+	if e == nil {
+		e = new(entry)
+		b.entries[r.NodeID] = e
+	}
+	old := e.SiteRecord
+	switch {
+	case old.NodeID == "" || r.Contact.After(old.Contact):
+		e.SiteRecord, e.heard = r, time.Now().Add(-time.Duration(max(r.AgeMS, 0))*time.Millisecond)
+		if b.recordChangeLocked(e); old.NodeID == "" || old.Removed != r.Removed {
+			signal(b.urgent)
+		}
+		if e.Report = nil; !r.Removed {
+			e.Report, e.FirstSeen = old.Report, earlier(old.FirstSeen, r.FirstSeen)
+		}
+	case r.Contact.Equal(old.Contact):
+		e.Silent = e.Silent || r.Silent
+	}
+	if first := earlier(e.FirstSeen, r.FirstSeen); !e.Removed && !first.Equal(e.FirstSeen) {
+		e.FirstSeen = first
+		b.recordChangeLocked(e)
+	}
+	if !e.Removed && r.Report != nil && (e.Report == nil || r.Report.At.After(e.Report.At)) {
+		b.recordChangeLocked(e)
+		b.setReportLocked(e, r.Report)
+	}
+}
+
+// since returns the records that have changed after the given serial, the current serial, and a channel
+// that is closed at the next change. It omits the reports that have not changed.
+func (b *Book) since(serial uint64) (records []httpapi.SiteRecord, current uint64, changed <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	for id, e := range b.entries {
+		if e.Removed && now.Sub(e.heard) > tombstoneLifetime {
+			delete(b.entries, id)
+			continue
+		}
+		if e.changedAt <= serial {
+			continue
+		}
+		r := e.SiteRecord
+		r.AgeMS, r.Silent, r.Beats = now.Sub(e.heard).Milliseconds(), b.isSilentLocked(e, now), maps.Clone(e.Beats)
+		if e.reportedAt <= serial {
+			r.Report = nil
+		}
+		records = append(records, r)
+	}
+	slices.SortFunc(records, func(x, y httpapi.SiteRecord) int { return cmp.Compare(x.NodeID, y.NodeID) })
+	return records, b.serial, b.changed
+}
+
+// hasRoomLocked reports whether the book may record a site that it does not list.
+func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
+	room := b.entries[node] != nil || len(b.entries) < maxSites
+	if room && caller.Site != "" {
+		sameToken := 0
+		for _, e := range b.entries {
+			if e.Token == caller.Token {
+				sameToken++
+			}
+		}
+		room = sameToken < maxPerNamedToken
+	}
+	if !room && !b.isFull {
+		b.isFull = true
+		b.log.Warn("site is not listed, because the network or its token has too many sites; remove retired sites with `bucket-relay sites rm`",
+			"node", node, "site", caller.Site, "token", caller.Token, "limit", maxSites, "limit_per_named_token", maxPerNamedToken)
+	}
+	return room
+}
+
+// touchLocked records a contact with a site now, and returns the site's entry.
+func (b *Book) touchLocked(node string) *entry {
+	e := b.entries[node]
+	if e == nil {
+		e = &entry{SiteRecord: httpapi.SiteRecord{NodeID: node, Removed: true}}
+		b.entries[node] = e
+	}
+	e.heard = time.Now()
+	next := laterThan(e.heard.UTC().Truncate(time.Millisecond), e.Contact)
+	if e.Removed {
+		e.FirstSeen = next
+		signal(b.urgent)
+	}
+	e.Contact, e.Silent, e.Removed = next, false, false
+	b.recordChangeLocked(e)
+	return e
+}
+
+// setReportLocked stores a report. The caller must have recorded the change of the entry.
+func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
+	next := &httpapi.StoredReport{SiteReport: report.Bounded(), Serial: report.Serial, At: report.At}
+	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version {
+		signal(b.urgent)
+	}
+	e.Report, e.reportedAt = next, b.serial
+}
+
+func (b *Book) recordChangeLocked(e *entry) {
+	b.serial++
+	e.changedAt = b.serial
+	close(b.changed)
+	b.changed = make(chan struct{})
+}
+
+// laterThan returns t, or a time just after previous if the clock that set previous is ahead.
+func laterThan(t, previous time.Time) time.Time {
+	if t.After(previous) {
+		return t
+	}
+	return previous.Add(time.Millisecond).UTC()
+}
+
+// earlier returns the earlier of two times, ignoring a zero time.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// signal sends on c without blocking.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

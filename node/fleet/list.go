@@ -1,0 +1,180 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// kindSite is the kind of a site's issue in the log.
+const kindSite health.Kind = "site"
+
+// Surroundings is what a list of sites needs to know about the rest of the network.
+type Surroundings struct {
+	Table   fsm.Table
+	Members []string // names and node ids, which no site may use as its name
+	// HasOlderMembers is set if a site may be in contact with a member that does not share its contacts.
+	HasOlderMembers bool
+}
+
+// List returns the sites, sorted by name.
+func (b *Book) List(around Surroundings) []httpapi.Site {
+	now, collectors := time.Now(), map[string][]string{}
+	for _, cluster := range around.Table.Clusters {
+		for _, c := range cluster.Collectors {
+			collectors[c.Node] = append(collectors[c.Node], string(c.ID))
+		}
+	}
+	entries := b.listed(now)
+	names := assignNames(entries, around.Members)
+	sites := make([]httpapi.Site, len(entries))
+	for i, e := range entries {
+		sites[i] = e.site(names[i], now)
+		sites[i].Collectors = slices.Sorted(slices.Values(collectors[e.NodeID]))
+		sites[i].SetCondition(e.condition(sites[i], around, now))
+	}
+	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
+	return sites
+}
+
+// listed returns copies of the entries that are not removed, without their heartbeats.
+func (b *Book) listed(now time.Time) []entry {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	entries := make([]entry, 0, len(b.entries))
+	for _, e := range b.entries {
+		if one := *e; !e.Removed {
+			one.Silent, one.Beats = b.isSilentLocked(e, now), nil
+			entries = append(entries, one)
+		}
+	}
+	return entries
+}
+
+// assignNames sorts the entries by their right to a name, and returns a unique name for each. All members
+// get the same result from the same records.
+//
+// A name from a token beats a name from a configuration. Among tokens the newest node wins, because it
+// has replaced the others. Among configurations the oldest node wins, so that a newcomer cannot take over
+// a name.
+func assignNames(entries []entry, reserved []string) []string {
+	slices.SortFunc(entries, func(x, y entry) int {
+		switch {
+		case x.TokenName != "" && y.TokenName != "":
+			return cmp.Or(y.FirstSeen.Compare(x.FirstSeen), cmp.Compare(x.NodeID, y.NodeID))
+		case x.TokenName != "" || y.TokenName != "":
+			return cmp.Compare(y.TokenName, x.TokenName)
+		}
+		return cmp.Or(x.FirstSeen.Compare(y.FirstSeen), cmp.Compare(x.NodeID, y.NodeID))
+	})
+	taken := make(map[string]bool, 2*len(entries))
+	for _, name := range reserved {
+		taken[strings.ToLower(name)] = true
+	}
+	for _, e := range entries {
+		taken[strings.ToLower(e.NodeID)] = true
+	}
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		name := e.claimedName()
+		switch {
+		case name == "":
+			name = e.NodeID
+		case taken[strings.ToLower(name)]:
+			name += "~" + e.NodeID[:min(len(e.NodeID), 8)] // no claimed name contains a tilde
+			if taken[strings.ToLower(name)] {
+				name += e.NodeID[min(len(e.NodeID), 8):]
+			}
+		}
+		names[i], taken[strings.ToLower(name)] = name, true
+	}
+	return names
+}
+
+// claimedName returns the name in the site's token, or else in its report, or else "".
+func (e entry) claimedName() string {
+	switch {
+	case fsm.CheckIdent(e.TokenName) == nil:
+		return e.TokenName
+	case e.Report != nil:
+		return e.Report.Name
+	}
+	return ""
+}
+
+// site converts the entry, except for its condition and its collectors.
+func (e entry) site(name string, now time.Time) httpapi.Site {
+	s := httpapi.Site{
+		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact, Silent: e.Silent,
+		Address: e.Address, Server: e.Server, Token: e.Token,
+	}
+	if now.Before(s.LastContact) { // the clock of another member is ahead
+		s.LastContact = e.heard.UTC()
+	}
+	if !e.TokenExpires.IsZero() {
+		s.TokenExpires = &e.TokenExpires
+	}
+	r := e.Report
+	if r == nil {
+		return s
+	}
+	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
+	if r.Files > 0 {
+		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
+	}
+	for _, one := range r.Spools {
+		out := httpapi.Spool{Name: one.Name, Kind: one.Kind, Queued: one.Files, Dead: one.Dead, Targets: []httpapi.Target{}}
+		if one.Files > 0 {
+			out.OldestS = max(0, now.Sub(r.At).Seconds()) + float64(one.OldestS)
+		}
+		if one.Kind == httpapi.KindInbox && one.Dead > 0 {
+			out.Each = &httpapi.EachCounts{Dead: one.Dead}
+		}
+		out.SetCondition(one.Condition(r.At))
+		s.Spools = append(s.Spools, out)
+	}
+	return s
+}
+
+// condition returns the worst of what the site has reported and what the members observe.
+func (e entry) condition(s httpapi.Site, around Surroundings, now time.Time) spool.Condition {
+	var token, silence, reported spool.Condition
+	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
+	renew := "give the site a new token and reload it; " + retire
+	if _, revoked := slices.BinarySearch(around.Table.Revoked, e.Token); revoked {
+		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), renew)
+	} else if s.TokenExpires != nil && now.After(e.TokenExpires) {
+		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), renew)
+		token.Since = e.TokenExpires
+	}
+	if e.Silent {
+		silence = spool.Waiting("silent: no contact since "+s.LastContact.Format(time.RFC3339), "check the site's power and its link; "+retire)
+		silence.Since = s.LastContact
+		if around.HasOlderMembers {
+			silence.Reason += ", unless it uses a member of an older version"
+		}
+	}
+	if e.Report != nil {
+		reported = e.Report.Condition(e.Report.At)
+	}
+	return spool.Worst(token, silence, reported)
+}
+
+// Issues returns an issue for each site that is silent or stuck. A site logs its own lesser problems.
+func Issues(sites []httpapi.Site) (issues []health.Issue) {
+	for _, s := range sites {
+		if s.Silent || s.Status == httpapi.StatusStuck {
+			issue := health.Subject{Kind: kindSite, Name: s.Name}.Issue(s.Status, s.Condition())
+			issue.Files = s.Backlog
+			issues = append(issues, issue)
+		}
+	}
+	return issues
+}

@@ -1,0 +1,122 @@
+package fleet
+
+import (
+	"cmp"
+	"crypto/rand"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// rewordIntervals is the number of heartbeat intervals after which a report is repeated if only a
+	// reason or a remedy has changed. Such texts often contain a duration, so they change all the time.
+	rewordIntervals = 10
+	// ageTolerance is how far the start of an age may move before it counts as a change.
+	ageTolerance = 5 * time.Second
+	// settleTime is how long after a connection the polls are short while the site is not ok. Most
+	// problems of a start or an outage end within seconds, and would otherwise be shown for a whole poll.
+	settleTime = 30 * time.Second
+)
+
+// Reporter decides which polls of a site carry its report. It is not safe for concurrent use.
+type Reporter struct {
+	interval time.Duration
+	current  func() httpapi.SiteReport
+
+	last      httpapi.SiteReport
+	lastAt    time.Time
+	serial    string    // identifies last; "" if the next poll must carry a report
+	connected time.Time // when the site last reached a server after a start or a failure
+}
+
+// NewReporter returns a Reporter for a site with the given heartbeat interval. current returns the site's
+// state, and must not block.
+func NewReporter(interval time.Duration, current func() httpapi.SiteReport) *Reporter {
+	return &Reporter{interval: interval, current: current}
+}
+
+// Connected records that the site is about to poll a server for the first time, or after a failure.
+func (r *Reporter) Connected() { r.connected = time.Now() }
+
+// Resend makes the next poll carry a report, because a member has asked for it.
+func (r *Reporter) Resend() { r.serial = "" }
+
+// Attach adds the serial of the site's report to a poll, and the report itself if it has changed. It
+// shortens the poll to the heartbeat interval. If the poll is lost, the member notices the unknown serial
+// in the next one.
+func (r *Reporter) Attach(w *httpapi.Watch) {
+	now, next := time.Now(), r.current()
+	elapsed := now.Sub(r.lastAt)
+	same := func(a, b httpapi.SiteState) bool {
+		return sameFigures(a, b, elapsed) && (elapsed < rewordIntervals*r.interval || a.Reason == b.Reason && a.Remedy == b.Remedy)
+	}
+	if r.serial == "" || !sameReport(r.last, next, same) {
+		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
+		w.Report = &next
+	}
+	w.Serial, w.Wait = r.serial, min(w.Wait, r.interval)
+	if young := now.Sub(r.connected); young < settleTime && next.Status != httpapi.StatusOK {
+		w.Wait = min(w.Wait, max(time.Second, young.Round(time.Second)))
+	}
+}
+
+func sameReport(a, b httpapi.SiteReport, same func(a, b httpapi.SiteState) bool) bool {
+	return a.Name == b.Name && a.Version == b.Version && same(a.SiteState, b.SiteState) && slices.Equal(a.Sends, b.Sends) &&
+		slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool {
+			return x.Name == y.Name && x.Kind == y.Kind && same(x.SiteState, y.SiteState)
+		})
+}
+
+// sameFigures reports whether b is what a becomes when nothing but time passes.
+func sameFigures(a, b httpapi.SiteState, elapsed time.Duration) bool {
+	aged := b.OldestS == 0 && a.OldestS == 0 || (time.Duration(b.OldestS-a.OldestS)*time.Second-elapsed).Abs() <= ageTolerance
+	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && aged
+}
+
+// ReportOf returns the report of a node with the given status and spools.
+func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
+	r := httpapi.SiteReport{Name: st.Name, Version: st.Version, SiteState: stateOf(st.Condition())}
+	queued := map[string]int{}
+	for _, s := range spools {
+		one := httpapi.SiteSpool{Name: s.Name, Kind: s.Kind, SiteState: stateOf(s.Condition())}
+		one.Files, one.OldestS, one.Dead = s.Queued+s.InFlight, int64(s.OldestS), s.Dead
+		if s.Each != nil {
+			one.Dead = s.Each.Dead
+		}
+		if r.Dead += one.Dead; s.Kind == httpapi.KindOutbox {
+			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
+		}
+		for _, t := range s.Targets {
+			queued[t.Cluster] += t.Queued + t.InFlight
+		}
+		for _, pool := range s.Pools {
+			queued[pool.Cluster] += pool.Files
+		}
+		r.Spools = append(r.Spools, one)
+	}
+	slices.SortStableFunc(r.Spools, func(a, b httpapi.SiteSpool) int {
+		switch x, y := spool.Status(a.Status), spool.Status(b.Status); {
+		case x.WorseThan(y):
+			return -1
+		case y.WorseThan(x):
+			return 1
+		}
+		return 0
+	})
+	for _, cluster := range slices.Sorted(maps.Keys(queued)) {
+		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
+	}
+	return r.Bounded()
+}
+
+func stateOf(c spool.Condition) httpapi.SiteState {
+	s := httpapi.SiteState{Status: string(cmp.Or(c.Status, spool.StatusOK)), Reason: c.Reason, Remedy: c.Remedy}
+	if !c.Since.IsZero() {
+		s.SinceS = int64(time.Since(c.Since).Seconds())
+	}
+	return s
+}

@@ -1,0 +1,65 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const (
+	// maxBatchBytes keeps a request well below the limit for the body of an admin request.
+	maxBatchBytes = 256 << 10
+	// maxSharePause is the longest pause after a failed request.
+	maxSharePause = 5 * time.Second
+)
+
+// ShareLoop sends all records to another member, and then their changes, until ctx ends. It pauses
+// between two requests, so that one request carries the changes of many sites. It repeats what a failed
+// request contained. The caller starts a new loop when that member restarts.
+func (b *Book) ShareLoop(ctx context.Context, pause time.Duration, send func(context.Context, []httpapi.SiteRecord) error) {
+	sent, backoff := uint64(0), pause
+	for ctx.Err() == nil {
+		records, serial, changed := b.since(sent)
+		if err := sendInBatches(ctx, records, send); err != nil {
+			b.log.Debug("cannot share the sites with another member", "err", err)
+			sleep(ctx, backoff)
+			backoff = max(pause, min(2*backoff, maxSharePause))
+			continue
+		}
+		if sent, backoff = serial, pause; len(records) > 0 {
+			sleep(ctx, pause)
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+}
+
+func sendInBatches(ctx context.Context, records []httpapi.SiteRecord, send func(context.Context, []httpapi.SiteRecord) error) error {
+	first, size := 0, 0
+	for i, r := range records {
+		encoded, err := json.Marshal(r)
+		if err != nil {
+			return err
+		}
+		if size += len(encoded); size < maxBatchBytes && i < len(records)-1 {
+			continue
+		}
+		if err := send(ctx, records[first:i+1]); err != nil {
+			return err
+		}
+		first, size = i+1, 0
+	}
+	return nil
+}
+
+// sleep waits for d, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

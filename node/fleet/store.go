@@ -1,0 +1,98 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+const (
+	fileVersion = 1
+	// saveInterval is how long contacts and reports may stay unsaved. The other members have them too.
+	saveInterval = 5 * time.Minute
+	// savePause is the shortest time between two saves, for new and removed sites.
+	savePause = 2 * time.Second
+)
+
+// file is the content of sites.json.
+type file struct {
+	Version   int                  `json:"version"`
+	NetworkID string               `json:"network_id"`
+	Sites     []httpapi.SiteRecord `json:"sites"`
+}
+
+// Load merges the records in the file at path. It ignores a missing file, and a file that was written in
+// another network. After an error the book is unchanged.
+func (b *Book) Load(path, networkID string) error {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var saved file
+	if err == nil {
+		err = json.Unmarshal(raw, &saved)
+	}
+	if err != nil {
+		return err
+	}
+	if saved.Version != fileVersion {
+		return fmt.Errorf("version %d, want %d", saved.Version, fileVersion)
+	}
+	if saved.NetworkID != networkID {
+		return nil
+	}
+	for i, r := range saved.Sites {
+		saved.Sites[i].AgeMS = time.Since(r.Contact).Milliseconds()
+	}
+	b.Merge(saved.Sites)
+	return nil
+}
+
+// Save writes all records to the file at path. A nil error means that they are durable.
+func (b *Book) Save(path, networkID string) error {
+	b.saving.Lock()
+	defer b.saving.Unlock()
+	records, _, _ := b.since(0)
+	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records})
+	if err != nil {
+		return err
+	}
+	return datadir.WriteFile(path, raw)
+}
+
+// SaveLoop saves the book after changes, and once more when ctx ends. It writes no file while the book is
+// empty. A failure does not affect the running node, so SaveLoop logs it once and retries.
+func (b *Book) SaveLoop(ctx context.Context, path string, networkID func() string) {
+	tick := time.NewTicker(saveInterval)
+	defer tick.Stop()
+	for failing, stopped := false, false; !stopped; sleep(ctx, savePause) {
+		select {
+		case <-ctx.Done():
+			stopped = true
+		case <-b.urgent:
+		case <-tick.C:
+		}
+		if b.IsEmpty() {
+			continue
+		}
+		err := b.Save(path, networkID())
+		if err != nil && !failing {
+			b.log.Warn("cannot save the list of sites; after a restart, this node would get it from the other members", "path", path, "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// IsEmpty reports whether the book has never had a record.
+func (b *Book) IsEmpty() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.serial == 0
+}
