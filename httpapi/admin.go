@@ -46,6 +46,11 @@ type AdminConfig struct {
 	Node Node
 	// Network is the node's part in a consensus network. It is nil in a static network.
 	Network Network
+	// Sites tracks the client nodes. Nil disables their reports and the routes for sites.
+	Sites Sites
+	// Identify returns the credentials of an authorized request. It is required if both Sites and
+	// Authorize are set.
+	Identify func(*http.Request) Caller
 	// Overview queries all nodes. Nil disables the requests that need it.
 	Overview Overview
 	// Activity returns the node's traffic in the last hour. Nil disables its route.
@@ -109,6 +114,7 @@ type admin struct {
 	origin    *http.CrossOriginProtection
 	polls     atomic.Int64 // number of waiting long polls
 	shared    sharedTable  // the response that those polls share
+	snapshots snapshots    // the tables that the polls of sites share
 
 	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }

@@ -16,7 +16,7 @@ func (a *admin) withNetwork(f func(n Network, w http.ResponseWriter, r *http.Req
 	return func(w http.ResponseWriter, r *http.Request) error { return f(a.cfg.Network, w, r) }
 }
 
-func members(n Network, w http.ResponseWriter, _ *http.Request) error {
+func (a *admin) members(n Network, w http.ResponseWriter, r *http.Request) error {
 	all, err := n.Members()
 	if err != nil {
 		return err
@@ -24,7 +24,11 @@ func members(n Network, w http.ResponseWriter, _ *http.Request) error {
 	if all.Members == nil {
 		all.Members = []Member{}
 	}
-	return writeJSON(w, all)
+	if a.cfg.Sites != nil {
+		sites, _ := a.cfg.Sites.ListSites() // a member that is starting knows no sites yet
+		all.Sites = sites.Sites
+	}
+	return writeTable(w, r, all)
 }
 
 func health(n Network, w http.ResponseWriter, r *http.Request) error {

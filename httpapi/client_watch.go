@@ -1,17 +1,20 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
 
 // Watch is a long poll for the table that needs few bytes. It can carry the heartbeats of a client
-// node's collectors.
+// node's collectors, and the node's report.
 type Watch struct {
 	Index uint64        // index of the caller's table
 	Wait  time.Duration // see [Client.Clusters]
@@ -22,40 +25,94 @@ type Watch struct {
 	// Alive lists at most MaxWatchHeartbeats ids of registered collectors. The node records their
 	// heartbeats before it waits, and responds at once if it rejects one.
 	Alive []string
-	Every time.Duration // the heartbeat interval to announce for Alive
+	Every time.Duration // the heartbeat interval to announce for Alive and Serial
+
+	// Site is the node id of a client node. If it is set, a current member responds only to changes that
+	// concern that node, and sends only the difference from Base.
+	Site string
+	Base *Clusters // the table that Tag identifies; required with Site and Tag
+	// Serial identifies the site's current report, and Report is that report if the member may lack it.
+	// Both may be set only if AcceptsReports is true.
+	Serial string
+	Report *SiteReport
 }
+
+// AcceptsReports reports whether the node that returned Tag accepts the reports of sites.
+func (w Watch) AcceptsReports() bool { return w.Site != "" && strings.HasPrefix(w.Tag, siteTagPrefix) }
 
 // Watched is the result of a [Watch].
 type Watched struct {
-	Table *Clusters // nil if the table still has the requested tag
-	Tag   string    // identifies the table's contents; empty if the node does not support tags
+	Table       *Clusters // nil if the table still has the requested tag and index
+	Tag         string    // identifies the table's contents; empty if the node does not support tags
+	WantsReport bool      // the node lacks the report with the poll's Serial
 }
 
 // Watch waits for a change of the table. After a *[Problem], the caller should continue without a
 // tag, because a node of version 0.3.0 or earlier, which does not support tags, may have taken over
 // the address.
 func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
-	var table Clusters
-	req := clientRequest{method: http.MethodGet, path: clustersPath(w.Index, w.Wait), out: &table, wait: w.Wait + w.Wait/16}
-	if w.Tag != "" {
-		req.method, req.path, req.mayBeEmpty, req.brief = http.MethodPost, w.path(), true, true
-	}
-	resp, err := c.exchange(ctx, req)
-	if req.brief && errors.Is(err, ErrNoToken) { // the node may not know the short form of the token
-		req.brief = false
-		resp, err = c.exchange(ctx, req)
+	var change TableChange
+	resp, err := c.sendWatch(ctx, w, &change, true)
+	if w.Tag != "" && errors.Is(err, ErrNoToken) { // the node may not know the short form of the token
+		resp, err = c.sendWatch(ctx, w, &change, false)
 	}
 	if err != nil {
 		return Watched{}, err
 	}
-	if resp.StatusCode == http.StatusNoContent {
-		return Watched{Tag: w.Tag}, nil
+	out := Watched{Table: &change.Clusters, Tag: resp.Header.Get(headerTag), WantsReport: resp.Header.Get(headerReport) != ""}
+	switch {
+	case resp.StatusCode == http.StatusNoContent:
+		out.Table, out.Tag = nil, w.Tag
+		if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && w.Base != nil {
+			out.Table = new(*w.Base)
+			out.Table.Index = index
+		}
+	case change.Base == "":
+	case change.Base != w.Tag || w.Base == nil:
+		return Watched{}, fmt.Errorf("%w: %s sent a change to a table that this node does not have", ErrBadTable, c.base)
+	default:
+		out.Table = new(change.applyTo(*w.Base))
 	}
-	return Watched{Table: &table, Tag: resp.Header.Get(headerTag)}, nil
+	return out, nil
+}
+
+// sendWatch sends the request of a poll. If brief is set, a poll with a tag has the short form of the token.
+func (c *Client) sendWatch(ctx context.Context, w Watch, out *TableChange, brief bool) (*http.Response, error) {
+	req := clientRequest{method: http.MethodGet, path: w.path(), out: out, wait: w.Wait + w.Wait/16}
+	if w.Tag != "" {
+		req.method, req.mayBeEmpty, req.brief = http.MethodPost, true, brief
+	}
+	if w.Report != nil {
+		body, err := json.Marshal(w.Report)
+		if err != nil {
+			return nil, fmt.Errorf("encode report: %w", err)
+		}
+		req.body, req.contentType = bytes.NewReader(body), "application/json"
+	}
+	return c.exchange(ctx, req)
 }
 
 func (w Watch) path() string {
+	if w.Tag == "" {
+		path := clustersPath(w.Index, w.Wait)
+		if w.Site == "" {
+			return path
+		}
+		if strings.Contains(path, "?") {
+			return path + "&site=" + url.QueryEscape(w.Site) // an older node ignores it
+		}
+		return path + "?site=" + url.QueryEscape(w.Site)
+	}
 	path := fmt.Sprintf("%s?index=%d&tag=%s&wait=%s", pathWatch, w.Index, url.QueryEscape(w.Tag), w.Wait)
+	if w.AcceptsReports() {
+		path += "&site=" + url.QueryEscape(w.Site)
+	}
+	if w.Serial != "" {
+		path += "&report=" + url.QueryEscape(w.Serial)
+	}
+	if w.Serial != "" || len(w.Alive) > 0 {
+		path += "&every=" + w.Every.String()
+	}
 	if len(w.Alive) == 0 {
 		return path
 	}
@@ -63,5 +120,5 @@ func (w Watch) path() string {
 	for i, id := range w.Alive {
 		ids[i] = url.QueryEscape(id)
 	}
-	return fmt.Sprintf("%s&every=%s&alive=%s", path, w.Every, strings.Join(ids, ","))
+	return path + "&alive=" + strings.Join(ids, ",")
 }

@@ -50,9 +50,15 @@ func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
+	if !q.Has("site") {
+		a.recordOlderSite(r, wait)
+	}
 	table, err := a.await(r, index, wait)
 	if err != nil {
 		return err
+	}
+	if a.isSiteRequest(q) {
+		return a.writeSiteView(w, r, q)
 	}
 	if r.Method == http.MethodHead { // ConsistentIndex needs only the index
 		setIndex(w, table.Index)
@@ -96,7 +102,7 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 	if a.polls.Add(1) > maxPolls {
 		table, err := a.cfg.Node.Clusters(r.Context(), index, 0)
 		if err == nil && table.Index <= index {
-			err = problemf(ErrBusy, "%d requests are already waiting for a change of the table; use another node", maxPolls)
+			err = errTooManyPolls()
 		}
 		return table, err
 	}
@@ -104,6 +110,10 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 		wait = min(wait, maxCatchUp)
 	}
 	return a.cfg.Node.Clusters(r.Context(), index, wait)
+}
+
+func errTooManyPolls() error {
+	return problemf(ErrBusy, "%d requests are already waiting for a change of the table; use another node", maxPolls)
 }
 
 // waitQuery parses ?index and ?wait. It caps the wait at MaxWait and adds jitter.

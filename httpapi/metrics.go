@@ -347,6 +347,9 @@ func (s scrape) network(n NetworkNumbers, known bool) {
 	for _, state := range memberStates {
 		s.emit(metricMembers, float64(n.Members[state]), state)
 	}
+	for _, site := range n.Sites {
+		s.site(site)
+	}
 	s.emit(metricVoters, float64(n.Voters))
 	if n.FailureTolerance >= 0 {
 		s.emit(metricTolerance, float64(n.FailureTolerance))

@@ -60,6 +60,8 @@ type Network interface {
 type Members struct {
 	Members []Member  `json:"members"`           // sorted by name
 	Refused []Refusal `json:"refused,omitempty"` // nodes that were not admitted, with reasons
+	// Sites are the client nodes, sorted by name. Only the response of the admin API has them.
+	Sites []Site `json:"sites,omitempty"`
 }
 
 // Member is one node of the network as gossip sees it.
@@ -150,6 +152,7 @@ type NetworkNumbers struct {
 	// server.
 	Client  bool
 	Members map[string]int // nodes by state: alive, suspect, failed, left
+	Sites   []Site
 	Voters  int
 	// FailureTolerance is how many more voters may fail. Only the leader knows it; on other nodes
 	// it is negative.

@@ -59,8 +59,8 @@ func (a *admin) routes() []route {
 		{"POST", "/v1/queues/move?node", RightOperate, a.proxyByNode(a.moveQueue)},
 		{"POST", "/v1/queues/drop?node", RightOperate, a.proxyByNode(a.dropQueue)},
 
-		{"GET", "/v1/clusters?index&wait&consistent", RightFollow, a.clusters},
-		{"POST", pathWatch + "?index&tag&wait&alive&every", RightFollow, a.withNetwork(a.watch)},
+		{"GET", "/v1/clusters?index&wait&consistent&site", RightFollow, a.clusters},
+		{"POST", pathWatch + "?index&tag&wait&alive&every&site&report", RightFollow, a.withNetwork(a.watch)},
 		{"GET", "/v1/clusters/{name}", RightFollow, a.cluster},
 		{"PUT", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.putCluster)},
 		{"DELETE", "/v1/clusters/{name}", RightOperate, a.withNetwork(a.deleteCluster)},
@@ -70,7 +70,7 @@ func (a *admin) routes() []route {
 
 		{"POST", pathCertificate, RightFollow, a.certificate},
 
-		{"GET", "/v1/members", RightRead, a.withNetwork(members)},
+		{"GET", "/v1/members", RightRead, a.withNetwork(a.members)},
 		{"DELETE", "/v1/members/{node}", RightOperate, a.withNetwork(a.removeMember)},
 		{"GET", "/v1/health", RightRead, a.withNetwork(health)},
 		{"GET", pathSnapshot, RightRead, a.withNetwork(saveSnapshot)},
@@ -78,6 +78,11 @@ func (a *admin) routes() []route {
 		{"POST", "/v1/leader/transfer", RightOperate, a.withNetwork(a.transfer)},
 		{"POST", "/v1/leave", RightOperate, a.withNetwork(a.leave)},
 		{"POST", "/v1/internal/bootstrap-check", RightMember, a.withNetwork(probe)},
+
+		{"GET", pathSites, RightRead, a.withSites(listSites)},
+		{"DELETE", pathSites + "/{site}?force", RightOperate, a.withSites(a.removeSite)},
+		{"POST", pathSites + "/{site}/leave", RightFollow, a.withSites(a.leaveSite)},
+		{"POST", pathShareSites, RightMember, a.withSites(mergeSites)},
 
 		{"GET", pathCA, RightNone, a.withTokens(caCertificates)},
 		{"GET", pathTokens, RightOperate, a.withTokens(listTokens)},

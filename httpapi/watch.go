@@ -29,6 +29,10 @@ func (a *admin) watch(n Network, w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if a.isSiteRequest(q) {
+		return a.watchSite(n, w, r, q, index, wait)
+	}
+	a.recordOlderSite(r, wait)
 	end := time.Now().Add(wait)
 	table, err := a.await(r, index, 0)
 	if err == nil && table.Index >= index { // an older table may have outdated addresses
@@ -46,13 +50,18 @@ func (a *admin) watch(n Network, w http.ResponseWriter, r *http.Request) error {
 			return nil
 		}
 		if !time.Now().Before(end) || r.Context().Err() != nil {
-			clear(w.Header())
-			w.Header()["Date"] = nil // keeps net/http from adding it
+			clearHeaders(w)
 			w.WriteHeader(http.StatusNoContent)
 			return nil
 		}
 	}
 	return err
+}
+
+// clearHeaders removes all headers from a response, to save bytes.
+func clearHeaders(w http.ResponseWriter) {
+	clear(w.Header())
+	w.Header()["Date"] = nil // keeps net/http from adding it
 }
 
 // recordHeartbeats repeats the registration of each collector in ?alive, with the interval in
@@ -80,7 +89,7 @@ func (a *admin) recordHeartbeats(n Network, r *http.Request, q url.Values, table
 		if err := reg.check(); err != nil {
 			return err
 		}
-		if _, err := n.PutCollector(r.Context(), cluster, id, reg); err != nil {
+		if _, err := n.PutCollector(asHeartbeat(r.Context()), cluster, id, reg); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/overview"
@@ -81,6 +82,7 @@ func (n *Node) connectReporting() {
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, History: n.history, Logger: n.log,
 	})
 	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools})
+	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
@@ -132,6 +134,9 @@ func accessSettings(c config.Config) access.Settings {
 // nodeNames returns the names of the known nodes by id.
 func (n *Node) nodeNames() map[string]string {
 	names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
+	for _, site := range n.network.Sites() {
+		names[site.NodeID] = site.Name
+	}
 	all, _ := n.network.Members() // there are none in a static network
 	for _, m := range all.Members {
 		names[m.NodeID] = cmp.Or(m.Name, m.NodeID)

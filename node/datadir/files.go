@@ -21,6 +21,7 @@ const (
 	RaftDir      = "raft"        // a member's raft log and snapshots
 	HistoryDir   = "history"     // recent file events; see package history
 	TableFile    = "table.json"  // the last known table, used when the node starts alone
+	SitesFile    = "sites.json"  // a member's list of client nodes; see package fleet
 	// CollectorsFile is the Index of the ids and ports that the network assigned to collectors:
 	//
 	//	{"version":1,"collectors":{"/srv/in":{"id":"c-1f0a…","port":10100}}}

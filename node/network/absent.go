@@ -42,10 +42,11 @@ func interval(beat fsm.Beat, now time.Time, least time.Duration) time.Duration {
 	return beat.Every
 }
 
-// heartbeatWatch derives the absent external collectors from the heartbeats that raft replicates.
+// heartbeatWatch derives the absent external collectors from their heartbeats. Those of sites are
+// shared by package fleet, and raft replicates the others.
 // Every node computes the result locally and does not store it. The watch uses the monotonic clock,
 // so that a clock step cannot make a collector absent. It runs only while there is a leader,
-// because heartbeats cannot be committed without one. A new term restarts the heartbeat timeouts of
+// because heartbeats may not arrive without one. A new term restarts the heartbeat timeouts of
 // collectors that are not already absent.
 type heartbeatWatch struct {
 	term      uint64    // leader's term at the last check; 0 if there was no leader
@@ -114,7 +115,9 @@ func (m *member) absentLoop() {
 				term = 0
 			}
 			w.lastReached, _ = m.lastReached.Load().(map[fsm.CollectorID]time.Time)
-			if wait := w.check(time.Now(), term, m.peer.FSM().Beats()); wait > 0 {
+			beats := m.peer.FSM().Beats()
+			m.sites.UpdateBeats(beats)
+			if wait := w.check(time.Now(), term, beats); wait > 0 {
 				// A heartbeat may change the interval without signaling a change.
 				again = time.After(min(wait, m.cfg.Network.Heartbeat))
 			}

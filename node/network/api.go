@@ -66,6 +66,12 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 		}
 		body.EveryMS = every.Milliseconds()
 	}
+	if m, _ := n.parts(); m != nil {
+		if got, absorbed := m.absorbHeartbeat(ctx, body); absorbed {
+			httpapi.TellIndex(ctx, got.Index)
+			return got, nil
+		}
+	}
 	if err := n.checkNode(ctx, body); err != nil {
 		return httpapi.Registered{}, err
 	}

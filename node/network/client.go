@@ -48,7 +48,7 @@ func newClient(s deps) *client {
 	c.follower = newFollower(s, c.servers, c.checkNetwork)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, c.setNative
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
-	c.follower.watcher = &watcher{beats: s.beats}
+	c.follower.watcher = &watcher{beats: s.beats, site: s.id.Get().NodeID, reports: s.reports, unproved: func() error { return s.host.Unproved() }}
 	return c
 }
 
@@ -241,7 +241,7 @@ func isTaken(ctx context.Context, address string) bool {
 	return errors.Is(err, syscall.EADDRINUSE)
 }
 
-// unregister removes collectors of this node from the table.
+// unregister removes collectors of this node from the table, and the node from the list of sites.
 func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
 	for _, r := range all {
@@ -255,7 +255,11 @@ func (c *client) unregister(ctx context.Context, all []*registrar) error {
 			errs = append(errs, err)
 		}
 	}
-	return errors.Join(errs...)
+	err := errors.Join(errs...)
+	if err == nil && c.reports != nil {
+		c.leaveSites(ctx)
+	}
+	return err
 }
 
 // AtServer calls do with each server of a client node in turn, until a call succeeds or a server

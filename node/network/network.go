@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -44,9 +45,10 @@ type deps struct {
 	log     *slog.Logger
 	tables  *tableStore
 	clients *clientPool
-	guard   *keyring.Guard // nil without a network key
-	beats   *heartbeats    // nil unless the node is a client
-	resumed *broadcast     // see Network.Resumed
+	guard   *keyring.Guard  // nil without a network key
+	beats   *heartbeats     // nil unless the node is a client
+	reports *fleet.Reporter // nil unless the node is a client; see Network.ReportWith
+	resumed *broadcast      // see Network.Resumed
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It

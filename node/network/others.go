@@ -18,6 +18,7 @@ type Other struct {
 	Client       *httpapi.Client // nil if the node cannot be queried
 	Why          string          // why Client is nil
 	Lost         bool            // gossip cannot reach the node, but it may still respond
+	IsSite       bool            // the node is a client node; see Network.Sites
 }
 
 // Others returns the other nodes. A client node knows only its servers. In that case oneIsEnough is
@@ -68,6 +69,12 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 	for _, c := range n.cfg.Collectors {
 		known[string(c.ID)] = true // a static table does not name a collector's node
 	}
+	sites := map[string]string{}
+	for _, s := range n.Sites() {
+		if s.Name != s.NodeID {
+			sites[s.NodeID] = s.Name
+		}
+	}
 	table, _ := n.tables.get()
 	for _, cl := range table.Clusters {
 		for _, c := range cl.Collectors {
@@ -77,7 +84,7 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 			}
 			known[node] = true
 			others = append(others, Other{
-				Name: NodeOfPrefix + string(c.ID), NodeID: c.Node,
+				Name: cmp.Or(sites[c.Node], NodeOfPrefix+string(c.ID)), NodeID: c.Node, IsSite: sites[c.Node] != "",
 				Why: "the node cannot be queried from here; run the command on its host, " + c.Address,
 			})
 		}

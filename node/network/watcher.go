@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
 const (
@@ -19,11 +20,18 @@ const (
 )
 
 // watcher makes the polls of a client node. While nothing changes, they are the node's only traffic:
-// each poll carries the heartbeats, and the response has no table. Only keys is safe for concurrent use.
+// each poll carries the heartbeats, and the response has no table. Only the atomic fields are safe for
+// concurrent use.
 type watcher struct {
 	beats *heartbeats
 	tag   string                   // of the last table; "" if the next poll must work with any server
 	keys  atomic.Pointer[[]string] // the server's network keys, from the last table
+
+	site     string            // the node's id
+	base     *httpapi.Clusters // the table that tag identifies
+	reports  *fleet.Reporter   // nil if the node sends no reports
+	unproved func() error      // see Host.Unproved; required with reports
+	hasLeft  atomic.Bool       // the node has left, and a report would list it again
 
 	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
 	cuts       int           // consecutive polls that broke after more than followWait
@@ -41,10 +49,11 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 	if began.Before(w.limitUntil) {
 		wait = min(wait, w.limit)
 	}
-	req := httpapi.Watch{Index: current.Index, Tag: w.tag, Wait: wait}
+	req := httpapi.Watch{Index: current.Index, Tag: w.tag, Wait: wait, Site: w.site, Base: w.base}
 	if wait > 0 {
 		w.beats.attach(&req, current)
 	}
+	w.attachReport(&req)
 	got, err := c.Watch(ctx, req)
 	took := time.Since(began)
 	if ctx.Err() == nil && took > followWait && req.Wait > followWait {
@@ -55,9 +64,26 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 	}
 	w.beats.recordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
 	if w.tag = got.Tag; got.Table != nil {
+		w.base = got.Table
 		w.keys.Store(&got.Table.Keys)
 	}
+	if got.WantsReport && req.Serial != "" {
+		w.reports.Resend()
+	}
 	return got.Table, nil
+}
+
+// attachReport lets a poll carry the node's report, if the server accepts it and the node can prove that
+// the report is its own.
+func (w *watcher) attachReport(req *httpapi.Watch) {
+	switch {
+	case w.reports == nil:
+	case req.Tag == "":
+		w.reports.Connected()
+	case req.AcceptsReports() && w.unproved() == nil && !w.hasLeft.Load():
+		w.reports.Attach(req)
+		req.Every = w.beats.announced()
+	}
 }
 
 // recordFailure handles a failed poll. It returns nil if the server rejected a poll with a tag. The
