@@ -303,6 +303,7 @@ paths:
         - { name: index, in: query, schema: { type: integer, format: int64, minimum: 0 }, description: Wait until the index of the table exceeds this value }
         - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'Maximum time to wait, up to 5m' }
         - { name: consistent, in: query, schema: { type: boolean }, description: Include every change that was acknowledged before this request }
+        - { name: site, in: query, schema: { type: string }, description: 'Id of the calling client node. In a cluster to which its token may not send, it gets only its own collectors' }
       responses:
         '200':
           description: The table, limited to the clusters that the token may see
@@ -322,15 +323,25 @@ paths:
         - { name: tag, in: query, schema: { type: string }, description: The `Relay-Tag` of the caller's table }
         - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'Maximum time to wait, up to 5m' }
         - { name: alive, in: query, schema: { type: string }, description: 'Up to 100 ids of registered collectors of the calling client node, separated by commas. Each needs the same rights as its registration' }
-        - { name: every, in: query, schema: { type: string, example: 60s }, description: The heartbeat interval of these collectors }
+        - { name: every, in: query, schema: { type: string, example: 60s }, description: The heartbeat interval of these collectors and of the site }
+        - { name: site, in: query, schema: { type: string }, description: 'Id of the calling client node, as in `GET /v1/clusters`. The request then ignores changes that the node cannot see, and the response may be a difference' }
+        - { name: report, in: query, schema: { type: string }, description: 'Identifies the current report of the site. The caller must present the certificate of that node' }
+      requestBody:
+        description: The report, if it has changed or the member has asked for it
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteReport' } } }
       responses:
         '200':
           description: The table, which differs from the caller's
           headers:
             Relay-Index: { $ref: '#/components/headers/Relay-Index' }
-            Relay-Tag: { schema: { type: string }, description: A digest of the body }
-          content: { application/json: { schema: { $ref: '#/components/schemas/Clusters' } } }
-        '204': { description: The table has not changed }
+            Relay-Tag: { schema: { type: string }, description: A digest of the resulting table }
+            Relay-Report: { schema: { type: string }, description: Present if the next request must have the report }
+          content: { application/json: { schema: { $ref: '#/components/schemas/TableChange' } } }
+        '204':
+          description: The table has not changed
+          headers:
+            Relay-Index: { schema: { type: integer, format: int64 }, description: 'With `site`, the index of the table if it differs from `index`' }
+            Relay-Report: { schema: { type: string }, description: Present if the next request must have the report }
         default: { $ref: '#/components/responses/Problem' }
   /v1/clusters/{name}:
     get:
@@ -430,6 +441,40 @@ paths:
       summary: Permanently remove a failed member
       parameters:
         - { name: node, in: path, required: true, schema: { type: string }, description: Name or id of the member }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites:
+    get:
+      operationId: listSites
+      tags: [network]
+      x-right: read
+      summary: List the sites, which are the client nodes of the network
+      responses:
+        '200':
+          description: The sites, as of their last reports
+          content: { application/json: { schema: { $ref: '#/components/schemas/SiteList' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/{site}:
+    delete:
+      operationId: removeSite
+      tags: [network]
+      x-right: operate
+      summary: Remove a retired site and its collectors
+      parameters:
+        - { name: site, in: path, required: true, schema: { type: string }, description: Name or node id of the site }
+        - { name: force, in: query, schema: { type: boolean }, description: Remove the site although it is not silent yet }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/{site}/leave:
+    post:
+      operationId: leaveSites
+      tags: [internal]
+      x-right: follow
+      summary: Remove the calling client node from the list of sites. The caller must present the certificate of that node
+      parameters:
+        - { name: site, in: path, required: true, schema: { type: string }, description: Node id of the site }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
@@ -560,6 +605,18 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/Token' } } }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/sites:
+    post:
+      operationId: shareSites
+      tags: [internal]
+      x-right: member
+      summary: Merge the records of sites that another member has
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteRecords' } } }
+      responses:
+        '204': { description: The records are merged }
         default: { $ref: '#/components/responses/Problem' }
   /v1/internal/bootstrap-check:
     post:
@@ -1066,6 +1123,7 @@ components:
       properties:
         members: { type: array, items: { $ref: '#/components/schemas/Member' }, description: 'sorted by name' }
         refused: { type: array, items: { $ref: '#/components/schemas/Refusal' }, description: 'nodes that were not admitted, with reasons' }
+        sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'The client nodes, sorted by name. Only the response of the admin API has them.' }
     NodeHealth:
       description: 'The health of one node.'
       type: object
@@ -1244,6 +1302,106 @@ components:
         changed: { type: array, items: { type: string }, description: 'settings that are in effect now' }
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
+    Site:
+      description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
+      type: object
+      required: [name, node_id, last_contact, backlog, dead, status]
+      properties:
+        name: { type: string, description: 'Unique among the sites and members. A site that claims a name in use gets the suffix ~ and its node id. A site of an older version reports no name, and its node id is used.' }
+        node_id: { type: string }
+        verified: { type: boolean, description: 'Set if the name comes from the site''s token instead of its configuration.' }
+        version: { type: string, description: 'empty if the site has sent no report' }
+        last_contact: { type: string, format: date-time }
+        silent: { type: boolean, description: 'the site has missed three heartbeats' }
+        address: { type: string, description: 'the IP address that the last contact came from' }
+        server: { type: string, description: 'name of the member that had the last contact' }
+        backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
+        oldest: { type: string, format: date-time, description: 'since when the oldest of these files has waited' }
+        dead: { type: integer, description: 'dead letters in the site''s outboxes and inboxes' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck' }
+        token: { type: string, description: 'id of the site''s token' }
+        token_expires: { type: string, format: date-time, description: 'omitted if the site has no token' }
+        collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
+        sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
+        spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
+    SiteBeat:
+      description: 'The last heartbeat of a site''s collector.'
+      type: object
+      required: [at, every_ms]
+      properties:
+        at: { type: string, format: date-time }
+        every_ms: { type: integer, format: int64 }
+    SiteList:
+      description: 'The response to GET /v1/sites.'
+      type: object
+      required: [sites]
+      properties:
+        sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'sorted by name' }
+    SiteQueue:
+      description: 'Counts the files that a site has queued for one cluster.'
+      type: object
+      required: [cluster, queued]
+      properties:
+        cluster: { type: string }
+        queued: { type: integer }
+    SiteRecord:
+      description: 'A member''s record of one site. Members also store it in their data directories.'
+      type: object
+      required: [node_id, contact]
+      properties:
+        node_id: { type: string }
+        contact: { type: string, format: date-time, description: 'The time of the last contact or of the removal. It grows with each of them, even if the clocks of the members differ. The record with the later time wins.' }
+        age_ms: { type: integer, format: int64, description: 'time since `contact`, by the sender''s monotonic clock' }
+        first_seen: { type: string, format: date-time }
+        every_ms: { type: integer, format: int64, description: 'interval between contacts' }
+        silent: { type: boolean }
+        removed: { type: boolean }
+        address: { type: string }
+        server: { type: string }
+        token: { type: string, description: 'id of the token' }
+        token_name: { type: string, description: 'the name that the token was issued for' }
+        token_expires: { type: string, format: date-time }
+        beats: { type: object, additionalProperties: { $ref: '#/components/schemas/SiteBeat' }, description: 'by collector id' }
+        report: { $ref: '#/components/schemas/StoredReport' }
+    SiteRecords:
+      description: 'The body of POST /v1/internal/sites, with which members share what they know.'
+      type: object
+      required: [sites]
+      properties:
+        sites: { type: array, items: { $ref: '#/components/schemas/SiteRecord' } }
+    SiteReport:
+      description: 'The optional body of POST /v1/watch: the state of a client node. It has ages instead of times, because the clock of a site may be wrong. Members ignore unknown fields.'
+      type: object
+      required: [name, version, status]
+      properties:
+        name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
+        version: { type: string }
+        files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
+        oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
+        dead: { type: integer, description: 'dead letters' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string }
+        remedy: { type: string }
+        since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+        spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
+        sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+    SiteSpool:
+      description: 'An outbox or inbox in a `SiteReport`.'
+      type: object
+      required: [name, kind, status]
+      properties:
+        name: { type: string }
+        kind: { type: string, description: 'outbox or inbox' }
+        files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
+        oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
+        dead: { type: integer, description: 'dead letters' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string }
+        remedy: { type: string }
+        since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
     Spool:
       description: 'The state of one outbox or inbox. The numbers are current values from the spool itself, and count files unless the name says otherwise.'
       type: object
@@ -1330,6 +1488,38 @@ components:
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
         next: { type: string, format: date-time, description: 'time of the next attempt' }
+    StoredReport:
+      description: 'A site''s last report.'
+      type: object
+      required: [name, version, status, serial, at]
+      properties:
+        name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
+        version: { type: string }
+        files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
+        oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
+        dead: { type: integer, description: 'dead letters' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string }
+        remedy: { type: string }
+        since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+        spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
+        sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+        serial: { type: string, description: 'chosen by the site' }
+        at: { type: string, format: date-time, description: 'when a member received the report' }
+    TableChange:
+      description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.'
+      type: object
+      required: [index]
+      properties:
+        index: { type: integer, format: int64, description: 'Repeated in the Relay-Index header. A caller passes it to wait for the next change.' }
+        network_id: { type: string, description: 'Identifies the network, because a different node may now respond at the same address. It is empty in a static network and for a node that is in no network.' }
+        revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
+        has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
+        keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
+        base: { type: string, description: 'The tag of the table that the change applies to. It is set only for a request with ?site.' }
+        removed_clusters: { type: array, items: { type: string } }
+        removed_collectors: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Has the ids of the collectors that a remaining cluster has lost, by cluster.' }
+        removed_revoked: { type: array, items: { type: string }, description: 'ids that are no longer listed as revoked' }
     Target:
       description: 'The state of deliveries from one outbox to one collector.'
       type: object

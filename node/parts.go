@@ -109,6 +109,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
+		Sites: n.network.SitesAPI(), Identify: n.access.Identify,
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
