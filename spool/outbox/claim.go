@@ -94,7 +94,15 @@ func (o *Outbox) enqueue(c *claimBatch) error {
 	if !c.requeued {
 		o.counts.claims.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
 	}
-	c.files = slices.DeleteFunc(c.files, func(f *claim) bool { return !o.placeInQueues(c, f) })
+	failed := false
+	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
+		if failed && o.cfg.Ordered {
+			o.abandonClaim(c, f, errBehind)
+			return true
+		}
+		failed = !o.placeInQueues(c, f)
+		return failed
+	})
 	if len(c.files) > 0 {
 		disk.Crash(disk.PointClaimRenamed)
 	}
@@ -295,10 +303,14 @@ func (o *Outbox) moveBodies(c *claimBatch) error {
 			return err
 		}
 	}
-	moved := 0
+	moved, failed := 0, false
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		if body := f.items[0].body; body != "" && !f.bodyMoved {
-			if err := f.from.Rename(f.fromName, o.dirs.shared.Dir, body); err != nil {
+			err := errBehind
+			if !failed || !o.cfg.Ordered {
+				err = f.from.Rename(f.fromName, o.dirs.shared.Dir, body)
+			}
+			if failed = err != nil; failed {
 				o.abandonClaim(c, f, err)
 				return true
 			}
@@ -323,6 +335,12 @@ func (o *Outbox) moveBodies(c *claimBatch) error {
 func (o *Outbox) checkClaims(c *claimBatch) {
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		reason, err := o.checkClaim(f)
+		if err != nil && o.cfg.Ordered { // the file keeps its position, and the sender reports the error
+			for i := range f.items {
+				f.items[i] = f.items[i].withStat(f.Stat)
+			}
+			reason, err = "", nil
+		}
 		if reason == "" && err == nil || !o.putBackClaim(f, reason, err) {
 			o.finder.ClaimSucceeded(f.File)
 			return false

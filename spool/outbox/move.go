@@ -44,6 +44,10 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 			errs = append(errs, err)
 			continue
 		}
+		if len(left) > 0 && q.o.cfg.Ordered {
+			left = append(left, it)
+			continue
+		}
 		is, err := q.o.renameTo(m, it)
 		switch {
 		case err == nil:

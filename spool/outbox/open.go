@@ -42,6 +42,9 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	default:
 		return nil, fmt.Errorf("open outbox %s: unknown readiness mode %q", cfg.Dir, cfg.Ready)
 	}
+	if cfg.Ordered && (cfg.Subdirectories || cfg.Ready == intake.DoneFile) {
+		return nil, fmt.Errorf("open outbox %s: an ordered outbox has no subdirectories and no .done files", cfg.Dir)
+	}
 	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(maxRemovers - 1)}
 	o.log = o.cfg.Logger
 	o.registry = registry{queues: map[string]*Queue{}, deadDirs: map[string]*Queue{}, deadCount: map[string]int{},
@@ -66,6 +69,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.openQueues,    // the queues are durable from here on
 		o.restoreCopies, // recoverDoneRecords needs these claims
 		func() error { return o.recoverDoneRecords(ctx) },
+		o.continueAboveWaitingIDs, // needs the restored copies
 		o.countShared,
 		o.countDeadLetters,
 		o.checkMarkers, // needs all queues and dead letters

@@ -352,7 +352,8 @@ func (q *Queue) putBack(ws []queueEntry) {
 
 // Dequeue dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
 // items together with a disk error, and the caller then owns those items. Files that could not be
-// examined keep their positions. An urgent file may precede older files that are only on disk.
+// examined keep their positions. An urgent file may precede older files that are only on disk. In an
+// ordered outbox, no file is dequeued after one that could not be examined.
 func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
 	return q.take(ctx, n, q.pop, q.continueScan)
 }
@@ -382,9 +383,12 @@ func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, r
 			continue
 		}
 		items = slices.Grow(items, len(ws))
-		for _, w := range ws {
+		for i, w := range ws {
 			it, exists, err := q.loadItem(w)
 			switch {
+			case err != nil && q.o.cfg.Ordered:
+				failed = ws[i:]
+				return items, err
 			case err != nil:
 				failed, errs = append(failed, w), append(errs, err)
 			case exists:

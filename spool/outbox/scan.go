@@ -48,8 +48,8 @@ func (q *Queue) continueScan(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 		q.collect(r, es)
-		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 && q.o.urgent.Load() == nil {
-			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned, unless it may hide urgent files
+		if r.names += len(es); r.names >= q.o.cfg.Limits.Read && len(r.found) > 0 && q.o.urgent.Load() == nil && !q.o.cfg.Ordered {
+			q.loadFound(r) // do not delay deliveries until a huge directory is fully scanned, unless it may hide urgent or earlier files
 			return true, nil
 		}
 	}

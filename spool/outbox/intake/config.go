@@ -46,6 +46,9 @@ type Config struct {
 	// Subdirectories also finds files in subdirectories, except in those whose names begin with a
 	// dot. The name of a file is then its relative path.
 	Subdirectories bool
+	// Ordered makes Find return the files in the order in which they were completed. It excludes
+	// Subdirectories and DoneFile.
+	Ordered bool
 	// Watch enables file system events on Linux. Without events, only Rescan finds files.
 	Watch bool
 	// Scheduled takes files only after ScanOnSchedule. Other passes count them.
@@ -69,10 +72,11 @@ type Bounds struct {
 	Count   int // entries counted ahead of a pass in one Find
 	Dirs    int // directories read per Rescan; the next Rescan resumes
 	Watched int // subdirectories that are watched
+	Sorted  int // with Ordered: names that a listing keeps, and names with a pending event
 }
 
 // DefaultBounds are the production limits.
-var DefaultBounds = Bounds{Checks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Reasons: 16384, Count: 16384, Dirs: 5000, Watched: 8000}
+var DefaultBounds = Bounds{Checks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Reasons: 16384, Count: 16384, Dirs: 5000, Watched: 8000, Sorted: 256 << 10}
 
 // Defaults returns the configuration with defaults in all unset fields.
 func (c Config) Defaults() Config {

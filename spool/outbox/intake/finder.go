@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -30,6 +31,9 @@ type File struct {
 	// To is empty, the file stays, and Reason explains why.
 	To     []Recipient
 	Reason string
+	// Holds reports that a file without recipients will get some, because a rule matches it. In an
+	// ordered directory, later files then wait for it.
+	Holds bool
 	// Final reports that the name is final although it looks like a temporary name.
 	Final bool
 	// InTempDir reports that a directory in the file's path has a temporary name.
@@ -66,6 +70,7 @@ type Finder struct {
 	fs            disk.FileSystem
 	opens         *openFiles // nil where leases work for every file, and without events
 	clock         fileClock
+	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
 	pass      *pass     // nil between passes
 	recountAt time.Time // of a Scheduled directory; zero when no count is planned
@@ -83,8 +88,12 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 	if err != nil { // the directory was moved a moment ago
 		on = disk.FileSystem{Kind: disk.OtherRemote, Name: "an unknown file system"}
 	}
+	var order *ordering
+	if cfg.Ordered {
+		order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
+	}
 	return &Finder{
-		cfg: cfg, fs: on, dir: disk.NewTree(disk.GuardLeases(dir, on)), log: log, wake: make(chan struct{}, 1),
+		order: order, cfg: cfg, fs: on, dir: disk.NewTree(disk.GuardLeases(dir, on)), log: log, wake: make(chan struct{}, 1),
 		events: eventQueue{max: cfg.Bounds.Events, moved: map[string]bool{}}, records: newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}}, returned: map[string]uint64{},
 	}
@@ -94,6 +103,9 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 func (f *Finder) Close() error {
 	if f.timer != nil {
 		f.timer.Stop()
+	}
+	if f.order != nil && f.order.pass != nil {
+		f.order.pass.closeListing()
 	}
 	if f.watch != nil {
 		return f.watch.close()
@@ -133,11 +145,18 @@ func (f *Finder) WaitReason(name string) (text string, rejected bool, since time
 		}
 	}
 	why, since := f.records.lookup(name)
+	if front, cause := f.records.front(); why.text == "" && front != "" && filepath.IsLocal(name) {
+		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
+			return fmt.Sprintf("%s: %s (%s)", Behind, front, cause.text), false, time.Time{}
+		}
+	}
 	return why.text, why.rejected, since
 }
 
 // IsUpToDate reports whether every file in the directory has been checked since its last change.
-func (f *Finder) IsUpToDate() bool { return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 }
+func (f *Finder) IsUpToDate() bool {
+	return f.pass == nil && !f.wantPass.Load() && f.events.len() == 0 && (f.order == nil || f.order.isIdle())
+}
 
 // PassPaused reports whether a pass has reached Bounds.Dirs and is paused until the next Rescan.
 func (f *Finder) PassPaused() bool { return f.pass != nil && f.pass.paused }
@@ -172,6 +191,10 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 	if f.watch != nil {
 		f.watch.drain()
 	}
+	if f.order != nil {
+		more, err = f.findInOrder(r)
+		return r.ready, more, err
+	}
 	if f.events.takeLost() {
 		f.wantPass.Store(true)
 		f.observed.clearMovedIn()
@@ -202,6 +225,9 @@ func (f *Finder) more() bool {
 // zero. If nothing is due, it stops the timer.
 func (f *Finder) ScheduleWake(other time.Time) {
 	due := earlier(earlier(f.observed.next(), f.recountAt), other)
+	if f.order != nil {
+		due = earlier(due, f.order.due)
+	}
 	switch {
 	case due.IsZero() && f.timer != nil:
 		f.timer.Stop()
@@ -373,7 +399,14 @@ func (f *Finder) ClaimSucceeded(file *File) {
 
 // ClaimFailed records why a ready file could not be claimed. After a transient error, such as a full
 // disk, the file is retried automatically. Otherwise the next event or pass retries it.
+//
+// In an ordered directory, the caller must not claim the later files of the last Find. They are all
+// found again.
 func (f *Finder) ClaimFailed(file *File, err error) {
+	if f.order != nil {
+		f.returnToLine(file, err)
+		return
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		f.records.forget(file.Name)
 		return

@@ -29,6 +29,7 @@ const (
 	Ignored         = "is ignored because it matches `ignore` or is in lost+found"
 	Scheduled       = "is waiting for the next scan at cron_time"
 	Reclaimed       = "was modified or open for writing each time the node tried to queue it"
+	Behind          = "is waiting behind an earlier file of the ordered outbox"
 	DirNotRenamed   = "is still in a directory with a temporary name"
 )
 
@@ -50,6 +51,8 @@ const RemedyOpenFiles = "raise the open file limit (LimitNOFILE or ulimit -n) an
 // the files will proceed without intervention.
 func Remedy(reason string, rejected bool) string {
 	switch {
+	case strings.HasPrefix(reason, Behind):
+		return ""
 	case reason == NotRenamed:
 		return "rename the files, or allow their names with final_names"
 	case reason == DirNotRenamed:

@@ -85,6 +85,7 @@ type reasonRecords struct {
 	extra     map[reason]int // files beyond max in the last pass
 	extraNext map[reason]int // files beyond max in the current pass
 	ahead     int            // entries that the pass has not reached
+	holder    string         // the file of an ordered directory that holds back the ahead entries; "" for none
 	fallbacks map[string]string
 }
 
@@ -181,6 +182,20 @@ func (rs *reasonRecords) setAhead(n int) {
 	rs.ahead = n
 }
 
+// setLine is setAhead for an ordered directory. holder is the file that holds the n files back, or "".
+func (rs *reasonRecords) setLine(holder string, n int) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.holder, rs.ahead = holder, n
+}
+
+// front returns the file that holds back an ordered directory, and its reason. name is "" if none does.
+func (rs *reasonRecords) front() (name string, why reason) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return rs.holder, rs.files[rs.holder].reason
+}
+
 // setFallback records an unavailable feature and reports whether its description changed.
 func (rs *reasonRecords) setFallback(feature, text string) bool {
 	rs.mu.Lock()
@@ -203,6 +218,10 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 	}
 	for why, n := range rs.extra {
 		s.add(why, Count{N: n})
+	}
+	if rs.holder != "" && rs.ahead > 0 {
+		s.Unclaimed = 0
+		s.add(reason{text: Behind}, Count{N: rs.ahead})
 	}
 	for _, c := range s.Waiting {
 		s.Unclaimed += c.N

@@ -181,6 +181,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 			track(w.f.opens, name, mask, cookie)
 		}
 		switch {
+		case w.f.order != nil && mask&(unix.IN_Q_OVERFLOW|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE) != 0:
+			wake = addInOrder(&w.f.order.events, name, mask) || wake
 		case mask&unix.IN_Q_OVERFLOW != 0:
 			w.f.events.overflow()
 			wake = true
@@ -198,6 +200,20 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		}
 	}
 	return wake
+}
+
+// addInOrder passes one inotify event to an ordered Finder, and reports whether it requires a check.
+func addInOrder(events *orderedEvents, name string, mask uint32) bool {
+	switch {
+	case mask&unix.IN_Q_OVERFLOW != 0:
+		events.overflow()
+		return true
+	case mask&unix.IN_MOVED_TO != 0:
+		return events.add(name, renamedIn)
+	case mask&unix.IN_CLOSE_WRITE != 0:
+		return events.add(name, writerDone)
+	}
+	return events.add(name, createdNew)
 }
 
 // track passes one inotify event to openFiles.

@@ -1,0 +1,110 @@
+package intake
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// evidence is how an ordered Finder learned of a file.
+type evidence uint8
+
+const (
+	listed     evidence = iota // a listing found the file
+	createdNew                 // the file was created, and may still be open
+	writerDone                 // a writer closed the file
+	renamedIn
+)
+
+// orderedEvent is the last event of a name.
+type orderedEvent struct {
+	name   string
+	kind   evidence
+	at     time.Time
+	serial uint64
+}
+
+// orderedEvents is a FIFO queue of events in which a later event of a name replaces an earlier one.
+// A file therefore has the position of the event that completed it.
+//
+// On overflow the queue keeps its events, which are the earliest, and ignores all further events
+// until reset is called. It is safe for concurrent use.
+type orderedEvents struct {
+	mu     sync.Mutex
+	max    int               // of names
+	fifo   []orderedEvent    // includes replaced events
+	latest map[string]uint64 // the serial of each name's last event
+	serial uint64
+	lost   bool
+}
+
+// add records an event and reports whether the Finder should be woken.
+func (q *orderedEvents) add(name string, kind evidence) bool {
+	if isHidden(name) {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.lost = q.lost || len(q.latest) >= q.max; q.lost {
+		return true
+	}
+	if len(q.fifo) >= 2*len(q.latest)+1024 {
+		q.fifo = slices.DeleteFunc(q.fifo, func(e orderedEvent) bool { return q.latest[e.name] != e.serial })
+	}
+	if q.latest == nil {
+		q.latest = map[string]uint64{}
+	}
+	q.serial++
+	q.latest[name] = q.serial
+	q.fifo = append(q.fifo, orderedEvent{name, kind, time.Now(), q.serial})
+	return true
+}
+
+// overflow records that the kernel dropped events.
+func (q *orderedEvents) overflow() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lost = true
+}
+
+// next dequeues the first event. After an overflow a rename no longer shows that a file is complete,
+// because the file may have been modified since.
+func (q *orderedEvents) next() (orderedEvent, bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for len(q.fifo) > 0 {
+		e := q.fifo[0]
+		if q.fifo = q.fifo[1:]; q.latest[e.name] != e.serial {
+			continue
+		}
+		if delete(q.latest, e.name); len(q.latest) == 0 {
+			q.fifo, q.latest = nil, nil // releases the memory of a burst
+		}
+		if q.lost && e.kind == renamedIn {
+			e.kind = createdNew
+		}
+		return e, true
+	}
+	return orderedEvent{}, false
+}
+
+// reset discards all events and records new ones again. The caller must then list the directory.
+func (q *orderedEvents) reset() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.fifo, q.latest, q.lost = nil, nil, false
+}
+
+// has reports whether a name has a queued event.
+func (q *orderedEvents) has(name string) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.latest[name] != 0
+}
+
+// state returns the number of queued names, and whether events have been lost.
+func (q *orderedEvents) state() (queued int, lost bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.latest), q.lost
+}
