@@ -89,7 +89,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			passed[i].Note = next
 		}
 		if target == nil {
-			n, left, err := u.outbox.Reroute(ctx, from, passed, u.admit)
+			n, left, err := u.outbox.Reroute(ctx, from, passed, u.admitFrom(name))
 			return n, unmoved(items, left), err
 		}
 		for i := range passed {
@@ -124,6 +124,8 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	switch {
 	case !ok || !known:
 		return false, targetError("the destination cluster " + cluster + " does not exist; `bucket-relay clusters` lists the names")
+	case collector == "" && u.outbox.Ordered():
+		return false, targetError("the files of an ordered outbox cannot go to any collector of a cluster; name a collector, or omit the destination")
 	case collector == "":
 		return false, nil
 	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
@@ -160,6 +162,8 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	h.turn.Lock()
 	defer func() { h.turn.Unlock(); signal(h.wake) }()
 	if h.queue != nil {
+		h.queue.setChanging(true)
+		defer h.queue.setChanging(false)
 		if err := h.queue.unload(ctx); err != nil {
 			return Changed{}, err
 		}

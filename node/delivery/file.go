@@ -23,6 +23,7 @@ type file struct {
 	mismatches   int               // digest mismatches that collectors reported
 	code, reason string            // the last failure
 	tried        []fsm.CollectorID // collectors that rejected the file in this round
+	blocks       bool              // the last failure blocks an ordered queue until an operator acts
 	resume       bool              // the collector may have a partial upload
 
 	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
@@ -58,7 +59,7 @@ func (f *file) Position() schedule.Position {
 }
 
 // Suspect implements schedule.File.
-func (f *file) Suspect() bool { return f.blamed >= 2 }
+func (f *file) Suspect() bool { return f.blamed >= 2 || f.blocks }
 
 // Urgent implements schedule.File.
 func (f *file) Urgent() bool { return f.item.Urgent }

@@ -38,6 +38,7 @@ type fixture struct {
 	r   Routes
 
 	ready   intake.Readiness
+	ordered bool
 	openDir func(path string) (disk.Dir, error) // nil for the real disk
 }
 
@@ -112,7 +113,7 @@ func (b *fixture) start() {
 // startWith starts the uploader with the given links.
 func (b *fixture) startWith(open link.Opener) {
 	b.t.Helper()
-	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
+	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Ordered: b.ordered, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -281,6 +282,7 @@ type fakeNet struct {
 	mu        sync.Mutex
 	published map[string]map[string]string // collector → id → content
 	offers    []offered
+	arrivals  []offered                                       // the published files, in order
 	respond   func(to string, o link.Offer, batch bool) error // injects failures; nil accepts every file
 	legacy    map[string]bool                                 // Node.js collectors
 	hang      map[string]bool                                 // collectors that block until the request is canceled
@@ -312,6 +314,10 @@ func (l *fakeLink) Send(ctx context.Context, offers []link.Offer) []spool.Result
 	results := make([]spool.Result, len(offers))
 	for i, o := range offers {
 		r := &results[i]
+		if i > 0 && o.InOrder && results[i-1].Err != nil {
+			r.Err = link.ErrBehind
+			continue
+		}
 		if r.Receipt, r.Err = l.net.receive(ctx, l.id, o, len(offers) > 1); r.Err == nil {
 			l.net.mu.Lock()
 			l.caps = link.Capabilities{Known: true, Legacy: r.Receipt.Legacy, Batches: !r.Receipt.Legacy}
@@ -375,6 +381,9 @@ func (f *fakeNet) receive(ctx context.Context, id string, o link.Offer, batch bo
 	}
 	if f.published[id] == nil {
 		f.published[id] = map[string]string{}
+	}
+	if f.published[id][o.Key] == "" {
+		f.arrivals = append(f.arrivals, offered{to: id, name: o.Name})
 	}
 	f.published[id][o.Key] = o.Name + "=" + string(body)
 	return spool.Receipt{ID: o.Key, Size: o.Size, Legacy: f.legacy[id]}, nil

@@ -168,6 +168,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 		if it.FromVersion1() {
 			it.Fixed = fixed
 		}
+		it.Fixed = it.Fixed || q.u.outbox.Ordered()
 		q.schedule.Add(newFile(it, now))
 	}
 }
@@ -187,6 +188,9 @@ func (q *queue) startRequests() {
 		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
 		if !ok {
 			return
+		}
+		if q.u.outbox.Ordered() {
+			q.order.sending = new(*scheduled.Files[0])
 		}
 		newRequestLocked(scheduled, q, q, period).start()
 	}
@@ -273,6 +277,10 @@ func (q *queue) renew(ctx context.Context, files []*file) {
 		return
 	}
 	renewed, failed := q.dir.renew(ctx, files)
+	if q.u.outbox.Ordered() { // the new ids follow those of the files on disk
+		q.dir.files.Return(renewed...)
+		renewed = nil
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()

@@ -39,11 +39,14 @@ type queue struct {
 	schedule  *schedule.Schedule[*file]
 	collector collector
 	failover  failover
+	order     queueOrder
 	totals    Totals
 }
 
 func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
-	s := schedule.New[*file](schedule.Config{MaxRequests: u.cfg.MaxConn, Rate: u.cfg.Rate, Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))})
+	s := schedule.New[*file](schedule.Config{
+		MaxRequests: u.cfg.MaxConn, Rate: u.cfg.Rate, Ordered: u.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+	})
 	q := &queue{
 		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
 		schedule: s, collector: collector{id: id, log: u.cfg.Logger, near: u.cfg.Near, schedule: s, unlistedSince: time.Now()},

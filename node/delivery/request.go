@@ -64,6 +64,10 @@ func (r *request) send() {
 	offers := make([]link.Offer, 0, len(r.Files))
 	var releases []func()
 	for i, f := range r.Files {
+		if len(offers) < i && u.outbox.Ordered() { // an earlier file could not be read
+			r.results[i].Err = link.ErrBehind
+			continue
+		}
 		o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f))
 		if release != nil {
 			releases = append(releases, release)
@@ -72,7 +76,7 @@ func (r *request) send() {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 			continue
 		}
-		o.Cluster, o.Settled = string(r.from.cluster), marks
+		o.Cluster, o.Settled, o.InOrder = string(r.from.cluster), marks, u.outbox.Ordered()
 		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
@@ -125,9 +129,13 @@ func (r *request) finish() {
 	} else {
 		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
 		r.recordLocked(t.now, t.stopping)
-		if r.windowClosed {
+		switch {
+		case u.outbox.Ordered():
+			q.order.sending = nil
+			t.sortInOrder(r)
+		case r.windowClosed:
 			t.sortInterrupted(r)
-		} else {
+		default:
 			t.sort(r)
 		}
 		q.mu.Unlock()
@@ -158,8 +166,8 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 	for i, f := range r.Files {
 		if err := r.results[i].Err; err == nil {
 			q.totals.countDelivery(f, now)
-		} else if !r.windowClosed {
-			q.totals.countFailure(link.ErrorOf(err).Code, 1)
+		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
+			q.totals.countFailure(code, 1)
 		}
 	}
 	q.wakeLocked()

@@ -17,6 +17,12 @@ type router struct {
 	Routes
 	members map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
 	pools   map[fsm.ClusterName]*pool
+
+	// The remaining fields matter only for an ordered outbox; see chooseInOrder.
+	ordered   bool
+	outboxKey string                       // the routing key of all files in mode one
+	known     map[fsm.ClusterName][]*queue // the queues of each cluster, whether or not the table lists them
+	emptied   *queue                       // the queue from which the current file is being moved; nil for a new file
 }
 
 // admit returns a file's recipients, or the reason why it stays in the outbox.
@@ -27,6 +33,7 @@ func (r *router) admit(f intake.File) intake.File {
 	}
 	if len(f.Only) == 0 {
 		routed.To, routed.Reason = r.recipients(f)
+		routed.Holds = len(routed.To) == 0 && ClusterRemedy(routed.Reason) != ""
 		return routed
 	}
 	for _, id := range f.Only {
@@ -102,6 +109,9 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 // choose returns the collector for a file in mode one or key, or nil if the file should wait
 // in the pool.
 func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool) *queue {
+	if r.ordered {
+		return r.chooseInOrder(cl, members, name)
+	}
 	if cl.Mode == fsm.ModeKey || old {
 		return preferred(members, routing.KeyOf(cl, name), time.Now())
 	}

@@ -34,6 +34,8 @@ type QueueStatus struct {
 	InFlight    int       // files
 	Limit       int       // requests that may be in flight
 	AtLeastOnce bool      // the collector runs bucket-relay for Node.js, which ignores ids
+	Ordered     bool      // the queue sends its files in order
+	BlockedBy   string    // the name of the first file of an ordered queue, if it cannot be delivered
 	Totals      Totals
 }
 
@@ -85,7 +87,11 @@ func (q *queue) status() QueueStatus {
 		s.HasDirectory, s.Depth = true, q.dir.files.Depth()
 		s.Late = q.lateLocked(s.Depth.Oldest)
 	}
-	s.Condition = diagnosis{q, s.Depth.Files}.condition()
+	d := diagnosis{q, s.Depth.Files}
+	s.Condition, s.Ordered = d.inOrder(d.condition()), q.u.outbox.Ordered()
+	if first, ok := q.firstLocked(); ok && first.blocks {
+		s.BlockedBy = first.item.Name
+	}
 	switch {
 	case !c.listed:
 		s.State = StateGone
@@ -134,6 +140,9 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	}
 	if q.pause.active() || held {
 		return s // no attempt is scheduled, whatever failed before
+	}
+	if q.u.outbox.Ordered() {
+		return q.fileStatusInOrderLocked(s, id)
 	}
 	if q.collector.listed && q.schedule.Breaker.Open() {
 		s.NextAttempt = q.schedule.Breaker.Until()

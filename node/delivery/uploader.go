@@ -60,7 +60,10 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 	u := &Uploader{
 		cfg: cfg, outbox: ob, openLink: open, ctx: ctx, cancel: cancel,
 		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
-		router: router{pools: map[fsm.ClusterName]*pool{}}, queues: map[string]*queue{},
+		queues: map[string]*queue{},
+		router: router{
+			pools: map[fsm.ClusterName]*pool{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
+		},
 	}
 	u.startSendWindow()
 	u.SetRoutes(r)
@@ -175,7 +178,7 @@ func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *que
 	if q == nil {
 		q = newQueue(u, cluster, id)
 		q.pause = u.router.pauseOf(cluster, id)
-		u.queues[name] = q
+		u.queues[name], u.router.known[cluster] = q, append(u.router.known[cluster], q)
 		if u.down[id] {
 			q.updateCollector(func(c *collector) { c.setGossip(true, time.Now()) })
 		}

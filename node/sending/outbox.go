@@ -49,7 +49,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-			Subdirectories: c.Subdirectories, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
+			Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
 		},
 	})
 	if err != nil {

@@ -26,6 +26,9 @@ func (s *Schedule[F]) lanes() [4]*lane[F] {
 }
 
 func (s *Schedule[F]) laneOf(f F) *lane[F] {
+	if s.ordered {
+		return &s.normal.small
+	}
 	c := &s.normal
 	if f.Urgent() {
 		c = &s.urgent

@@ -28,6 +28,8 @@ func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok
 	descriptors := 0
 	switch {
 	case s.inFlight.requests() >= s.maxRequests || s.probing:
+	case s.ordered:
+		files, descriptors = s.takeInOrder(now, freeDescriptors)
 	case s.Breaker.Open():
 		files = s.takeTrial(now)
 	case s.batching == BatchingUnknown && s.inFlight.small > 0:

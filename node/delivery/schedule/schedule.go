@@ -54,6 +54,8 @@ type Config struct {
 	BaseRequests int
 	// Rate is the most bytes per second that the owner sends, or 0 if it has no limit.
 	Rate int64
+	// Ordered sends the files in the order in which they were added. MaxRequests is then ignored.
+	Ordered bool
 	// Rand supplies the jitter of backoffs. The Schedule must be its only user.
 	Rand *rand.Rand
 }
@@ -65,6 +67,7 @@ type Schedule[F File] struct {
 	Breaker Breaker
 
 	maxRequests int
+	ordered     bool
 	window      int // files that the owner may keep in memory
 	batching    Batching
 	rand        *rand.Rand
@@ -91,7 +94,11 @@ type delayed[F File] struct {
 
 // New returns an empty schedule for a healthy collector whose batching is unknown.
 func New[F File](cfg Config) *Schedule[F] {
+	if cfg.Ordered {
+		cfg.MaxRequests = 1
+	}
 	s := &Schedule[F]{
+		ordered:     cfg.Ordered,
 		Breaker:     Breaker{rand: cfg.Rand},
 		maxRequests: cfg.MaxRequests,
 		window:      minWindow,
@@ -122,6 +129,10 @@ func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }
 
 // Requeue returns files to their original positions.
 func (s *Schedule[F]) Requeue(files []F) {
+	if s.ordered {
+		s.prepend(files...)
+		return
+	}
 	for len(files) > 0 {
 		l, n := s.laneOf(files[0]), 1
 		for n < len(files) && s.laneOf(files[n]) == l {
@@ -132,7 +143,8 @@ func (s *Schedule[F]) Requeue(files []F) {
 	}
 }
 
-// Delay holds a file back until the given time. It then goes to the end of its lane.
+// Delay holds a file back until the given time. It then goes to the end of its lane. In an ordered
+// schedule it holds all files back, and then goes first.
 func (s *Schedule[F]) Delay(f F, until time.Time) {
 	i, _ := slices.BinarySearchFunc(s.delayed, until, func(d delayed[F], until time.Time) int {
 		if d.until.After(until) {
@@ -150,7 +162,11 @@ func (s *Schedule[F]) Backoff(n int) time.Duration { return Backoff(n, s.rand) }
 func (s *Schedule[F]) Advance(now time.Time) {
 	n := 0
 	for n < len(s.delayed) && !s.delayed[n].until.After(now) {
-		s.Add(s.delayed[n].file)
+		if s.ordered {
+			s.prepend(s.delayed[n].file)
+		} else {
+			s.Add(s.delayed[n].file)
+		}
 		n++
 	}
 	s.delayed = slices.Delete(s.delayed, 0, n)

@@ -1,0 +1,156 @@
+package delivery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// This file has what differs for an ordered outbox: the choice of the collector, the triage and the
+// diagnosis. The files of an ordered queue are Fixed, so they never fail over.
+
+// chooseInOrder returns the collector for a file of an ordered outbox in mode one or key. The choice
+// ignores health and load. A collector that is draining or has left the table keeps its routing keys
+// until its queue is empty, because a new file must not overtake the files there.
+func (r *router) chooseInOrder(cl fsm.Cluster, active []*queue, name string) *queue {
+	key := r.outboxKey
+	if cl.Mode == fsm.ModeKey {
+		key = routing.KeyOf(cl, name)
+	}
+	best, highest := active[0], uint64(0)
+	for _, q := range r.known[cl.Name] {
+		if s := routing.Score(q.id, key); s > highest && (slices.Contains(active, q) || q != r.emptied && q.keepsKeys()) {
+			best, highest = q, s
+		}
+	}
+	return best
+}
+
+// keepsKeys reports whether the queue has files, or whether its files are being moved.
+func (q *queue) keepsKeys() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.promised > 0 || q.order.changing || q.dir != nil && !q.dir.files.Empty()
+}
+
+// queueOrder is the state that only an ordered queue uses. The queue's mutex guards it.
+type queueOrder struct {
+	sending  *file // a copy of the first file of the request in flight; nil if there is no request
+	changing bool  // an operator is moving or dropping the files
+}
+
+// firstLocked returns a copy of the first file of an ordered queue. ok is false if the queue is not
+// ordered or has no file in memory.
+func (q *queue) firstLocked() (first file, ok bool) {
+	f := q.order.sending
+	if f == nil && q.u.outbox.Ordered() {
+		f, _ = q.schedule.First()
+	}
+	if f == nil {
+		return file{}, false
+	}
+	return *f, true
+}
+
+// sortInOrder handles the results of an ordered queue's request. Only the first failure counts as an
+// attempt. The other files without a receipt return to the front of the schedule.
+func (t *triage) sortInOrder(r *request) {
+	var requeued []*file
+	ended := t.stopping
+	for i, f := range r.Files {
+		if r.results[i].Err == nil {
+			f.attempts++
+			t.delivered = append(t.delivered, f)
+			continue
+		}
+		switch e := link.ErrorOf(r.results[i].Err); {
+		case e.Outcome == link.Settled: // the collector has had the file, so it holds nothing back
+			t.failed(f, e, false)
+		case ended:
+			f.resume = f.resume || e.Outcome != link.Refused
+			if e.Outcome == link.Unknown && !f.inDoubt() {
+				f.doubtSince = t.now
+			}
+			requeued = append(requeued, f)
+		default:
+			if ended = true; t.failedFirst(f, e) {
+				requeued = append(requeued, f)
+			}
+		}
+	}
+	t.schedule.Requeue(requeued)
+}
+
+// failedFirst is failed for the first file of an ordered queue. A file that would become a dead letter
+// blocks the queue instead, and is retried until an operator skips it.
+func (t *triage) failedFirst(f *file, e *link.Error) (requeue bool) {
+	f.attempts++
+	dead := len(t.dead)
+	requeue = t.failed(f, e, false)
+	f.blocks = len(t.dead) > dead || slices.Contains(blockingCodes, f.code)
+	if len(t.dead) > dead {
+		t.dead = t.dead[:dead]
+		t.delay(f, 0)
+	}
+	return requeue
+}
+
+// blockingCodes are the failures that last until an operator acts, although they make no dead letter.
+var blockingCodes = []string{codeUnreadable, link.CodeNoExtendedNames, link.CodeLegacyName, link.CodeNoSubdirectories}
+
+// inOrder adds what an operator must know about an ordered queue to its condition c: the file in
+// front, and how to give up the order.
+func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
+	q := d.q
+	first, ok := q.firstLocked()
+	switch {
+	case !ok:
+		return c
+	case first.blocks && q.collector.healthy() && !q.pause.active():
+		return d.blocked(&first)
+	case c.OK():
+		return c
+	}
+	c.Reason += fmt.Sprintf("; the ordered queue waits with %s in front", first.item.Name)
+	if q.collector.listed && q.schedule.Breaker.Open() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
+		c.Remedy = fmt.Sprintf("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
+			"run `bucket-relay drain %s` and `bucket-relay queue move %s`", d.collector(), q.id, q.name)
+	}
+	return c
+}
+
+// blocked describes an ordered queue whose first file cannot be delivered.
+func (d diagnosis) blocked(first *file) spool.Condition {
+	c := d.stuckFile(first)
+	if c.OK() {
+		c = spool.Stuck(fmt.Sprintf("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the collector, and the file is retried")
+	}
+	if first.code == outbox.CodeCorrupt {
+		c = spool.Stuck(first.reason, "check the disk")
+	}
+	c.Reason = fmt.Sprintf("%s blocks the ordered queue: %s", first.item.Name, c.Reason)
+	c.Remedy += fmt.Sprintf("; or run `bucket-relay queue skip %s`, which makes the file a dead letter and sends the later files without it", d.q.name)
+	return c
+}
+
+// fileStatusInOrderLocked completes the status s of a file in an ordered queue. The condition in s is
+// that of the queue, which applies to all its files and names the first.
+func (q *queue) fileStatusInOrderLocked(s FileStatus, id spool.ID) FileStatus {
+	first, ok := q.firstLocked()
+	if ok && first.item.ID != id && s.Condition.OK() {
+		s.Condition.Reason = cmp.Or(s.Condition.Reason, fmt.Sprintf("the ordered queue is sending %s first", first.item.Name))
+	}
+	if _, until, isDelayed := q.schedule.FirstDelayed(); isDelayed {
+		s.NextAttempt = until
+	}
+	if q.collector.listed && q.schedule.Breaker.Open() && q.schedule.Breaker.Until().After(s.NextAttempt) {
+		s.NextAttempt = q.schedule.Breaker.Until()
+	}
+	return s
+}

@@ -1,0 +1,116 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// codeSkipped is the code of a dead letter that an operator has taken from an ordered queue.
+const codeSkipped = "skipped"
+
+// Skipped is the file that Skip has made a dead letter.
+type Skipped struct {
+	ID     spool.ID
+	Name   string
+	Reason string // its last failure; empty if it has had none since the node started
+}
+
+// Skip makes the first file of an ordered queue a dead letter, so that the later files are sent without
+// it. The file must have the given name or, if name is empty, must be blocking the queue. Skip first
+// waits for the request in flight. With dryRun it only returns the file.
+//
+// Errors: ErrNoQueue, ErrNotSkipped, and disk errors.
+func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (Skipped, error) {
+	h, err := u.find(queue)
+	if err != nil {
+		return Skipped{}, err
+	}
+	q := h.queue
+	if q == nil || !u.outbox.Ordered() {
+		return Skipped{}, skipError(fmt.Sprintf("queue %s is not ordered, so no file holds back others", queue))
+	}
+	first, err := q.fileToSkip(name)
+	skipped := Skipped{ID: first.item.ID, Name: first.item.Name, Reason: first.reason}
+	if err != nil || dryRun {
+		return skipped, err
+	}
+	q.turn.Lock()
+	defer func() { q.turn.Unlock(); signal(q.wake) }()
+	if err := q.unload(ctx); err != nil {
+		return Skipped{}, err
+	}
+	items, err := h.files.Dequeue(ctx, 1)
+	if err != nil || len(items) == 0 || items[0].ID != skipped.ID {
+		h.files.Return(items...)
+		return Skipped{}, cmp.Or(err, error(skipError(fmt.Sprintf("%s has left queue %s meanwhile", skipped.Name, queue))))
+	}
+	f := newFile(items[0], time.Now())
+	f.code, f.reason = codeSkipped, "skipped by an operator"
+	if skipped.Reason != "" {
+		f.reason += "; last error: " + skipped.Reason
+	}
+	f.duplicate = f.duplicate || f.item.FromEarlierRun && !f.blocks
+	if kept := q.dir.deadLetter(ctx, []*file{f}); len(kept) > 0 {
+		h.files.Return(items...)
+		return Skipped{}, cmp.Or(ctx.Err(), errors.New(q.dir.takeFault(opDeadLetter)))
+	}
+	return skipped, nil
+}
+
+// fileToSkip returns the first file of the queue if Skip may skip it.
+func (q *queue) fileToSkip(name string) (file, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	first, ok := q.firstLocked()
+	switch {
+	case !ok:
+		return file{}, skipError(fmt.Sprintf("queue %s has no file to skip", q.name))
+	case name != "" && name != first.item.Name:
+		return file{}, skipError(fmt.Sprintf("the first file of queue %s is %s, and only that file can be skipped", q.name, first.item.Name))
+	case name == "" && !first.blocks:
+		return file{}, skipError(fmt.Sprintf("no rejected file blocks queue %s; to skip its first file anyway, name it: %s", q.name, first.item.Name))
+	}
+	return first, nil
+}
+
+// takeFault describes the failure of a disk operation that the queue will not retry, and forgets it.
+func (d *directory) takeFault(op string) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	text := fmt.Sprintf("%s: %v", op, d.faults[op])
+	delete(d.faults, op)
+	return text
+}
+
+// setChanging records whether an operator is moving or dropping the queue's files.
+func (q *queue) setChanging(changing bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.order.changing = changing
+}
+
+// admitFrom returns admit for files that are routed again from the named queue. In an ordered outbox,
+// a file stays if the rules lead to the same queue, because it would return behind later files.
+func (u *Uploader) admitFrom(queue string) func(intake.File) intake.File {
+	if !u.outbox.Ordered() {
+		return u.admit
+	}
+	return func(f intake.File) intake.File {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.router.emptied = u.queues[queue]
+		routed := u.router.admit(f)
+		u.router.emptied = nil
+		if slices.ContainsFunc(routed.To, func(to intake.Recipient) bool { return to.Queue == queue }) {
+			routed.To = nil
+		}
+		return routed
+	}
+}
