@@ -59,6 +59,8 @@ type AdminConfig struct {
 	Page http.Handler
 	// Tokens manages the network's tokens. Nil disables the token routes.
 	Tokens Tokens
+	// Gateway serves the tunnels of sites. It is nil unless the node is a member.
+	Gateway Gateway
 	// Registry holds the metrics for /metrics; nil means an empty registry. If Network is set, the
 	// API adds relay_network_blocked_polls to it.
 	Registry *prometheus.Registry

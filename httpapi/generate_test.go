@@ -46,7 +46,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{},
 		Clusters{}, clusterBody{}, collectorBody{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
-		TableChange{}, SiteReport{}, SiteList{}, SiteRecords{},
+		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
 		TokenList{}, TokenRequest{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 	)
 	if err != nil {

@@ -478,6 +478,57 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/tunnel:
+    get:
+      operationId: parkTunnel
+      tags: [internal]
+      x-right: follow
+      summary: "Leave a connection with a gateway. The request needs `Upgrade: bucket-relay-tunnel` and the certificate of the site"
+      parameters:
+        - { name: node, in: query, required: true, schema: { type: string }, description: Node id of the site }
+        - { name: every, in: query, required: true, schema: { type: string }, description: "Interval between the site's pings, from 1s to 5m" }
+        - { name: rtt, in: query, schema: { type: string }, description: Round trip that the site has measured }
+      responses:
+        '101': { description: The connection waits for a caller }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/tunnel/{address}:
+    get:
+      operationId: connectTunnel
+      tags: [internal]
+      x-right: follow
+      summary: "Connect to a collector through a gateway. The request needs `Upgrade: bucket-relay-tunnel` and the right to send to the collector's cluster"
+      parameters:
+        - { name: address, in: path, required: true, schema: { type: string }, description: Host and port of the collector in the table }
+        - { name: local, in: query, schema: { type: boolean }, description: Do not pass the request to another gateway }
+      responses:
+        '101': { description: The connection leads to the collector }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/tunnels:
+    get:
+      operationId: listTunnels
+      tags: [network]
+      x-right: read
+      summary: List the sites that have a tunnel to this member
+      parameters:
+        - { name: version, in: query, schema: { type: string }, description: Version of an earlier response }
+      responses:
+        '200':
+          description: The node ids of the sites
+          content: { application/json: { schema: { $ref: '#/components/schemas/Tunnels' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/reach/{address}:
+    get:
+      operationId: testReach
+      tags: [internal]
+      x-right: follow
+      summary: Test whether this member can connect to a collector of the calling client node
+      parameters:
+        - { name: address, in: path, required: true, schema: { type: string }, description: Host and port of the collector in the table }
+      responses:
+        '200':
+          description: The result of the test
+          content: { application/json: { schema: { $ref: '#/components/schemas/Reach' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/health:
     get:
       operationId: getHealth
@@ -1276,6 +1327,12 @@ components:
       properties:
         queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later files.' }
+    Reach:
+      description: 'The response to GET /v1/reach/{address}.'
+      type: object
+      required: [reachable]
+      properties:
+        reachable: { type: boolean, description: 'the member has connected to the collector' }
     Refusal:
       description: 'Describes a node that was not admitted to the network.'
       type: object
@@ -1455,6 +1512,7 @@ components:
         plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' }, description: 'The clients that connected without encryption since the node started, most recent first.' }
         plain_requests: { type: integer, format: int64, description: 'Counts the requests that arrived without encryption. Only a node with a network key reports it.' }
         https: { $ref: '#/components/schemas/Certificate' }
+        tunnels: { type: array, items: { $ref: '#/components/schemas/TunnelStatus' }, description: 'one for each server of a node with network.tunnel' }
         loaded: { type: string, format: date-time, description: 'When the node last applied a configuration, at startup or by a reload.' }
         not_reloaded: { type: string, description: 'Explains why a later reload was rejected. It is empty if none was.' }
         needs_restart: { type: array, items: { type: string }, description: 'Lists the changed settings that take effect only after a restart.' }
@@ -1589,6 +1647,21 @@ components:
       type: object
       properties:
         to: { type: string, description: 'name or id of a node; empty for the best candidate' }
+    TunnelStatus:
+      description: 'The state of a site''s tunnel to one of its servers.'
+      type: object
+      required: [server, connected]
+      properties:
+        server: { type: string, description: 'URL' }
+        connected: { type: boolean }
+        error: { type: string, description: 'why the tunnel is not open' }
+    Tunnels:
+      description: 'The response to GET /v1/tunnels: the sites that have a tunnel to one member.'
+      type: object
+      required: [version]
+      properties:
+        version: { type: string, description: 'changes with the list' }
+        sites: { type: array, items: { type: string }, description: 'Holds the sorted node ids. It is omitted if the request named the current version.' }
     Unread:
       description: 'Counts the files in an inbox that no consumer has taken. The count is a few seconds old, or up to a minute for 100,000 files or more.'
       type: object

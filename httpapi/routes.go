@@ -69,6 +69,10 @@ func (a *admin) routes() []route {
 		{"POST", "/v1/clusters/{name}/collectors/{id}/drain?undo", RightOperate, a.withNetwork(a.drain)},
 
 		{"POST", pathCertificate, RightFollow, a.certificate},
+		{"GET", "/v1/tunnel?node&every&rtt", RightFollow, a.withGateway(parkTunnel)},
+		{"GET", "/v1/tunnel/{address}?local", RightFollow, a.withGateway(connectTunnel)},
+		{"GET", "/v1/tunnels?version", RightRead, a.withGateway(listTunnels)},
+		{"GET", "/v1/reach/{address}", RightFollow, a.withGateway(testReach)},
 
 		{"GET", "/v1/members", RightRead, a.withNetwork(a.members)},
 		{"DELETE", "/v1/members/{node}", RightOperate, a.withNetwork(a.removeMember)},

@@ -35,6 +35,7 @@ type Status struct {
 	Warnings  []string `json:"warnings,omitempty"` // human-readable sentences
 
 	Doors
+	Tunnels []TunnelStatus `json:"tunnels,omitempty"` // one for each server of a node with network.tunnel
 
 	Loading
 	Pauses []Pause `json:"pauses,omitempty"`

@@ -21,6 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
@@ -44,6 +45,7 @@ type Node struct {
 	id       *datadir.Keeper
 	access   *access.Control
 	network  *network.Network
+	tunnels  *tunneling.Tunnels
 	history  *history.Log // nil if no history is kept
 	mounts   *volume.Mounts
 	inboxes  *receiving.Inboxes
@@ -101,6 +103,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if err := n.outboxes.Start(ctx); err != nil {
 		return nil, err
 	}
+	n.tunnels.Start(n.life, n.remoteAdmin)
 	n.startLoops()
 	n.network.StartRegistering()
 	n.inboxes.SaveLedgers()
@@ -165,8 +168,9 @@ func (n *Node) Table() fsm.Table {
 // The node first reports not ready, so that no new clients arrive. It ends its loops and the long
 // polls, which would delay the admin API's shutdown. It stops registration, which could open
 // collectors. It stops the uploaders before the collectors, because their last requests may go to
-// this node. It then disconnects from the network, where a member announces that it is stopping.
-// The admin API closes last, so that it can report on the shutdown. Finally the lock is released.
+// this node. It then closes the tunnels and disconnects from the network, where a member announces
+// that it is stopping. The admin API closes last, so that it can report on the shutdown. Finally the
+// lock is released.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) closeAll() error {
@@ -181,7 +185,7 @@ func (n *Node) closeAll() error {
 	var errs []error
 	if n.outboxes != nil { // implies that openParts succeeded
 		n.network.StopRegistering()
-		errs = append(errs, n.outboxes.Close(ctx), n.inboxes.Close(ctx), n.network.Close())
+		errs = append(errs, n.outboxes.Close(ctx), n.inboxes.Close(ctx), n.tunnels.Close(ctx), n.network.Close())
 	}
 	if n.mounts != nil {
 		n.saveMounts()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -28,6 +30,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
@@ -49,10 +52,15 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	nodeID := n.id.Get().NodeID // only now, because access.Open sets the id of a client node
-	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), n.access.Outgoing()); err != nil {
+	outgoing := n.access.Outgoing()
+	if outgoing.Route, err = proxy.Route(string(n.cfg.Network.Proxy)); err != nil {
+		return fmt.Errorf("network.proxy: %w", err)
+	}
+	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), outgoing); err != nil {
 		return err
 	}
 	n.access.Attach(n.network)
+	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
 	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
 	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, spare, n.log); err != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", err)
@@ -61,13 +69,13 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
-		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize,
+		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Tunnels: n.tunnels.Listen,
 		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
-		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: n.access.Outgoing(),
+		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: n.tunnels.ToCollectors(),
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend,
 	})
 	return err
@@ -79,7 +87,7 @@ func (n *Node) connectReporting() {
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
 	n.reporter = report.New(report.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
-		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, History: n.history, Logger: n.log,
+		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Tunnels: n.tunnels, History: n.history, Logger: n.log,
 	})
 	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools})
 	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })
@@ -109,11 +117,18 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
-		Sites: n.network.SitesAPI(), Identify: n.access.Identify,
+		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
 	return nil
+}
+
+// remoteAdmin returns the admin API that a site offers to members through its tunnel.
+func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
+	return httpapi.NewAdmin(httpapi.AdminConfig{
+		Node: n, Overview: n.overview, Activity: n.activity.Activity, Authorize: authorize, Logger: n.log.With("component", "admin"),
+	})
 }
 
 func (n *Node) accessConfig() access.Config {
@@ -164,7 +179,7 @@ func (h host) DownChanged() { h.outboxes.SetDown() }
 func (h host) Fail(err error) { h.fail(err) }
 
 // Unproved implements network.Host.
-func (h host) Unproved() error { return h.access.CertificateErr() }
+func (h host) Unproved() error { return cmp.Or(h.access.CertificateErr(), h.tunnels.RegistrationErr()) }
 
 // ShownToken implements network.Host.
 func (h host) ShownToken(ctx context.Context) string { return access.TokenID(ctx) }

@@ -60,6 +60,7 @@ var allowedImports = map[string][]string{
 		"node/access", "node/config", "node/datadir", "node/deadletter", "node/health", "node/history", "node/keyring",
 		"node/network", "node/trace", "node/volume", "httpapi", "spool", "fsm",
 	},
+	"node/tunneling": {"node/access", "node/config", "node/keyring", "node/network", "httpapi", "=spool", "fsm"},
 	"node/report": {
 		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
 		"node/sending", "node/volume", "httpapi", "spool", "fsm",
@@ -73,6 +74,7 @@ var allowedImports = map[string][]string{
 	"spool/bucket":          {"=spool", "spool/disk"},
 	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake"},
 
+	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
 	"httpapi/transfer": {"httpapi", "=node/link", "=spool", "fsm"}, // see node/link/DESIGN.md
 	"httpapi/wiretest": {},

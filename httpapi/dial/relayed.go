@@ -35,6 +35,7 @@ func (r Route) Dial(ctx context.Context, d Dialer, address string) (net.Conn, er
 type Relay struct {
 	Address string        // host:port of the far end
 	Beyond  time.Duration // round trip between the intermediary and the far end
+	Total   time.Duration // round trip of the whole path, if it is known instead of Beyond
 	Stall   time.Duration // see [Dialer]
 	// Reports is set if the caller calls [Conn.Progress] while the far end receives data. Otherwise the
 	// arrival of written data is estimated.
@@ -57,12 +58,27 @@ func Through(conn net.Conn, r Relay) *Conn {
 		c.state.least = Of(conn).Measure().RoundTrip
 		c.state.smoothed, c.state.variation = c.state.least, c.state.least/2
 	}
+	r.Beyond = max(r.Beyond, r.Total-c.state.least)
 	if c.near = isNear(c.to, c.state.least); !c.near {
 		tuneForDistance(socket)
 	}
 	c.paths.recordRelayed(c.peer, c.measurementLocked())
 	return c
 }
+
+// RemoteAddr implements [net.Conn]. For a relayed connection it returns the address of the far end, so
+// that no rule about addresses is applied to the intermediary instead.
+func (c *Conn) RemoteAddr() net.Addr {
+	if c.relay != nil {
+		return farAddr(c.relay.Address)
+	}
+	return c.Conn.RemoteAddr()
+}
+
+type farAddr string
+
+func (farAddr) Network() string  { return "tcp" }
+func (a farAddr) String() string { return string(a) }
 
 // Progress records that the far end of a relayed connection has received data.
 func (c *Conn) Progress() {

@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -42,7 +43,7 @@ func (c *Control) dialNode(ctx context.Context, address string, dial httpapi.Dia
 		return c.dialPlain(ctx, open) // a static table does not mark Node.js collectors
 	case errors.Is(err, keyring.ErrRevoked), errors.Is(err, keyring.ErrCertificateExpired):
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
-	case err == nil && node != "":
+	case err == nil && node != "" && hostPort != tunnel.AdminAddress(node):
 		if err := c.checkReceiver(conn, node, hostPort); err != nil {
 			_ = conn.Close() // no request was sent
 			return nil, err

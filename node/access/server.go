@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -30,9 +31,10 @@ func NewServer(base context.Context, h http.Handler, log *slog.Logger) *Server {
 // Addr returns the listening address as host:port. It is valid after Start.
 func (s *Server) Addr() string { return s.addr }
 
-// Start serves requests on ln until Close. It calls failed if the server stops for another reason.
+// Start serves requests on ln until Close. It calls failed if the server stops for another reason. A
+// server may have several listeners, and Addr describes the first.
 func (s *Server) Start(ln net.Listener, failed func(error)) {
-	s.addr = ln.Addr().String()
+	s.addr = cmp.Or(s.addr, ln.Addr().String())
 	s.running.Go(func() {
 		if err := s.http.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
 			failed(err)

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -150,6 +151,16 @@ func progressed(e *link.Error, took time.Duration) bool {
 	return (e.Code == link.CodeCut || e.Code == link.CodeStalled) && took >= 15*time.Second
 }
 
+// connected reports whether a probe failed only after it had opened a connection, which may have been
+// a connection to a gateway.
+func connected(e *link.Error) bool {
+	via, ok := errors.AsType[interface {
+		error
+		Connected() bool
+	}](e.Err)
+	return e.Code != link.CodeUnreachable || ok && via.Connected()
+}
+
 // recordProbe updates the collector's health from the result of a probe.
 func (c *collector) recordProbe(generation int, err error, began, now time.Time) {
 	switch {
@@ -159,7 +170,7 @@ func (c *collector) recordProbe(generation int, err error, began, now time.Time)
 	case c.schedule.Breaker.Open():
 		c.failure = link.ErrorOf(err)
 		c.schedule.Breaker.Fail(now, schedule.Failure{
-			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: c.failure.Code != link.CodeUnreachable,
+			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: connected(c.failure),
 		})
 	}
 }

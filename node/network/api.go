@@ -72,7 +72,7 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 			return got, nil
 		}
 	}
-	if err := n.checkNode(ctx, body); err != nil {
+	if err := cmp.Or(n.checkNode(ctx, body), n.checkTunnel(body)); err != nil {
 		return httpapi.Registered{}, err
 	}
 	if err := n.replaceTokenless(ctx, body); err != nil {

@@ -89,17 +89,23 @@ func (n *Network) conflictFault(r *registrar) (Fault, bool) {
 }
 
 // LoopbackCheck finds collectors that are registered at a loopback address in a network of several
-// hosts. It is a snapshot for one status report.
+// hosts, and other collectors that senders cannot reach. It is a snapshot for one status report.
 type LoopbackCheck struct {
-	table fsm.Table
-	self  string // node id
-	peers func() []remotePeer
+	table    fsm.Table
+	self     string // node id
+	peers    func() []remotePeer
+	tunneled bool // this node sends through gateways, which reach the loopback addresses of members
+	network  *Network
+	contacts func() map[string]time.Time
 }
 
 // Loopback returns a check against the current table.
 func (n *Network) Loopback() LoopbackCheck {
 	table, _ := n.tables.get()
-	return LoopbackCheck{table, n.id.Get().NodeID, sync.OnceValue(n.remotePeers)}
+	return LoopbackCheck{
+		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
+		network: n, contacts: sync.OnceValue(n.lastContacts),
+	}
 }
 
 // Table returns the table that the check uses.
@@ -117,7 +123,7 @@ func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, 
 // Remote reports whether this node cannot reach a collector of a member on another host.
 func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
 	c, listed := l.table.Clusters[cluster].Collector(id)
-	if !listed || c.Node == "" || c.External || !config.IsLoopback(c.Address) {
+	if !listed || l.tunneled || c.Node == "" || c.External || !config.IsLoopback(c.Address) {
 		return Fault{}, false
 	}
 	for _, p := range l.peers() {
@@ -129,9 +135,13 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Faul
 }
 
 func loopbackFault(c fsm.Collector, owner string) Fault {
+	orTunnel := ""
+	if c.External {
+		orTunnel = "; or, behind NAT, set `network.tunnel: true` and restart"
+	}
 	return Fault{
 		Reason: fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
-		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload", owner),
+		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload%s", owner, orTunnel),
 	}
 }
 

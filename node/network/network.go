@@ -58,6 +58,7 @@ type deps struct {
 // the progress of the start. Safe for concurrent use.
 type Network struct {
 	deps
+	unreached   unreachedSites
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
 	lifetime      context.Context // ends when StopRegistering begins
@@ -218,7 +219,10 @@ func (n *Network) newRegistrar(c config.Collector) *registrar {
 		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
 		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
 	}
-	if n.cfg.Kind() == config.KindClient {
+	if n.cfg.Network.Tunnel {
+		r.address = fsm.TunnelHost(r.nodeID)
+		r.name += "\x00tunnel" // not the address, which changes if the data directory is lost
+	} else if n.cfg.Kind() == config.KindClient {
 		r.name += "\x00" + r.address // only members have unique names
 	}
 	return r

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
@@ -163,6 +164,10 @@ func (o *obstacle) set(reason string, err error) {
 	}
 	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
 		o.remedy = RemedyToken
+	} else if errors.Is(err, proxy.ErrDenied) {
+		o.remedy = RemedyProxy
+	} else if errors.Is(err, httpapi.ErrOutdated) {
+		o.remedy = "upgrade those members; the collector then registers by itself"
 	}
 	o.badToken = errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, keyring.ErrOtherKey)
 }
@@ -171,7 +176,10 @@ func (o *obstacle) set(reason string, err error) {
 const RemedyToken = "correct the cause that is reported, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; " +
 	"the new token replaces the current one, so give it every scope that this node needs"
 
-// get returns the reason, and a remedy if a client node's credentials were rejected.
+// RemedyProxy is the remedy for a client node whose proxy denies its connections.
+const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
+
+// get returns the reason, and a remedy if an operator must act on a client node's error.
 func (o *obstacle) get() (reason, remedy string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -24,15 +24,16 @@ import (
 // A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
 // its files.
 type role struct {
-	cfg      config.Collector
-	started  time.Time
-	inbox    atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
-	ledger   atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
-	server   *access.Server
-	listener *httpapi.Listener
-	monitor  disk.Monitor
-	stalled  atomic.Bool // the result of the last isStalled
-	check    volume.Task // runs checkLocked
+	cfg       config.Collector
+	started   time.Time
+	inbox     atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
+	ledger    atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
+	server    *access.Server
+	listener  *httpapi.Listener // nil if the collector opens no port
+	contacted atomic.Int64      // when a sender was last authorized, in Unix seconds; 0 for never
+	monitor   disk.Monitor
+	stalled   atomic.Bool // the result of the last isStalled
+	check     volume.Task // runs checkLocked
 
 	checking sync.Mutex                   // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking

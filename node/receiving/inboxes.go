@@ -42,17 +42,20 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Guard and History are required.
+// Config configures Inboxes. All fields but Guard, Tunnels and History are required.
 type Config struct {
 	DataDir   string
 	NodeID    string
 	Network   Network
 	Guard     *keyring.Guard // authenticates connections; nil in an open network
 	Authorize httpapi.Authorize
-	Mounts    *volume.Mounts
-	History   *history.Log
-	Fail      func(error) // called when a collector stops listening, so that the node cannot continue
-	Logger    *slog.Logger
+	// Tunnels returns the listener for the tunnels to a collector, or nil. If exclusive is set, the
+	// collector opens no port.
+	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
+	Mounts  *volume.Mounts
+	History *history.Log
+	Fail    func(error) // called when a collector stops listening, so that the node cannot continue
+	Logger  *slog.Logger
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -92,24 +95,25 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	if err := r.inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
-	ln, err := in.listen(context.WithoutCancel(ctx), c) // the inbox may have used up the caller's time
+	listeners, err := in.listeners(context.WithoutCancel(ctx), r) // the inbox may have used up the caller's time
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
-	r.listener = ln
 	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: in.senders.recording(in.cfg.Authorize), KeyScope: keyScope, Logger: log,
+		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.senders.recording(in.cfg.Authorize)), KeyScope: keyScope, Logger: log,
 	}), log)
-	r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {
-		in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
-	})
+	for _, ln := range listeners {
+		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {
+			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
+		})
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.roles = append(slices.Clone(in.roles), r)
 	close(in.added)
 	in.added = make(chan struct{})
-	log.Info("collecting", "address", ln.Addr().String(), "inbox", c.Spool)
+	log.Info("collecting", "address", r.server.Addr(), "inbox", c.Spool)
 	return func(ctx context.Context) error { return in.remove(ctx, r) }, nil
 }
 
@@ -151,6 +155,38 @@ func (in *Inboxes) all() []*role {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.roles
+}
+
+// listeners opens the listeners of a collector: its port, and the listener for tunnels. It has at
+// least one of them.
+func (in *Inboxes) listeners(ctx context.Context, r *role) (_ []net.Listener, err error) {
+	var tunnels net.Listener
+	var exclusive bool
+	if in.cfg.Tunnels != nil {
+		tunnels, exclusive = in.cfg.Tunnels(r.cfg.ID)
+	}
+	if exclusive {
+		return []net.Listener{tunnels}, nil
+	}
+	r.listener, err = in.listen(ctx, r.cfg)
+	switch {
+	case tunnels == nil:
+		return []net.Listener{r.listener}, err
+	case err != nil:
+		return nil, errors.Join(err, tunnels.Close())
+	}
+	return []net.Listener{r.listener, tunnels}, nil
+}
+
+// recordingContact wraps an authorization function so that it records the time of the last sender.
+func (r *role) recordingContact(allow httpapi.Authorize) httpapi.Authorize {
+	return func(req *http.Request, right httpapi.Right, cluster string) error {
+		err := allow(req, right, cluster)
+		if err == nil {
+			r.contacted.Store(time.Now().Unix())
+		}
+		return err
+	}
 }
 
 // listen opens the port of a collector and records a failure for ListenErr. A port that is in use

@@ -14,7 +14,8 @@ import (
 // Status is a snapshot of one collector and its inbox.
 type Status struct {
 	Collector    config.Collector
-	Address      string         // host:port of the listener
+	Address      string         // host:port of the listener, or "tunnel"
+	Contacted    time.Time      // when a sender last made a request; zero for never
 	Stopped      string         // why the inbox has stopped; "" if it runs, even if it is full or unwritable
 	Issues       []health.Issue // the most specific first
 	Warnings     []string
@@ -28,8 +29,14 @@ func (in *Inboxes) Statuses() (all []Status) {
 	for _, r := range in.all() {
 		box := r.inbox.Load()
 		s := Status{
-			Collector: r.cfg, Address: r.listener.Addr().String(), Stopped: r.stopReason(), Warnings: box.Warnings(),
-			Stats: box.Stats(), RefusedConns: r.listener.Refused(), Each: *r.each.status.Load(),
+			Collector: r.cfg, Address: r.server.Addr(), Stopped: r.stopReason(), Warnings: box.Warnings(),
+			Stats: box.Stats(), Each: *r.each.status.Load(),
+		}
+		if r.listener != nil {
+			s.RefusedConns = r.listener.Refused()
+		}
+		if at := r.contacted.Load(); at != 0 {
+			s.Contacted = time.Unix(at, 0)
 		}
 		s.Issues = append(r.issues(), s.Each.issues(r.subject(), r.cfg.Spool)...)
 		all = append(all, s)

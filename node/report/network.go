@@ -99,17 +99,31 @@ func (r *Reporter) unregisteredInboxes() map[string]health.Issue {
 	return found
 }
 
-// inboxStatuses returns the status of every inbox. An inbox is also stuck if its collector is
-// registered at a loopback address that other hosts cannot reach.
+// inboxStatuses returns the status of every inbox. An inbox also has an issue if senders cannot
+// reach its collector.
 func (r *Reporter) inboxStatuses() []receiving.Status {
 	all, loopback := r.cfg.Inboxes.Statuses(), r.cfg.Network.Loopback()
 	for i, s := range all {
-		if fault, found := loopback.Own(s.Collector.Cluster, s.Collector.ID); found {
-			subject := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}
+		subject := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}
+		if c := r.cfg.Tunnels.InboxCondition(s.Collector.ID, s.Contacted); !c.OK() {
+			all[i].Issues = append(s.Issues, subject.Issue("unreachable", c))
+		} else if fault, found := loopback.Own(s.Collector.Cluster, s.Collector.ID); found {
 			all[i].Issues = append(s.Issues, subject.Issue("loopback", spool.Stuck(fault.Reason, fault.Remedy)))
 		}
 	}
 	return all
+}
+
+// tunnelIssues adds the tunnels of a site to its status, and returns an issue if none is open. While
+// the network is down too, that is the issue, unless the tunnels know a remedy.
+func (r *Reporter) tunnelIssues(st *httpapi.Status, networkDown bool) []health.Issue {
+	st.Tunnels = r.cfg.Tunnels.Statuses()
+	c := r.cfg.Tunnels.Condition()
+	if c.OK() || networkDown && c.Status != spool.StatusStuck {
+		return nil
+	}
+	st.Reason = cmp.Or(st.Reason, c.Reason)
+	return []health.Issue{r.node.Issue("tunnel", c)}
 }
 
 // hasLasted reports whether an issue has been present for settleTime.

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -39,6 +41,13 @@ type Access interface {
 	Guard() *keyring.Guard
 }
 
+// Tunnels reports how senders reach the node. See tunneling.Tunnels.
+type Tunnels interface {
+	Statuses() []httpapi.TunnelStatus
+	Condition() spool.Condition
+	InboxCondition(id fsm.CollectorID, contacted time.Time) spool.Condition
+}
+
 // Config configures a Reporter. All fields but History are required.
 type Config struct {
 	Name, NodeID string
@@ -50,6 +59,7 @@ type Config struct {
 	Access       Access
 	Outboxes     Outboxes
 	Inboxes      Inboxes
+	Tunnels      Tunnels
 	History      *history.Log
 	Logger       *slog.Logger
 }
@@ -153,7 +163,7 @@ func (r *Reporter) status() (httpapi.Status, []health.Issue) {
 	phase := r.cfg.State.Phase()
 	st.Reason = cmp.Or(string(phase), networkReason)
 
-	var issues []health.Issue
+	issues := r.tunnelIssues(&st, networkReason != "")
 	for _, s := range outboxes {
 		issues = append(issues, s.Issues...)
 	}

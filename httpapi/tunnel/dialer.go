@@ -1,0 +1,103 @@
+package tunnel
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// adminPort stands for the admin API in the address of a site. No collector has this port.
+const adminPort = "0"
+
+// AdminAddress returns the address at which a member dials the admin API of a site.
+func AdminAddress(node string) string { return net.JoinHostPort(fsm.TunnelHost(node), adminPort) }
+
+// SiteOf returns the node id in the host:port of a site's collector or admin API. ok is false for any
+// other address.
+func SiteOf(address string) (node string, ok bool) {
+	host, _, _ := net.SplitHostPort(address) // an invalid address has no host
+	return fsm.TunnelNode(host)
+}
+
+// Dialer connects to collectors through gateways. It is safe for concurrent use.
+type Dialer struct {
+	// Servers lists the https URLs of the gateways.
+	Servers []string
+	// Access holds the credentials for the gateways, and the route for all TCP connections.
+	Access httpapi.Access
+	// Always sends all connections through a gateway. Otherwise only the connections to sites use one.
+	Always bool
+
+	preferred atomic.Int32 // index of the gateway that last responded
+}
+
+// Dial is a [dial.Route]. It tries each gateway in turn, starting with the one that worked last.
+func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+	if _, isSite := SiteOf(address); !isSite && !t.Always {
+		return t.Access.Route.Dial(ctx, d, address)
+	}
+	if t.Access.Secure == nil || len(t.Servers) == 0 {
+		return nil, dialError(errors.New("a connection through a tunnel needs a token and the https:// address of a member"))
+	}
+	failure, first := &gatewayError{}, int(t.preferred.Load())
+	for i := range t.Servers {
+		at := (first + i) % len(t.Servers)
+		server := hostPortOf(t.Servers[at])
+		conn, err := connectAt(ctx, t.Access, server, d, address, "")
+		if err == nil {
+			t.preferred.Store(int32(at))
+			return conn, nil
+		}
+		if failure.add(server, err); ctx.Err() != nil {
+			break
+		}
+	}
+	return nil, dialError(failure)
+}
+
+// connectAt asks one gateway for a tunnel to address.
+func connectAt(ctx context.Context, access httpapi.Access, server string, d dial.Dialer, address, query string) (net.Conn, error) {
+	conn, header, err := upgradeRequest{
+		access: access, server: server, timeout: d.Timeout, withToken: true,
+		target: func(time.Duration) string { return pathTunnel + "/" + url.PathEscape(address) + query },
+	}.send(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return newStream(conn, dial.Relay{Address: address, Beyond: parseRoundTrip(header.Get(headerRoundTrip)), Stall: d.Stall}).timing, nil
+}
+
+// gatewayError says why no gateway has connected.
+type gatewayError struct {
+	causes    []string
+	rejection error // the last rejection by a gateway; may be nil
+}
+
+func (e *gatewayError) add(server string, err error) {
+	cause := fmt.Sprintf("gateway %s: %s", server, describe(err))
+	if p, rejected := errors.AsType[*httpapi.Problem](err); rejected {
+		e.rejection, cause = p, describe(err) // every gateway gives the same reason
+	} else if errors.Is(err, ErrOldServer) && e.rejection == nil {
+		e.rejection = err
+	}
+	if !slices.Contains(e.causes, cause) {
+		e.causes = append(e.causes, cause)
+	}
+}
+
+func (e *gatewayError) Error() string { return strings.Join(e.causes, "; ") }
+func (e *gatewayError) Unwrap() error { return e.rejection }
+
+// Connected reports whether the attempt has cost a TLS handshake, so that it should be repeated
+// rarely on a metered link.
+func (e *gatewayError) Connected() bool { return e.rejection != nil }

@@ -1,0 +1,26 @@
+// Package tunnel carries connections to and from sites, which are client nodes that only dial out.
+//
+// A [Site] keeps a parked connection to each of its servers. The [Gateway] of a member holds these
+// connections, and joins one of them to a caller that asks for a collector of the site. A [Dialer] is
+// such a caller. [Endpoints] passes a connection to the listener of a collector or of the admin API.
+// The caller and the collector then run their own TLS handshake, so a gateway sees no file.
+//
+// # Protocol
+//
+// Both requests have the header "Upgrade: bucket-relay-tunnel" and get the response 101.
+//
+//	GET /v1/tunnel?node=ID&every=1m&rtt=600ms    parks a connection
+//	GET /v1/tunnel/{address}                     connects to the collector at that host:port
+//
+// A parked connection carries these messages until the site has answered 'C':
+//
+//	site → gateway   'P'                         ping
+//	gateway → site   'P'                         response to a ping
+//	gateway → site   'C' waiting length name     connect to this collector, or to the admin API if the
+//	                                             name is empty; "waiting" further callers need a connection
+//	site → gateway   'Y' or 'N'                  connected, or no such collector
+//
+// A connected tunnel carries the caller's bytes unchanged. The other direction has frames: a length
+// of two bytes, big-endian, and that many bytes. An empty frame reports that the caller's bytes are
+// still arriving at the far end.
+package tunnel

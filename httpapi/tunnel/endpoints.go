@@ -1,0 +1,110 @@
+package tunnel
+
+import (
+	"errors"
+	"net"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// AdminName is the name of a site's admin API among its [Endpoints]. Collectors are named by their ids.
+const AdminName = ""
+
+// errNoEndpoint is returned when nothing listens under a name.
+var errNoEndpoint = errors.New("the collector is not running")
+
+// Endpoints holds the listeners of a node that tunnels lead to. The zero value is ready to use. It is
+// safe for concurrent use.
+type Endpoints struct {
+	mu sync.Mutex
+	by map[string]*listener
+}
+
+// Listen returns the listener for the tunnels to name. It replaces an earlier listener of that name.
+// Its connections have no IP address, so they never count as loopback or as plain_from. Their
+// deadlines are those of a distant client; see [dial.ServerConn].
+func (e *Endpoints) Listen(name string) net.Listener {
+	l := &listener{conns: make(chan net.Conn), closed: make(chan struct{})}
+	l.close = sync.OnceFunc(func() {
+		close(l.closed)
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.by[name] == l {
+			delete(e.by, name)
+		}
+	})
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.by == nil {
+		e.by = map[string]*listener{}
+	}
+	e.by[name] = l
+	return l
+}
+
+// connect returns an unbuffered connection to the listener of name, or errNoEndpoint.
+func (e *Endpoints) connect(name string) (net.Conn, error) {
+	e.mu.Lock()
+	l := e.by[name]
+	e.mu.Unlock()
+	if l == nil {
+		return nil, errNoEndpoint
+	}
+	caller, accepted := net.Pipe()
+	select {
+	case l.conns <- dial.Accepted(acceptedPipe{accepted}):
+		return caller, nil
+	case <-l.closed:
+		return nil, errNoEndpoint
+	}
+}
+
+// Dial connects to a listener of this node, so that a site can send to itself without its link. Two
+// goroutines buffer the connection, because both ends of TLS may write at once. They end when either
+// end closes.
+func (e *Endpoints) Dial(name, address string) (net.Conn, error) {
+	target, err := e.connect(name)
+	if err != nil {
+		return nil, dialError(err)
+	}
+	caller, middle := net.Pipe()
+	go serve(middle, target)
+	return newStream(caller, dial.Relay{Address: address}).timing, nil
+}
+
+type listener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	close  func()
+}
+
+// Accept implements net.Listener.
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener.
+func (l *listener) Close() error {
+	l.close()
+	return nil
+}
+
+// Addr implements net.Listener.
+func (l *listener) Addr() net.Addr { return tunnelAddr{} }
+
+// acceptedPipe is the listener's end of a tunnel.
+type acceptedPipe struct{ net.Conn }
+
+func (acceptedPipe) LocalAddr() net.Addr  { return tunnelAddr{} }
+func (acceptedPipe) RemoteAddr() net.Addr { return tunnelAddr{} }
+
+type tunnelAddr struct{}
+
+func (tunnelAddr) Network() string { return "tunnel" }
+func (tunnelAddr) String() string  { return "tunnel" }

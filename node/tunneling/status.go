@@ -1,0 +1,98 @@
+package tunneling
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Statuses returns the state of a site's tunnel to each server, or nil on other nodes.
+func (t *Tunnels) Statuses() (all []httpapi.TunnelStatus) {
+	if t.site == nil {
+		return nil
+	}
+	for _, s := range t.site.States() {
+		status := httpapi.TunnelStatus{Server: s.Server, Connected: s.Err == nil}
+		if s.Err != nil {
+			status.Error = s.Cause()
+		}
+		all = append(all, status)
+	}
+	return all
+}
+
+// Condition reports a site that has no open tunnel. The site is stuck if no retry can open one.
+func (t *Tunnels) Condition() spool.Condition {
+	if t.site == nil {
+		return spool.Condition{}
+	}
+	var causes []string
+	remedy, lasting := "", true
+	for _, s := range t.site.States() {
+		if s.Err == nil {
+			return spool.Condition{}
+		}
+		causes = append(causes, fmt.Sprintf("%s: %s", s.Server, s.Cause()))
+		remedy = remedyFor(s.Err)
+		lasting = lasting && remedy != ""
+	}
+	reason := fmt.Sprintf("no tunnel is open (%s)", strings.Join(causes, "; "))
+	if lasting {
+		return spool.Stuck(reason, remedy)
+	}
+	return spool.Waiting(reason, "if this persists, check the link to the servers; the tunnels reconnect by themselves")
+}
+
+// remedyFor returns what an operator must do about a tunnel's error, or "" if a retry may succeed.
+func remedyFor(err error) string {
+	switch {
+	case errors.Is(err, tunnel.ErrOldServer):
+		return "upgrade the members; the tunnels then open by themselves"
+	case errors.Is(err, proxy.ErrDenied):
+		return network.RemedyProxy
+	case errors.Is(err, httpapi.ErrNoToken):
+		return network.RemedyToken
+	}
+	return ""
+}
+
+// RegistrationErr returns why a site may not register its collectors yet, or nil. An older server would
+// list a collector that it cannot reach, so the site waits until a server has accepted a tunnel.
+func (t *Tunnels) RegistrationErr() error {
+	if t.site == nil {
+		return nil
+	}
+	select {
+	case <-t.site.Connected():
+		return nil
+	default:
+		return errors.New("waiting for the first tunnel")
+	}
+}
+
+// InboxCondition reports a collector of this node that senders cannot reach. contacted is when a
+// sender last did, or zero.
+func (t *Tunnels) InboxCondition(id fsm.CollectorID, contacted time.Time) spool.Condition {
+	if t.site != nil {
+		return t.Condition()
+	}
+	failure, found := t.reach.failureOf(id)
+	if !found || contacted.After(failure.since.Add(-contactGrace)) { // senders on its own LAN may be enough
+		return spool.Condition{}
+	}
+	remedy := "set `network.tunnel: true` on this node and restart it; or open that port, and set `advertise` to an address that senders can reach"
+	if t.cfg.Access.Guard() == nil {
+		remedy += ". A tunnel needs a network key and a token"
+	}
+	c := spool.Stuck(fmt.Sprintf("server %s cannot connect to collector %s at %s, and no sender has reached it", failure.server, id, failure.address), remedy)
+	c.Since = failure.since
+	return c
+}
