@@ -70,6 +70,7 @@ var (
 	metricLoaded   = gauge("config_last_reload_success_timestamp_seconds", "Time at which the node last applied a configuration, at startup or by a reload.")
 	metricRestart  = gauge("config_needs_restart", "1 if a changed setting needs a restart. `bucket-relay status` lists these settings.")
 	metricMissed   = counter("history_missed_events_total", "File events that the node could not record in its history. `trace` does not show them.")
+	metricWebhooks = gauge("failing_webhooks", "Webhooks whose last notification failed. `bucket-relay status` shows the causes.")
 	metricPaused   = gauge("paused", "Always 1. There is one series for each paused outbox, queue or collector.", "kind", "name")
 	metricFree     = gauge("disk_free_bytes", "Free space on the disk of the data directory (kind node), an outbox or an inbox.", "kind", "name")
 	metricSize     = gauge("disk_size_bytes", "Size of the disk of the data directory, an outbox or an inbox.", "kind", "name")
@@ -185,6 +186,7 @@ func (s scrape) status(st Status) {
 	s.emit(metricLoaded, unix(st.Loaded))
 	s.emit(metricRestart, boolValue(len(st.NeedsRestart) > 0))
 	s.emit(metricMissed, float64(st.MissedEvents))
+	s.emit(metricWebhooks, float64(st.FailingWebhooks))
 	for _, p := range st.Pauses {
 		s.emit(metricPaused, 1, p.Kind, p.Name)
 	}

@@ -1519,6 +1519,7 @@ components:
         pauses: { type: array, items: { $ref: '#/components/schemas/Pause' } }
         missed_events: { type: integer, format: int64, description: 'Counts the file events since the node started that are missing from its history.' }
         disk: { $ref: '#/components/schemas/Disk' }
+        failing_webhooks: { type: integer, description: 'Counts the webhooks whose last notification failed. Warnings has the causes.' }
         status: { $ref: '#/components/schemas/Condition' }
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
@@ -1624,6 +1625,7 @@ components:
       properties:
         scopes: { type: array, items: { type: string }, description: 'read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster' }
         valid: { type: string, example: '720h', description: 'the token''s lifetime' }
+        site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
     Trace:
       description: 'The response to GET /v1/trace.'
       type: object

@@ -43,6 +43,9 @@ type Status struct {
 	MissedEvents uint64 `json:"missed_events,omitempty"`
 	Disk         *Disk  `json:"disk,omitempty"` // of the data directory
 
+	// FailingWebhooks counts the webhooks whose last notification failed. Warnings has the causes.
+	FailingWebhooks int `json:"failing_webhooks,omitempty"`
+
 	Standing
 }
 

@@ -33,6 +33,9 @@ type Tokens interface {
 type TokenRequest struct {
 	Scopes []string `json:"scopes"`               // read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster
 	Valid  string   `json:"valid" example:"720h"` // the token's lifetime
+	// Site is the name under which a client node with this token appears. It is optional, and excludes
+	// the scope admin.
+	Site string `json:"site,omitempty"`
 }
 
 // Token is the record of a token.

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/overview"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/report"
@@ -53,6 +54,7 @@ type Node struct {
 	dead     *deadletter.Letters
 	reporter *report.Reporter
 	activity *activity.Recorder
+	notifier *notify.Notifier
 	overview *overview.Overview
 	admin    *access.Server
 
@@ -120,6 +122,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 func (n *Node) startLoops() {
 	n.loops.Go(func() { n.reporter.LogLoop(n.life) })
 	n.loops.Go(func() { n.activity.Loop(n.life) })
+	n.loops.Go(func() { n.notifier.Loop(n.life) })
 	n.loops.Go(n.outboxes.PauseLoop)
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })

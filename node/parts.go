@@ -85,9 +85,10 @@ func (n *Node) openParts() (err error) {
 func (n *Node) connectReporting() {
 	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
+	n.notifier = n.newNotifier()
 	n.reporter = report.New(report.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
-		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Tunnels: n.tunnels, History: n.history, Logger: n.log,
+		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels, History: n.history, Logger: n.log,
 	})
 	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools})
 	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })

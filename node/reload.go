@@ -88,6 +88,7 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 		l.Set(next.Log.Level)
 	}
 	n.access.Reload(accessSettings(next))
+	n.notifier.Configure(next.Notify)
 	roles := n.reloadRoles(was, next)
 	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...), Failed: slices.Concat(roles.Failed, roles.Retried)}
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart

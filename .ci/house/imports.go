@@ -23,6 +23,7 @@ var allowedImports = map[string][]string{
 
 	"cmd/bucket-relay/console":  {},
 	"cmd/bucket-relay/bench":    {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/setup":    {"node/config", "node/datadir", "node/keyring", "fsm"},
 	"cmd/bucket-relay/importer": {"node/config", "node/routing", "=spool", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
@@ -51,6 +52,7 @@ var allowedImports = map[string][]string{
 	"node/activity":          {"httpapi"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
+	"node/notify":            {"node/config", "node/datadir", "node/health", "httpapi", "=spool"},
 	"node/overview":          {"node/network", "node/trace", "httpapi"},
 	"node/sending": {
 		"node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/link",

@@ -1,6 +1,7 @@
 // Command bucket-relay moves files between services without losing any. One binary provides:
 //
 //   - the node (start)
+//   - the setup of a new member or site (init, invite, join; see package setup)
 //   - tools that explain a configuration before it is used (check, route)
 //   - a converter for configurations of bucket-relay for Node.js (import; see package importer)
 //   - a benchmark of the local machine (bench; see package bench)
@@ -23,6 +24,8 @@
 //	1  failure, with the reason on standard error; status and health also
 //	   return 1 when the node is not ready or the network is unhealthy
 //	2  usage error: unknown flags, wrong arguments or an invalid configuration
+//
+// status --check has the exit codes of a Nagios plugin instead.
 //
 // Results go to standard output and everything else to standard error. Client commands accept
 // --addr (BUCKET_RELAY_ADDR) and --json.

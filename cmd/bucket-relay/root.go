@@ -41,6 +41,9 @@ func run(ctx context.Context, args []string, std streams) int {
 	if err == nil {
 		return 0
 	}
+	if isCheck(cmd, args) {
+		return reportCheck(std.out, err)
+	}
 	return report(std.err, cmd, err)
 }
 
@@ -71,11 +74,11 @@ Most other commands query a running node, by default the one on this machine.`,
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{groupNode, "Configure and run a node:", []*cobra.Command{newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench()}},
+		{groupNode, "Configure and run a node:", []*cobra.Command{newInit(), newJoin(), newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench(), newNotify()}},
 		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach()}},
 		{groupNetwork, "Manage the network:", []*cobra.Command{
 			newStatus(), newMembers(), newHealth(), newClusters(), newCollectors(),
-			newCluster(), newDrain(), newLeader(), newLeave(), newRemove(), newSnapshot(), newRecover(), newKey(), newToken(),
+			newCluster(), newDrain(), newLeader(), newLeave(), newRemove(), newSnapshot(), newRecover(), newKey(), newToken(), newInvite(),
 		}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,7 +15,7 @@ import (
 )
 
 func newStatus() *cobra.Command {
-	return nodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show a node's identity, readiness and status",
 		Long: `Show a node's identity, its role in the network, and whether it is ready. If the
@@ -25,10 +26,33 @@ connection to the network:
 
   ok        There is no problem.
   waiting   There is a problem that should clear up without an operator.
-  stuck     An operator must act. The line "remedy" says how.`,
+  stuck     An operator must act. The line "remedy" says how.
+
+With --check, the command is a Nagios plugin. It prints one line with
+performance data, then any remedy, and has these exit codes:
+
+  0  OK        Nothing is stuck, and no file is late.
+  1  WARNING   A file has waited for longer than --warn-after. Pauses and
+               send windows do not count.
+  2  CRITICAL  Something is stuck, or the node does not respond.
+  3  UNKNOWN   The check itself failed, for example for lack of a token.`,
 		Example: `  bucket-relay status
-  bucket-relay status --addr http://10.0.0.5:10088 --json`,
-	}, func(ctx context.Context, c *call) error {
+  bucket-relay status --addr http://10.0.0.5:10088 --json
+  bucket-relay status --check --warn-after 1h`,
+	}
+	check := cmd.Flags().Bool("check", false, "print and exit like a Nagios plugin")
+	warnAfter := cmd.Flags().String("warn-after", "15m", "with --check, the age at which a waiting file causes a warning")
+	noCompletion(cmd, "warn-after")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		age, err := parseLifetime(*warnAfter)
+		switch {
+		case err != nil || age < time.Second:
+			return usageError{fmt.Errorf("--warn-after %q: want a duration of at least 1s, such as 15m or 2d", *warnAfter)}
+		case *check:
+			return runCheck(ctx, c, age)
+		case cmd.Flags().Changed("warn-after"):
+			return usageError{errors.New("--warn-after needs --check")}
+		}
 		status, err := c.node.Status(ctx)
 		return failUnless(status.Ready, show(c, status, err, printStatus))
 	})

@@ -70,21 +70,16 @@ created, no member can be downgraded to a version without that support.`,
 	read := flags.Bool("read", false, "allow reading the status of all nodes")
 	admin := flags.Bool("admin", false, "allow all operations")
 	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
+	site := flags.String("site", "", "`name` under which a client node with this token appears, whatever its configuration says")
 	completeFlag(cmd, "send", completeFromNode(clusterNames))
 	completeFlag(cmd, "collect", completeFromNode(clusterNames))
-	noCompletion(cmd, "expires")
+	noCompletion(cmd, "expires", "site")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		valid, err := parseLifetime(*expires)
 		if err != nil {
 			return usageError{fmt.Errorf("--expires %w", err)}
 		}
-		req := httpapi.TokenRequest{Valid: valid.String()}
-		for _, cluster := range *send {
-			req.Scopes = append(req.Scopes, scopeSend+cluster)
-		}
-		for _, cluster := range *collect {
-			req.Scopes = append(req.Scopes, scopeCollect+cluster)
-		}
+		req := httpapi.TokenRequest{Scopes: clusterScopes(*send, *collect), Valid: valid.String(), Site: *site}
 		if *read {
 			req.Scopes = append(req.Scopes, scopeRead)
 		}

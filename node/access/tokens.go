@@ -89,8 +89,11 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
 		return out, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
 	}
+	if err := checkSite(req); err != nil {
+		return out, err
+	}
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
-	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid)}
+	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid), Holder: req.Site}
 	text := ring.Sign(&token, t.commonKey(ring))
 	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller}
 	if !t.static {
@@ -125,6 +128,19 @@ func checkScope(scope string) error {
 		}
 	}
 	return fmt.Errorf("%w: scope %.100q: want read, admin, send:CLUSTER or collect:CLUSTER", httpapi.ErrInvalid, scope)
+}
+
+// checkSite validates the name of a site's token. Such a token cannot be an admin's, because its
+// changes would be recorded under that name instead of the token's id.
+func checkSite(req httpapi.TokenRequest) error {
+	switch {
+	case req.Site == "":
+	case fsm.CheckIdent(req.Site) != nil:
+		return fmt.Errorf("%w: site %.100q: want 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit", httpapi.ErrInvalid, req.Site)
+	case slices.Contains(req.Scopes, keyring.ScopeAdmin):
+		return fmt.Errorf("%w: a site's token cannot have the scope admin", httpapi.ErrInvalid)
+	}
+	return nil
 }
 
 // requireRecords returns an error in a static network, which keeps no token records. A member keeps them

@@ -58,6 +58,8 @@ type Config struct {
 	// creates each of them, without collectors, if the network lacks it. Existing clusters are not
 	// changed.
 	Clusters []fsm.Cluster
+	// Notify lists the webhooks that are told about problems, in the order of the file.
+	Notify []Webhook
 	// Tests state where files with given names should be routed. RunTests checks them.
 	Tests []RouteTest
 	// Table is the content of the static file, with Index 1. Without a static file it is empty, and
@@ -149,6 +151,7 @@ func (f fileReader) read(doc ast.Node) {
 		field{"uploaders", f.uploaders},
 		field{"collectors", f.collectors},
 		field{"clusters", f.clusters},
+		field{"notify", f.notify},
 		field{"tests", f.tests},
 	)
 }

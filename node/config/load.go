@@ -144,6 +144,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 	r.problems = append(r.problems, c.loadKeys()...)
 	r.problems = append(r.problems, c.loadToken()...)
 	r.problems = append(r.problems, c.loadCertificate()...)
+	r.problems = append(r.problems, c.loadWebhooks()...)
 	r.problems = append(r.problems, c.loadTable()...)
 	r.problems = append(r.problems, c.check()...)
 	if len(r.problems) > 0 {

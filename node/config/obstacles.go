@@ -64,6 +64,9 @@ func (c Config) checkFiles(ps *Problems, subject string) {
 // configFiles returns the files that the node reads at the start.
 func (c Config) configFiles() []string {
 	files := []string{c.File, c.Network.Static, c.Security.KeyFile, c.Security.TokenFile, c.Security.HTTPS.CertFile, c.Security.HTTPS.KeyFile}
+	for _, w := range c.Notify {
+		files = append(files, w.URLFile)
+	}
 	return slices.DeleteFunc(files, func(path string) bool { return path == "" })
 }
 

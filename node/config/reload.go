@@ -66,7 +66,7 @@ func (c Config) values() []namedValue {
 		{"log_format", c.Log.Format}, {"log_level", c.Log.Level}, {"history_size", c.Log.HistoryBytes},
 		{"clusters", c.Clusters}, {"network", c.Network},
 		{"network.key_file", fmt.Sprint(c.Security.Keys)}, {"network.token_file", string(c.Security.Token)},
-		{"the static file", c.Table.Clusters}, {"tests", c.Tests},
+		{"the static file", c.Table.Clusters}, {"notify", c.Notify}, {"tests", c.Tests},
 	}
 }
 

@@ -48,7 +48,12 @@ type Tunnels interface {
 	InboxCondition(id fsm.CollectorID, contacted time.Time) spool.Condition
 }
 
-// Config configures a Reporter. All fields but History are required.
+// Webhooks are the receivers of the node's notifications. See notify.Notifier.
+type Webhooks interface {
+	Issues() []health.Issue
+}
+
+// Config configures a Reporter. All fields but History and Webhooks are required.
 type Config struct {
 	Name, NodeID string
 	DataDir      string
@@ -60,6 +65,7 @@ type Config struct {
 	Outboxes     Outboxes
 	Inboxes      Inboxes
 	Tunnels      Tunnels
+	Webhooks     Webhooks
 	History      *history.Log
 	Logger       *slog.Logger
 }
@@ -89,6 +95,15 @@ func (r *Reporter) LogLoop(ctx context.Context) {
 func (r *Reporter) Status() httpapi.Status {
 	st, _ := r.status()
 	return st
+}
+
+// Issues returns the status together with all issues of the node and its spools.
+func (r *Reporter) Issues() (httpapi.Status, []health.Issue) {
+	st, issues := r.status()
+	for i, issue := range issues {
+		issues[i] = r.log.WithSince(issue)
+	}
+	return st, issues
 }
 
 // Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
@@ -192,9 +207,24 @@ func (r *Reporter) status() (httpapi.Status, []health.Issue) {
 		}
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
+	issues = append(issues, r.webhookIssues(&st)...)
 	st.Ready = st.Reason == ""
 	st.SetCondition(r.worst(issues).ForNode())
 	return st, issues
+}
+
+// webhookIssues returns the issues of failing webhooks. It also adds them to the status as warnings,
+// because the problem that a webhook cannot report hides them from the node's condition.
+func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
+	if r.cfg.Webhooks == nil {
+		return nil
+	}
+	issues := r.cfg.Webhooks.Issues()
+	st.FailingWebhooks = len(issues)
+	for _, issue := range issues {
+		st.Warnings = append(st.Warnings, issue.Reason+"; "+issue.Remedy)
+	}
+	return issues
 }
 
 // basicStatus returns the fields of the status that depend neither on the network nor on a spool.

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+func newInit() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init [NAME]",
+		Short: "Configure this machine as the first member of a new network",
+		Long: `Create a network key and configure this machine as the first member of a new
+network. The node's name defaults to the host name. Run the command on only one
+machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
+
+The node listens on every interface. Other machines reach it by its host name,
+unless you give --advertise.
+
+Nothing is changed if the machine already has a configuration or a network key.
+A configuration that has only comments, as the package installs it, is kept
+below the new settings.`,
+		Example: `  sudo bucket-relay init
+  sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	send, collect := clusterFlags(cmd)
+	machine := machineFlags(cmd)
+	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
+		inv := setup.Invitation{Send: namedClusters(*send), Collect: namedClusters(*collect), Keys: keyring.NewKey(time.Now()).Secret()}
+		if len(c.args) > 0 {
+			inv.Name = c.args[0]
+		} else if inv.Name, err = os.Hostname(); err != nil {
+			return usageError{fmt.Errorf("give the node a name, because the host name is unknown: %w", err)}
+		}
+		if err := inv.CheckNames(); err != nil {
+			return usageError{err}
+		}
+		plan, err := machine.plan(inv, false)
+		if err != nil {
+			return err
+		}
+		if err := checkMachine(plan); err != nil {
+			return err
+		}
+		return applyPlan(ctx, c, plan)
+	})
+}

@@ -1,0 +1,240 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// siteServers is how many members a site connects to by default. Two tolerate the failure of either,
+// and each further tunnel costs idle traffic.
+const siteServers = 2
+
+func newInvite() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --member",
+		Short: "Create an invitation for a new site or member",
+		Long: `Create an invitation and print it on standard output, as one line. On the new
+machine, 'bucket-relay join' turns it into a working configuration.
+
+By default, the invitation is for a site: a client node that needs no open port.
+It contains a new token that is tied to NAME and permits only the given
+clusters. The site gets an outbox for each --send and an inbox for each
+--collect. The cluster '*' permits all clusters and creates no directory.
+
+A site connects to two of the members, at their advertised addresses. If it must
+use other addresses, such as public DNS names, give them with --server.
+
+With --member, the invitation contains the network key. Run the command on a
+member's machine, as a user who can read the key file.
+
+Keep an invitation as secret as a password. To cancel a site's invitation,
+revoke its token.`,
+		Example: `  (umask 077; bucket-relay invite truck-17 --send tracking --collect truck-17 > truck-17.invite)
+  bucket-relay invite shop-4 --send sales --server hub1.example.com --server hub2.example.com
+  bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	send, collect := clusterFlags(cmd)
+	flags := cmd.Flags()
+	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL")
+	expires := flags.String("expires", "365d", "lifetime of a site's token, such as 730d or 12h")
+	member := flags.Bool("member", false, "invite a member instead of a site")
+	path := configPathFlag(cmd, "with --member, the configuration that names the key file")
+	noCompletion(cmd, "server", "expires")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		inv := setup.Invitation{Name: c.args[0], Send: namedClusters(*send), Collect: namedClusters(*collect)}
+		valid, err := parseLifetime(*expires)
+		switch {
+		case err != nil:
+			return usageError{fmt.Errorf("--expires %w", err)}
+		case *member && flags.Changed("expires"):
+			return usageError{errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key")}
+		case !*member && len(*send)+len(*collect) == 0:
+			return usageError{errors.New("give --send CLUSTER or --collect CLUSTER for a site, or --member for a member")}
+		}
+		if inv.Servers, err = serverURLs(*servers); cmp.Or(err, inv.CheckNames()) != nil {
+			return usageError{cmp.Or(err, inv.CheckNames())}
+		}
+		members, err := describeNetwork(ctx, c, &inv)
+		if err != nil {
+			return err
+		}
+		if *member {
+			return inviteMember(c, inv, members, *path)
+		}
+		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{Scopes: clusterScopes(*send, *collect), Valid: valid.String(), Site: inv.Name})
+	})
+}
+
+// invited is the JSON output of invite.
+type invited struct {
+	Invitation string    `json:"invitation"`
+	Name       string    `json:"name"`
+	Servers    []string  `json:"servers"`
+	TokenID    string    `json:"token_id,omitempty"`
+	Expires    time.Time `json:"expires,omitzero"`
+}
+
+func printInvited(w io.Writer, i invited) { fmt.Fprintln(w, i.Invitation) }
+
+// describeNetwork sets the invitation's network id, and returns the members that are alive.
+func describeNetwork(ctx context.Context, c *call, inv *setup.Invitation) ([]httpapi.Member, error) {
+	status, err := c.node.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if status.Role == httpapi.RoleClient || status.Role == httpapi.RoleStatic {
+		return nil, fmt.Errorf("node %s is a %s node; run the command on a member", status.Name, status.Role)
+	}
+	all, err := c.node.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inv.NetworkID = status.NetworkID
+	alive := slices.DeleteFunc(all.Members, func(m httpapi.Member) bool { return m.State != "alive" || m.Raft == "" })
+	switch {
+	case len(alive) == 0 || inv.NetworkID == "":
+		return nil, fmt.Errorf("node %s has no network yet (%s); try again when 'bucket-relay status' reports that it is ready", status.Name, status.Reason)
+	case slices.ContainsFunc(alive, func(m httpapi.Member) bool { return m.Name == inv.Name }):
+		return nil, fmt.Errorf("a running member is already named %s; choose another name, or stop that member to replace it", inv.Name)
+	}
+	table, _ := c.node.Clusters(ctx, 0, 0) // on failure, the notes are omitted
+	for _, cluster := range inv.Send {
+		if _, known := table.Clusters[cluster]; !known && table.Index > 0 && !slices.Contains(inv.Collect, cluster) {
+			fmt.Fprintf(c.stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+		}
+	}
+	return alive, nil
+}
+
+func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []httpapi.Member, req httpapi.TokenRequest) error {
+	if len(inv.Servers) == 0 {
+		inv.Servers = chooseServers(members, inv.Name, siteServers)
+		warnAboutLoopback(c, members)
+	}
+	token, err := c.node.NewToken(ctx, req)
+	if err != nil {
+		return err
+	}
+	inv.Token = token.Text
+	fmt.Fprintf(c.stderr, "invitation for the site %s: %s, through %s, until %s\n", inv.Name, strings.Join(token.Scopes, " "),
+		strings.Join(inv.Servers, " and "), token.Expires.Local().Format(expiryLayout))
+	fmt.Fprintf(c.stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
+	return show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires}, nil, printInvited)
+}
+
+func inviteMember(c *call, inv setup.Invitation, members []httpapi.Member, configFile string) error {
+	cfg, err := config.Load(configFile, os.Getenv, config.Overrides{})
+	if err != nil {
+		return err
+	}
+	if cfg.Security.Keys == nil {
+		return fmt.Errorf("%s names no network key, which an invitation requires; see 'bucket-relay key --help'", cfg.File)
+	}
+	keys, err := os.ReadFile(cfg.Security.KeyFile)
+	if err != nil {
+		return err
+	}
+	inv.Keys = string(keys)
+	if len(inv.Servers) == 0 {
+		inv.Servers = chooseServers(members, inv.Name, maxExampleServers)
+		warnAboutLoopback(c, members)
+	}
+	for _, m := range members[:min(len(members), maxSeeds)] {
+		inv.Seeds = append(inv.Seeds, seedOf(m))
+	}
+	fmt.Fprintf(c.stderr, "invitation for the member %s: it contains the network key, so keep it secret, and pass it to 'sudo bucket-relay join' on %[1]s\n", inv.Name)
+	return show(c, invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers}, nil, printInvited)
+}
+
+// maxSeeds limits the gossip addresses in an invitation. A new member needs only one to be reachable.
+const maxSeeds = 5
+
+// seedOf returns a member's gossip address. It prefers the advertised name to the current IP address.
+func seedOf(m httpapi.Member) string {
+	host, _, hostErr := net.SplitHostPort(m.Raft)
+	_, port, portErr := net.SplitHostPort(m.Address)
+	if hostErr != nil || portErr != nil {
+		return m.Address
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// chooseServers returns the URLs of up to n members. The choice depends on the new node's name, which
+// spreads a fleet over all members.
+func chooseServers(members []httpapi.Member, name string, n int) (urls []string) {
+	first := int(crc32.ChecksumIEEE([]byte(name)) % uint32(len(members)))
+	for i := range min(n, len(members)) {
+		urls = append(urls, "https://"+members[(first+i)%len(members)].HTTP)
+	}
+	return urls
+}
+
+func warnAboutLoopback(c *call, members []httpapi.Member) {
+	for _, m := range members {
+		if host, _, err := net.SplitHostPort(m.HTTP); err == nil && config.IsLoopback(host) {
+			fmt.Fprintf(c.stderr, "warning: other machines cannot reach member %s at %s; set its http and advertise, or give --server\n", m.Name, m.HTTP)
+		}
+	}
+}
+
+// serverURLs converts the values of --server to URLs.
+func serverURLs(addresses []string) (urls []string, err error) {
+	for _, address := range addresses {
+		text := address
+		if !strings.Contains(text, "://") {
+			text = "https://" + text
+		}
+		u, err := url.Parse(text)
+		if err != nil || u.Hostname() == "" || strings.TrimSuffix(text, "/") != "https://"+u.Host {
+			return nil, fmt.Errorf("--server %q: want host, host:port or https://host:port", address)
+		}
+		if u.Port() == "" && text != address {
+			u.Host = net.JoinHostPort(u.Hostname(), httpapi.DefaultPort)
+		}
+		urls = append(urls, "https://"+u.Host)
+	}
+	return urls, nil
+}
+
+// clusterFlags adds --send and --collect for a new node.
+func clusterFlags(cmd *cobra.Command) (send, collect *[]string) {
+	send = cmd.Flags().StringArray("send", nil, "give the node an outbox for this `cluster`; can be repeated")
+	collect = cmd.Flags().StringArray("collect", nil, "give the node an inbox for this `cluster`; can be repeated")
+	completeFlag(cmd, "send", completeFromNode(clusterNames))
+	completeFlag(cmd, "collect", completeFromNode(clusterNames))
+	return send, collect
+}
+
+// namedClusters returns the clusters in order, without duplicates and without the wildcard.
+func namedClusters(clusters []string) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(clusters))), func(name string) bool { return name == "*" })
+}
+
+// clusterScopes returns the scopes of a token that may send to and collect for the given clusters.
+func clusterScopes(send, collect []string) (scopes []string) {
+	for _, cluster := range send {
+		scopes = append(scopes, scopeSend+cluster)
+	}
+	for _, cluster := range collect {
+		scopes = append(scopes, scopeCollect+cluster)
+	}
+	return scopes
+}

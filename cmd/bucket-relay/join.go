@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+)
+
+func newJoin() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join [FILE]",
+		Short: "Configure this machine from an invitation",
+		Long: `Configure this machine as a site or member of a network. The command reads an
+invitation from 'bucket-relay invite' from FILE, or else from standard input.
+
+It first verifies that the servers belong to the network and accept the
+invitation. It then writes the configuration and the token or network key,
+creates the outboxes and inboxes, and prints the command that starts the node.
+
+Nothing is changed if no server can be verified, or if a file exists with other
+content. A configuration that has only comments, as the package installs it, is
+kept below the new settings. Running the command twice does no harm.
+
+A site uses a tunnel, so it needs no open port and connects only to the HTTP
+ports of its servers. To give a site a new token, create a new invitation with
+the same name and use --renew.`,
+		Example: `  sudo bucket-relay join truck-17.invite
+  sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
+  ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join
+  bucket-relay join --config ~/relay/relay.yaml --dir ~/relay laptop.invite`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	machine := machineFlags(cmd)
+	flags := cmd.Flags()
+	proxy := flags.String("proxy", "", "reach the servers through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
+	noTunnel := flags.Bool("no-tunnel", false, "connect to collectors directly, and receive files on open ports")
+	offline := flags.Bool("offline", false, "do not verify the servers, for a device that is not connected yet")
+	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
+	noCompletion(cmd, "proxy")
+	return localCommand(cmd, func(ctx context.Context, c *call) error {
+		inv, err := readInvitation(ctx, c)
+		if err != nil {
+			return err
+		}
+		if err := checkJoinFlags(cmd, inv, *renew); err != nil {
+			return usageError{err}
+		}
+		plan, err := machine.plan(inv, !inv.IsMember() && !*noTunnel)
+		if err != nil {
+			return err
+		}
+		plan.Proxy = *proxy
+		if *renew {
+			plan.Existing = setup.Renew
+		}
+		if err := checkMachine(plan); err != nil {
+			return err
+		}
+		if !*offline {
+			if err := verifyServers(ctx, c, plan); err != nil {
+				return err
+			}
+		}
+		return applyPlan(ctx, c, plan)
+	})
+}
+
+// checkJoinFlags rejects flags that would have no effect.
+func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error {
+	unused, reason := []string{"raft", "gossip"}, "applies only to a member, but the invitation is for a site"
+	switch {
+	case inv.IsMember():
+		unused, reason = []string{"proxy", "no-tunnel", "renew"}, "applies only to a site, but the invitation is for a member"
+	case renew:
+		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel")
+		reason = "cannot be combined with --renew, which keeps the configuration"
+	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
+		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")
+	}
+	for _, name := range unused {
+		if cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s %s", name, reason)
+		}
+	}
+	return nil
+}
+
+// readInvitation reads the invitation from the file that the argument names, or from standard input.
+func readInvitation(ctx context.Context, c *call) (setup.Invitation, error) {
+	source, in := "standard input", c.stdin
+	if len(c.args) > 0 && c.args[0] != "-" {
+		if strings.HasPrefix(c.args[0], setup.Prefix) && strings.Contains(c.args[0], ":") {
+			return setup.Invitation{}, usageError{errors.New("pass the invitation in a file or on standard input; other users can see the arguments of a command")}
+		}
+		f, err := os.Open(c.args[0])
+		if err != nil {
+			return setup.Invitation{}, err
+		}
+		defer func() { _ = f.Close() }() // only read
+		source, in = c.args[0], f
+	} else if f, ok := in.(*os.File); ok {
+		if _, isTerminal := console.Width(f); isTerminal {
+			fmt.Fprintln(c.stderr, "Paste the invitation, and then press Enter and Ctrl-D.")
+		}
+	}
+	text, err := readAtMost(ctx, in, setup.MaxBytes)
+	if err == nil && strings.TrimSpace(text) == "" {
+		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with 'bucket-relay invite' on a member", source)
+	}
+	var inv setup.Invitation
+	if err == nil {
+		inv, err = setup.Parse(text)
+	}
+	if err != nil {
+		return inv, fmt.Errorf("%s: %w", source, err)
+	}
+	return inv, nil
+}
+
+// readAtMost reads up to limit bytes. It returns when ctx ends, because a read from a terminal cannot
+// be interrupted.
+func readAtMost(ctx context.Context, r io.Reader, limit int64) (string, error) {
+	var text []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		text, err = io.ReadAll(io.LimitReader(r, limit))
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(text), err
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+}

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// verifyServers sends an authenticated request to each server of an invitation. The credential also
+// authenticates the server, so a server of another network never sees it. One working server is enough,
+// because the node tolerates the failure of the others.
+func verifyServers(ctx context.Context, c *call, p setup.Plan) error {
+	access, err := invitedAccess(p)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.stderr, "verifying %s\n", strings.Join(p.Servers, ", "))
+	errs := make([]error, len(p.Servers))
+	var wg sync.WaitGroup
+	for i, server := range p.Servers {
+		wg.Go(func() { errs[i] = verifyServer(ctx, access, server) })
+	}
+	wg.Wait()
+	var failures []string
+	rejected := false
+	for i, err := range errs {
+		if err != nil {
+			failures = append(failures, p.Servers[i]+": "+verifyFailure(err))
+			rejected = rejected || errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden)
+		}
+	}
+	switch list := strings.Join(failures, "\n  "); {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case rejected:
+		return fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'.", list)
+	case len(failures) == len(p.Servers):
+		return fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
+	}
+	for _, failure := range failures {
+		fmt.Fprintf(c.stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
+	}
+	return nil
+}
+
+const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +
+	"names other addresses. To configure the machine without a connection, use --offline."
+
+// invitedAccess returns the credentials in an invitation, with the route through the proxy.
+func invitedAccess(p setup.Plan) (httpapi.Access, error) {
+	if p.IsMember() {
+		ring, err := keyring.ParseRing(p.Keys)
+		if err != nil {
+			return httpapi.Access{}, err
+		}
+		guard := keyring.NewGuard(keyring.NewMember(ring, keyring.Hosts{}), keyring.Rules{}, nil, slog.New(slog.DiscardHandler))
+		return httpapi.Access{Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+			return guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) })
+		}}, nil
+	}
+	identity, _, err := keyring.FromToken(p.Token)
+	if err != nil {
+		return httpapi.Access{}, err
+	}
+	access := tokenAccess(p.Token, identity, nil, nil)
+	if access.Route, err = proxy.Route(p.Proxy); err != nil {
+		return access, usageError{fmt.Errorf("--proxy: %w", err)}
+	}
+	return access, nil
+}
+
+func verifyServer(ctx context.Context, access httpapi.Access, server string) error {
+	client, err := httpapi.NewClientWith(access, server)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	_, err = client.Clusters(ctx, 0, 0) // every token may read its part of the table
+	return err
+}
+
+// verifyFailure describes an error without the remedies that apply only to other commands.
+func verifyFailure(err error) string {
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Detail != "" {
+		return p.Detail
+	}
+	switch {
+	case errors.Is(err, keyring.ErrOtherKey):
+		return "the server belongs to another network, or the network key has been replaced"
+	case errors.Is(err, keyring.ErrPlain):
+		return "the server does not use encryption, so it is not a member of this network"
+	}
+	return err.Error()
+}

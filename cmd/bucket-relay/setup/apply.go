@@ -1,0 +1,245 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// ErrExists is returned by Check and Apply if a file has other content and the policy is Refuse.
+var ErrExists = errors.New("already exists")
+
+// Result describes what Apply did.
+type Result struct {
+	Config  config.Config // as the node will load it
+	Written []string      // files that are new or have changed
+	Created []string      // new outboxes and inboxes
+	Backups []string      // copies of replaced files
+}
+
+// file is a file that a plan must write.
+type file struct {
+	path, text string
+	isSecret   bool
+	keepBackup bool
+}
+
+// Check returns the error that Apply would return because of existing files. It changes nothing.
+func (p Plan) Check() error {
+	_, err := p.files()
+	return err
+}
+
+// Apply creates the directories and files, and loads the resulting configuration. It leaves existing
+// directories, and files that already have the right content, as they are. After an error it has
+// undone all changes. A Plan with a value that the loader rejects results in [config.Problems].
+func (p Plan) Apply() (_ Result, err error) {
+	files, err := p.files()
+	if err != nil {
+		return Result{}, err
+	}
+	in := installer{owner: p.Owner}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, in.rollBack())
+		}
+	}()
+	if p.Existing != Renew {
+		if err := in.makeDirs(p); err != nil {
+			return Result{}, err
+		}
+	}
+	for _, f := range files {
+		if err := in.write(f); err != nil {
+			return Result{}, err
+		}
+	}
+	if in.result.Config, err = load(p.ConfigFile); err != nil {
+		return Result{}, err
+	}
+	for _, path := range in.obsolete {
+		_ = os.Remove(path) // a leftover is as private as the original was
+	}
+	return in.result, nil
+}
+
+// load reads a configuration without the caller's environment, which the service will not have.
+func load(path string) (config.Config, error) {
+	return config.Load(path, func(string) string { return "" }, config.Overrides{})
+}
+
+// files returns the files that must be written, the secret first.
+func (p Plan) files() (files []file, err error) {
+	if p.Existing == Renew {
+		return p.renewal()
+	}
+	secretPath, secret := p.secret()
+	var conflicts []string
+	for _, f := range []file{{path: secretPath, text: secret, isSecret: true}, {path: p.ConfigFile, text: p.configuration()}} {
+		old, err := readRegular(f.path)
+		switch {
+		case err != nil:
+			return nil, err
+		case strings.HasPrefix(old, f.text): // an earlier run wrote it, and the operator may have added to it
+			continue
+		case old != "" && hasOnlyComments(old):
+			if !f.isSecret {
+				f.text += "\n" + old
+			}
+		case old != "":
+			conflicts, f.keepBackup = append(conflicts, f.path), true
+		}
+		files = append(files, f)
+	}
+	if len(conflicts) > 0 && p.Existing == Refuse {
+		return nil, fmt.Errorf("%s %w with other content", conflicts[len(conflicts)-1], ErrExists)
+	}
+	return files, nil
+}
+
+// renewal returns the token file that the existing configuration names.
+func (p Plan) renewal() ([]file, error) {
+	cfg, err := load(p.ConfigFile)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.IsMember() || cfg.Security.TokenFile == "":
+		return nil, fmt.Errorf("only a site's token can be renewed, which needs a site's invitation and network.token_file in %s", p.ConfigFile)
+	case cfg.Name != p.Name:
+		return nil, fmt.Errorf("the invitation is for %s, but %s configures the node %s", p.Name, p.ConfigFile, cfg.Name)
+	}
+	_, token := p.secret()
+	old, err := readRegular(cfg.Security.TokenFile)
+	if err != nil || old == token {
+		return nil, err
+	}
+	return []file{{path: cfg.Security.TokenFile, text: token, isSecret: true}}, nil
+}
+
+// readRegular returns the content of a regular file, or "" if the path does not exist.
+func readRegular(path string) (string, error) {
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", nil
+	case err != nil:
+		return "", err
+	case !info.Mode().IsRegular():
+		return "", fmt.Errorf("%s exists and is not a regular file; move it away", path)
+	}
+	raw, err := os.ReadFile(path)
+	return string(raw), err
+}
+
+func hasOnlyComments(text string) bool {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			return false
+		}
+	}
+	return true
+}
+
+// installer changes the file system and records how to undo each change.
+type installer struct {
+	owner    *Owner
+	result   Result
+	undo     []func() error // in the order of the changes
+	obsolete []string       // replaced files that are removed after a success
+}
+
+func (in *installer) rollBack() error {
+	var errs []error
+	for _, undo := range slices.Backward(in.undo) {
+		errs = append(errs, undo())
+	}
+	return errors.Join(errs...)
+}
+
+// makeDirs creates the missing directories. The node's user owns those that the node writes to.
+func (in *installer) makeDirs(p Plan) error {
+	if _, err := in.makeDir(filepath.Dir(p.ConfigFile), 0o755, nil); err != nil {
+		return err
+	}
+	if p.DataDir != "" {
+		if _, err := in.makeDir(p.DataDir, 0o750, in.owner); err != nil {
+			return err
+		}
+	}
+	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		created, err := in.makeDir(s.Path, 0o755, in.owner)
+		if err != nil {
+			return err
+		}
+		if created {
+			in.result.Created = append(in.result.Created, s.Path)
+		}
+	}
+	return nil
+}
+
+// makeDir creates a directory unless it exists. Missing parents belong to the caller. The modes do
+// not depend on the umask, because the node's user must be able to reach the directory.
+func (in *installer) makeDir(path string, mode fs.FileMode, owner *Owner) (created bool, err error) {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+		return false, err
+	}
+	if _, err := in.makeDir(filepath.Dir(path), 0o755, nil); err != nil {
+		return false, err
+	}
+	if err := os.Mkdir(path, mode); err != nil {
+		return false, err
+	}
+	in.undo = append(in.undo, func() error { return os.Remove(path) })
+	return true, errors.Join(os.Chmod(path, mode), owner.give(path))
+}
+
+// write replaces a file. The configuration is not public, because it may hold a proxy's password or
+// a webhook's URL.
+func (in *installer) write(f file) error {
+	if err := in.setAside(f); err != nil {
+		return err
+	}
+	if err := datadir.WriteSecret(f.path, strings.TrimSuffix(f.text, "\n")); err != nil {
+		return err
+	}
+	in.undo = append(in.undo, func() error { return os.Remove(f.path) })
+	in.result.Written = append(in.result.Written, f.path)
+	if f.isSecret {
+		return in.owner.give(f.path)
+	}
+	return errors.Join(in.owner.share(f.path), os.Chmod(f.path, 0o640))
+}
+
+// setAside renames an existing file to the first free name of FILE.bak, FILE.bak2 and so on.
+func (in *installer) setAside(f file) error {
+	backup := f.path + ".bak"
+	for n := 2; exists(backup); n++ {
+		backup = fmt.Sprintf("%s.bak%d", f.path, n)
+	}
+	err := os.Rename(f.path, backup)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case f.keepBackup:
+		in.result.Backups = append(in.result.Backups, backup)
+	default:
+		in.obsolete = append(in.obsolete, backup)
+	}
+	in.undo = append(in.undo, func() error { return os.Rename(backup, f.path) })
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

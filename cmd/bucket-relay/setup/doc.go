@@ -1,0 +1,13 @@
+// Package setup prepares a machine to run a node. It implements the commands init, invite and join.
+//
+// An [Invitation] holds everything that a new node must know about its network. A [Plan] adds the
+// choices that belong to the machine. [Plan.Apply] creates these files and directories:
+//
+//	/etc/bucket-relay/relay.yaml    the configuration; the node's group may read it
+//	/etc/bucket-relay/token         a site's token; only the node's user may read it
+//	/etc/bucket-relay/network.key   a member's network key; only the node's user may read it
+//	/srv/relay/out/CLUSTER          one outbox for each cluster that the node sends to
+//	/srv/relay/in/CLUSTER           one inbox for each cluster that the node collects for
+//
+// The package opens no connections and starts no node.
+package setup

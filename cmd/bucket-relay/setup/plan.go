@@ -1,0 +1,172 @@
+package setup
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Plan is an invitation together with the choices that belong to this machine.
+type Plan struct {
+	Invitation
+	ConfigFile string // absolute path; the token or network key is stored beside it
+	Dir        string // absolute path of the directory that holds the outboxes and inboxes
+	DataDir    string // absolute path, or empty for the default
+	Owner      *Owner // the node's user; nil is the caller
+
+	// HTTP, Raft and Gossip are listen addresses. An empty one means the default port: on every
+	// interface for a member, and on loopback for a site.
+	HTTP, Raft, Gossip string
+	// Advertise is the address at which other nodes reach this one. A site with a tunnel has none.
+	Advertise string
+	Tunnel    bool   // only for a site
+	Proxy     string // only for a site; a URL or "env"
+
+	Existing Policy
+}
+
+// Policy says what Apply does with a file that exists and has other content.
+type Policy int
+
+// The policies.
+const (
+	// Refuse makes Apply fail with ErrExists.
+	Refuse Policy = iota
+	// Replace replaces the file and keeps a backup.
+	Replace
+	// Renew replaces the token of a site, and keeps the configuration.
+	Renew
+)
+
+// Spool is an outbox or inbox of the new node.
+type Spool struct {
+	Cluster string `json:"cluster"`
+	Path    string `json:"path"`
+}
+
+// Outboxes returns one outbox for each cluster that the node sends to.
+func (p Plan) Outboxes() []Spool { return p.spools("out", p.Send) }
+
+// Inboxes returns one inbox for each cluster that the node collects for.
+func (p Plan) Inboxes() []Spool { return p.spools("in", p.Collect) }
+
+func (p Plan) spools(kind string, clusters []string) []Spool {
+	all := []Spool{}
+	for _, cluster := range clusters {
+		all = append(all, Spool{cluster, filepath.Join(p.Dir, kind, cluster)})
+	}
+	return all
+}
+
+// secret returns the path and the content of the file with the token or the network key.
+func (p Plan) secret() (path, text string) {
+	if p.IsMember() {
+		return filepath.Join(filepath.Dir(p.ConfigFile), "network.key"), strings.TrimSpace(p.Keys) + "\n"
+	}
+	return filepath.Join(filepath.Dir(p.ConfigFile), "token"), p.Token + "\n"
+}
+
+// configuration returns the text of the configuration file.
+func (p Plan) configuration() string {
+	var y document
+	y.line("# All settings: /usr/share/doc/bucket-relay/manual/configuration.md")
+	y.setting("name", p.Name)
+	y.setting("data_dir", p.DataDir)
+	y.setting("advertise", p.Advertise)
+	if p.IsMember() {
+		p.writeMember(&y)
+	} else {
+		p.writeSite(&y)
+	}
+	for i, s := range p.Outboxes() {
+		if i == 0 {
+			y.line("uploaders:")
+		}
+		y.setting("  - spool", s.Path)
+		y.line("    nexthop: [ { match: '', cluster: " + scalar(s.Cluster) + " } ]")
+	}
+	for i, s := range p.Inboxes() {
+		if i == 0 {
+			y.line("collectors:")
+		}
+		y.setting("  - cluster", s.Cluster)
+		y.setting("    spool", s.Path)
+		y.setting("    address", p.collectorAddress())
+	}
+	return y.String()
+}
+
+func (p Plan) writeMember(y *document) {
+	keyFile, _ := p.secret()
+	y.setting("http", cmp.Or(p.HTTP, ":10088"))
+	y.setting("raft", cmp.Or(p.Raft, ":10089"))
+	y.setting("gossip", cmp.Or(p.Gossip, ":10090"))
+	y.line("network:")
+	y.list("  join", p.Seeds)
+	y.setting("  key_file", keyFile)
+}
+
+func (p Plan) writeSite(y *document) {
+	tokenFile, _ := p.secret()
+	y.setting("http", p.HTTP)
+	y.line("network:")
+	y.list("  servers", p.Servers)
+	y.setting("  token_file", tokenFile)
+	if p.Tunnel {
+		y.line("  tunnel: true")
+	}
+	y.setting("  proxy", p.Proxy)
+}
+
+// collectorAddress returns the listen address of the collectors, or "" behind a tunnel. A member's
+// collectors listen on the same interface as its admin API.
+func (p Plan) collectorAddress() string {
+	if p.Tunnel {
+		return ""
+	}
+	if host, _, err := net.SplitHostPort(p.HTTP); err == nil && host != "" && p.IsMember() {
+		return host
+	}
+	if ip := net.ParseIP(p.Advertise); ip.IsLoopback() {
+		return p.Advertise
+	}
+	return "0.0.0.0"
+}
+
+// document builds YAML text. Its methods omit a setting without a value.
+type document struct{ strings.Builder }
+
+func (d *document) line(text string) { fmt.Fprintln(d, text) }
+
+func (d *document) setting(name, value string) {
+	if value != "" {
+		d.line(name + ": " + scalar(value))
+	}
+}
+
+func (d *document) list(name string, values []string) {
+	quoted := make([]string, len(values))
+	for i, v := range values {
+		quoted[i] = scalar(v)
+	}
+	if len(values) > 0 {
+		d.line(name + ": [" + strings.Join(quoted, ", ") + "]")
+	}
+}
+
+var (
+	plainScalar = regexp.MustCompile(`^[A-Za-z/][\w./-]*$`)
+	keyword     = regexp.MustCompile(`(?i)^(true|false|null|yes|no|on|off|y|n)$`)
+)
+
+// scalar formats a string for YAML. It quotes every value that a parser could read as anything else.
+func scalar(s string) string {
+	if plainScalar.MatchString(s) && !keyword.MatchString(s) {
+		return s
+	}
+	return strconv.Quote(s)
+}

@@ -1,0 +1,126 @@
+package config
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/goccy/go-yaml/ast"
+)
+
+// Webhook configures one receiver of notifications. A reload may change it.
+type Webhook struct {
+	// URL is an http or https URL, from the configuration or from URLFile.
+	URL Secret
+	// URLFile is the absolute path of a file that contains the URL, or empty.
+	URLFile string
+	// TextOnly omits all fields but the text from a message.
+	TextOnly bool
+	// SilentAfter is how long a silent site must have been without contact to be reported. With the
+	// default, 0, it is reported as soon as it is silent.
+	SilentAfter time.Duration
+}
+
+// maxWebhooks limits the webhooks of a node. Each polls the node's status.
+const maxWebhooks = 20
+
+// WebhookName returns the name of the webhook at a position, for messages. The URL must never appear
+// in a message.
+func WebhookName(position int) string { return fmt.Sprintf("notify[%d]", position) }
+
+// quotedURL matches a result of quote that may be a URL or a part of one.
+var quotedURL = regexp.MustCompile(`"(?:[^"\\]|\\.)*[/.@](?:[^"\\]|\\.)*"`)
+
+func (f fileReader) notify(n ast.Node, path string) {
+	first := len(f.problems)
+	f.list(n, path, func(n ast.Node, path string) {
+		var w Webhook
+		isMapping := f.mapping(n, path,
+			field{"url", f.text((*string)(&w.URL))},
+			field{"url_file", f.path(&w.URLFile)},
+			field{"text_only", f.boolean(&w.TextOnly)},
+			field{"silent_after", f.duration(&w.SilentAfter)},
+		)
+		if isMapping {
+			f.c.Notify = append(f.c.Notify, w)
+		}
+	})
+	// The general messages quote a misplaced value.
+	for i := first; i < len(f.problems); i++ {
+		p := &f.problems[i]
+		if hidden := quotedURL.ReplaceAllString(p.Message, "(hidden)"); hidden != p.Message {
+			p.Message, p.Remedy = hidden, "write each webhook as in notify: [ { url: 'https://chat.example.com/hooks/KEY' } ]"
+		}
+	}
+}
+
+// loadWebhooks reads the URLs that are in files, and validates the webhooks.
+func (c *Config) loadWebhooks() (ps Problems) {
+	if len(c.Notify) > maxWebhooks {
+		ps.add(c.at("notify"), fmt.Sprintf("use at most %d", maxWebhooks), "notify has %d webhooks", len(c.Notify))
+		return ps
+	}
+	seen := map[Secret]string{}
+	for i := range c.Notify {
+		w, name := &c.Notify[i], WebhookName(i)
+		k := c.checker(&ps, name)
+		if w.SilentAfter < 0 {
+			k.problem("silent_after", "use 0 or a duration such as 12h", "silent_after is negative")
+		}
+		key, ok := c.loadWebhookURL(w, k)
+		if !ok {
+			continue
+		}
+		if flaw := urlFlaw(string(w.URL)); flaw != "" {
+			k.problem(key, "use the whole URL that the receiving service shows, such as https://chat.example.com/hooks/KEY", "the URL of %s %s", name, flaw)
+		} else if other, repeated := seen[w.URL]; repeated {
+			k.problem(key, "remove one of them", "%s has the same URL as %s", name, other)
+		}
+		seen[w.URL] = name
+	}
+	return ps
+}
+
+// loadWebhookURL reads url_file, if it is set. It returns the setting that provides the URL, and
+// whether there is a URL.
+func (c *Config) loadWebhookURL(w *Webhook, k checker) (key string, ok bool) {
+	switch {
+	case k.given("url") && k.given("url_file"):
+		k.problem("url_file", "remove one of the two", "url_file cannot be combined with url")
+		return "", false
+	case !k.given("url_file"):
+		k.missing("url", "set url to the webhook's URL, or url_file to a file that contains it")
+		return "url", w.URL != ""
+	case strings.Contains(w.URLFile, "http:") || strings.Contains(w.URLFile, "https:"):
+		k.problem("url_file", "use url instead", "url_file is a URL, not the path of a file")
+		return "", false
+	case w.URLFile == "":
+		return "", false // already reported
+	}
+	text, ps := c.readSecret(k.path+".url_file", w.URLFile, "save the webhook's URL in this file")
+	*k.ps = append(*k.ps, ps...)
+	w.URL = Secret(strings.TrimSpace(string(text)))
+	return "url_file", len(ps) == 0
+}
+
+// urlFlaw says what is wrong with a webhook's URL, without quoting it. It returns "" for a valid URL.
+func urlFlaw(text string) string {
+	u, err := url.Parse(text)
+	switch {
+	case !strings.HasPrefix(strings.ToLower(text), "http://") && !strings.HasPrefix(strings.ToLower(text), "https://"):
+		return "does not start with https:// or http://"
+	case strings.ContainsAny(text, " \t\r\n"):
+		return "contains white space"
+	case err != nil:
+		return "has an invalid host, port or percent escape"
+	case u.Hostname() == "":
+		return "has no host"
+	case !isHost(u.Hostname()):
+		return "has an invalid host"
+	case !isPort(u.Port()):
+		return "has a port outside 1 to 65535"
+	}
+	return ""
+}

@@ -1,0 +1,71 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+func TestWebhooksAreRead(t *testing.T) {
+	dir := configDir(t)
+	nodetest.MustWrite(t, filepath.Join(dir, "hook"), "http://127.0.0.1:2/SECRET\n")
+	for _, text := range []string{
+		"notify: [{url: http://127.0.0.1:1/SECRET?a=b&c=d}, {url_file: hook, text_only: true}]",
+		"notify:\n  - url: http://127.0.0.1:1/SECRET?a=b&c=d\n  - { url_file: hook, text_only: true }",
+	} {
+		c := mustLoad(t, dir, text)
+		want := []Webhook{{URL: "http://127.0.0.1:1/SECRET?a=b&c=d"}, {URL: "http://127.0.0.1:2/SECRET", URLFile: filepath.Join(dir, "hook"), TextOnly: true}}
+		if !slices.Equal(c.Notify, want) {
+			t.Errorf("%s: got %q and %q", text, string(c.Notify[0].URL), string(c.Notify[1].URL))
+		}
+		if printed := fmt.Sprintf("%v %+v %#v %v", c, c, c, Differences(Config{}, c)); strings.Contains(printed, "SECRET") {
+			t.Errorf("the URL is printed: %s", printed)
+		}
+	}
+}
+
+func TestWebhookErrorsNameTheCauseButNotTheURL(t *testing.T) {
+	dir := configDir(t)
+	nodetest.MustWrite(t, filepath.Join(dir, "hook"), "SECRET\n")
+	mustWrite(t, filepath.Join(dir, "public"), "http://127.0.0.1/SECRET\n")
+	if err := os.Chmod(filepath.Join(dir, "public"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	cases := map[string]string{
+		"[{url: '127.0.0.1/SECRET'}]":                                  "does not start with https://",
+		"[{url: 'ftp://127.0.0.1/SECRET'}]":                            "does not start with https://",
+		"[{url: 'http:///SECRET'}]":                                    "has no host",
+		"[{url: 'http://127.0.0.1:99999/SECRET'}]":                     "has a port outside",
+		"[{url: 'http://127.0.0.1/SECRET%zz'}]":                        "percent escape",
+		"[{url: 'http://127.0.0.1/SECRET x'}]":                         "white space",
+		"[{url: 'http://[::1]/SECRET'}, {url: 'http://[::1]/SECRET'}]": "notify[1] has the same URL as notify[0]",
+		"[{url: 'http://127.0.0.1/SECRET', url_file: hook}]":           "cannot be combined",
+		"[{url_file: 'http://127.0.0.1/SECRET'}]":                      "url_file is a URL",
+		"[{url_file: hook}]":                                           "does not start with https://",
+		"[{url_file: none}]":                                           "cannot be read",
+		"[{}]":                                                         "url is missing",
+		"http://127.0.0.1/SECRET":                                      "write each webhook as in",
+		"[http://127.0.0.1/SECRET]":                                    "write each webhook as in",
+		"[{'http://127.0.0.1/SECRET': 1}]":                             "write each webhook as in",
+		"[{url:http://127.0.0.1/SECRET}]":                              "",
+		"[{text_only: 'http://127.0.0.1/SECRET'}]":                     "write each webhook as in",
+		"{url: 'http://127.0.0.1/SECRET'}":                             "use a list",
+		"[{url: 'http://127.0.0.1/SECRET}]":                            "invalid YAML",
+		"[{url: 'http://127.0.0.1/' SECRET}]":                          "invalid YAML",
+	}
+	if runtime.GOOS != "windows" {
+		cases["[{url_file: public}]"] = "accessible to other users"
+	}
+	for value, want := range cases {
+		_, err := loadText(t, dir, "notify: "+value)
+		if text := fmt.Sprint(err); want != "" && !strings.Contains(text, want) || strings.Contains(text, "SECRET") {
+			t.Errorf("%s: got %s, want %q", value, text, want)
+		}
+	}
+}

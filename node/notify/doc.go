@@ -1,0 +1,13 @@
+// Package notify tells webhooks when a part of a node, or a site, becomes stuck and when it recovers.
+//
+// A [Notifier] runs one goroutine for each webhook. The goroutine polls a [Snapshot] of the node's
+// issues, and posts the changes as a [Message] with one [Event] for each cause. The causes that a
+// webhook has been told about are stored in the data directory:
+//
+//	notified.json   {"version":1,"events":{"<digest of the URL> <event id>":{…}}}
+//
+// A webhook's URL is a secret. Logs, errors and issues name a webhook by its position in the
+// configuration, as in notify[0].
+//
+// The package detects nothing. Package report and the network provide the conditions.
+package notify

@@ -1,0 +1,84 @@
+package notify
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+const (
+	// maxTextBytes limits the code block, so that chat services neither cut nor split the text.
+	maxTextBytes = 3000
+	// maxLineBytes limits one line, so that the first event always fits.
+	maxLineBytes = 600
+)
+
+// summarize returns the text for chat services. Only counts and the node's name, which is a valid
+// identifier, are outside the code block.
+func summarize(node string, events []Event) string {
+	counts := map[Status]int{}
+	var block strings.Builder
+	omitted := 0
+	for _, e := range events {
+		counts[e.Status]++
+		if omitted == 0 {
+			if lines := describe(e); block.Len()+len(lines) <= maxTextBytes {
+				block.WriteString(lines)
+				continue
+			}
+		}
+		omitted++
+	}
+	var totals []string
+	for _, status := range []Status{StatusStuck, StatusSilent, StatusRecovered} {
+		if counts[status] > 0 {
+			totals = append(totals, fmt.Sprintf("%d %s", counts[status], status))
+		}
+	}
+	text := heading(node) + strings.Join(totals, ", ") + "\n```\n" + block.String() + "```"
+	if omitted > 0 {
+		text += fmt.Sprintf("\n%d more are not shown. `bucket-relay spools --all` lists all problems.", omitted)
+	}
+	return text
+}
+
+func heading(node string) string { return "Bucket-Relay on `" + plain(node) + "`: " }
+
+// describe returns the lines of one event.
+func describe(e Event) string {
+	if e.Status == StatusRecovered {
+		return plain(fmt.Sprintf("RECOVERED %s %s, after %s. The problem was: %s", e.Kind, e.Name, max(0, e.Until.Sub(e.Since)).Round(time.Second), e.Reason)) + "\n"
+	}
+	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.Name, e.Reason)) + "\n"
+	if e.Remedy != "" {
+		lines += "  remedy: " + plain(e.Remedy) + "\n"
+	}
+	return lines
+}
+
+var (
+	// markup has the characters that end a code block, and those that form Slack's links and mentions
+	// even inside one.
+	markup  = strings.NewReplacer("`", "'", "<", "‹", ">", "›")
+	entity  = regexp.MustCompile(`&(#?\w+;)`)
+	mention = regexp.MustCompile(`(?i)@(all|channel|everyone|here)\b`)
+)
+
+// plain returns one line that chat services display as it is inside a code block.
+func plain(text string) string {
+	var line strings.Builder
+	for _, r := range mention.ReplaceAllString(entity.ReplaceAllString(markup.Replace(text), "＆$1"), "＠$1") {
+		switch {
+		case line.Len() >= maxLineBytes:
+			return line.String() + "…"
+		case unicode.IsPrint(r):
+			line.WriteRune(r)
+		default: // includes line breaks and direction marks
+			line.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return line.String()
+}

@@ -1,0 +1,143 @@
+package notify
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// pollInterval is the interval between snapshots.
+	pollInterval = 5 * time.Second
+	// A webhook gets up to messageBurst messages in quick succession, and then one per messageInterval.
+	messageBurst, messageInterval = 5, time.Minute
+	// maxEvents limits the events in a message. The others follow in the next one.
+	maxEvents = 1000
+	// The delay before a retry doubles from pollInterval up to maxBackoff.
+	maxBackoff = 5 * time.Minute
+	// maxRetryAfter limits the delay that a webhook can request.
+	maxRetryAfter = time.Hour
+	// stuckAfter is how long temporary failures may last before they need an operator.
+	stuckAfter = 15 * time.Minute
+)
+
+// webhook sends the messages of one configured webhook. Only its loop uses the fields after issue.
+type webhook struct {
+	n        *Notifier
+	settings config.Webhook
+	name     string // as in notify[0]
+	stop     context.CancelFunc
+	stopped  chan struct{}
+	wake     chan struct{}                // capacity 1: retry now
+	issue    atomic.Pointer[health.Issue] // nil unless the last attempt failed
+
+	problems     tracker
+	limiter      *rate.Limiter
+	backoff      time.Duration
+	nextAttempt  time.Time
+	failingSince time.Time
+	leaderSince  time.Time // since when another member has been the leader; zero if none is
+}
+
+func (n *Notifier) newWebhook(position int, settings config.Webhook) *webhook {
+	return &webhook{
+		n: n, settings: settings, name: config.WebhookName(position), stopped: make(chan struct{}), wake: make(chan struct{}, 1),
+		problems: newTracker(n.store.load(settings)), limiter: rate.NewLimiter(rate.Every(messageInterval), messageBurst),
+	}
+}
+
+func (w *webhook) loop(ctx context.Context) {
+	defer close(w.stopped)
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		w.poll(ctx, time.Now())
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.wake:
+			w.nextAttempt, w.backoff = time.Time{}, 0
+		case <-tick.C:
+		}
+	}
+}
+
+// poll takes a snapshot and sends one message if there are changes and it is time for an attempt.
+func (w *webhook) poll(ctx context.Context, now time.Time) {
+	s := w.n.cfg.Snapshot()
+	present := s.observations(w.n.cfg.Node, now, w.settings.SilentAfter)
+	delete(present, digest(w.n.cfg.Node+" "+w.issueOf(spool.Condition{}).Cause)) // only other webhooks can report this one
+	w.problems.observe(now, present)
+	w.followLeader(now, s)
+	events := w.problems.due(func(e Event, _ time.Time) bool { return e.Kind != kindSite || s.IsLeader })
+	switch {
+	case len(events) == 0:
+		w.clearFailure()
+	case !now.Before(w.nextAttempt) && w.limiter.TokensAt(now) >= 1:
+		w.send(ctx, now, events[:min(len(events), maxEvents)])
+	}
+}
+
+// followLeader treats the changes of sites as delivered once another leader has had time to send them.
+func (w *webhook) followLeader(now time.Time, s Snapshot) {
+	switch {
+	case s.IsLeader || !s.HasLeader:
+		w.leaderSince = time.Time{}
+	case w.leaderSince.IsZero():
+		w.leaderSince = now
+	case now.Sub(w.leaderSince) >= leaderDelay:
+		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.Kind == kindSite && now.Sub(since) >= leaderDelay }))
+	}
+}
+
+func (w *webhook) send(ctx context.Context, now time.Time, events []Event) {
+	node := w.n.cfg.Node
+	f := post(ctx, w.n.transport, w.settings, Message{Text: summarize(node, events), Node: node, Time: now, Events: events})
+	switch {
+	case f == nil:
+		w.limiter.AllowN(now, 1)
+		w.clearFailure()
+		w.delivered(events)
+		w.n.cfg.Logger.Info("notification sent", "webhook", w.name, "events", len(events))
+	case ctx.Err() == nil:
+		w.recordFailure(now, f)
+	}
+}
+
+func (w *webhook) delivered(events []Event) {
+	if len(events) > 0 {
+		w.problems.delivered(events)
+		w.n.store.save(w.settings, w.problems.known())
+	}
+}
+
+// recordFailure schedules the next attempt and publishes the issue, which the node's status and log show.
+func (w *webhook) recordFailure(now time.Time, f *failure) {
+	if w.failingSince.IsZero() {
+		w.failingSince = now
+	}
+	w.backoff = min(max(2*w.backoff, pollInterval), maxBackoff)
+	w.nextAttempt = now.Add(max(w.backoff, min(f.retryAfter, maxRetryAfter)))
+	c := spool.Waiting(fmt.Sprintf("notifications do not reach the webhook %s: %v", w.name, f),
+		fmt.Sprintf("check the URL of %s and that this machine can reach it; `bucket-relay notify test` tries it, and `bucket-relay reload` retries at once", w.name))
+	if c.Since = w.failingSince; f.permanent || now.Sub(c.Since) >= stuckAfter {
+		c.Status = spool.StatusStuck
+	}
+	w.issue.Store(new(w.issueOf(c)))
+}
+
+func (w *webhook) clearFailure() {
+	w.failingSince, w.nextAttempt, w.backoff = time.Time{}, time.Time{}, 0
+	w.issue.Store(nil)
+}
+
+func (w *webhook) issueOf(c spool.Condition) health.Issue {
+	return health.Subject{Kind: health.KindNode, Name: w.n.cfg.Node}.Issue(w.name, c)
+}
