@@ -19,8 +19,9 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.name }} at {{ $labels.instance }} is stuck and needs an operator.
           manual: deploy/manual/metrics.md#relaystuck
 
+      # Nodes of version 0.3.0 and older have only relay_queue_oldest_seconds.
       - alert: RelayFilesLate
-        expr: relay_queue_oldest_seconds > 900
+        expr: (relay_queue_late_seconds or relay_queue_oldest_seconds) > 900
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -55,6 +55,9 @@ type AdminConfig struct {
 	Overview Overview
 	// Activity returns the node's traffic in the last hour. Nil disables its route.
 	Activity func() Activity
+	// History lists deliveries, and Resender sends archived files again. Nil disables their routes.
+	History  Historian
+	Resender Resender
 	// Page serves the web page at / and below /page/. Nil disables the page.
 	Page http.Handler
 	// Tokens manages the network's tokens. Nil disables the token routes.

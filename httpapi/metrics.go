@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -100,6 +101,7 @@ var (
 
 	metricQueueFiles  = gauge("queue_files", "Files in a queue.", "outbox", "queue")
 	metricQueueOldest = gauge("queue_oldest_seconds", "Age of the oldest file in a queue.", "outbox", "queue")
+	metricQueueLate   = gauge("queue_late_seconds", "Time that the oldest file in a queue has waited inside send windows and since the last pause. It is 0 during a pause.", "outbox", "queue")
 	metricQueueStuck  = gauge("queue_stuck", "1 if the queue is stuck until an operator acts.", "outbox", "queue")
 
 	metricDelivered      = counter("queue_delivered_files_total", "Files of a queue that its collector has acknowledged.", "outbox", "queue")
@@ -250,6 +252,7 @@ func (s scrape) queues(q Queues) {
 		s.condition("queue", q.Spool+"/"+q.Queue, q.Condition())
 		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
 		s.emit(metricQueueOldest, q.OldestS, q.Spool, q.Queue)
+		s.emit(metricQueueLate, *cmp.Or(q.LateS, &q.OldestS), q.Spool, q.Queue)
 		s.emit(metricQueueStuck, boolValue(q.Condition().Status == spool.StatusStuck), q.Spool, q.Queue)
 	}
 }

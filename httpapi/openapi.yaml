@@ -113,13 +113,68 @@ paths:
       x-right: read
       summary: Get a file's history and current location
       parameters:
-        - { name: name, in: query, schema: { type: string }, description: 'The name or id of the file. Required unless `latest` is set' }
+        - { name: name, in: query, schema: { type: string }, description: 'The name or id of the file, or a pattern such as order-*.json. Required unless `latest` is set' }
         - { name: latest, in: query, schema: { type: boolean }, description: Return the latest events of all files }
         - { name: local, in: query, schema: { type: boolean }, description: Do not query other nodes }
       responses:
         '200':
           description: The steps, and the nodes that were queried
           content: { application/json: { schema: { $ref: '#/components/schemas/Trace' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/history:
+    get:
+      operationId: listDeliveries
+      tags: [network]
+      x-right: read
+      summary: List the deliveries of all nodes, oldest first
+      parameters:
+        - { name: since, in: query, schema: { type: string, format: date-time }, description: Only deliveries at or after this time }
+        - { name: until, in: query, schema: { type: string, format: date-time }, description: Only deliveries before this time }
+        - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
+        - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
+        - { name: format, in: query, schema: { type: string, enum: [json, csv], default: json }, description: The format of the response }
+      responses:
+        '200':
+          description: The deliveries, streamed. A CSV response has the number of nodes with a gap in the trailer Relay-History-Gaps.
+          content:
+            application/json: { schema: { $ref: '#/components/schemas/History' } }
+            text/csv: { schema: { type: string } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/history/page:
+    get:
+      operationId: listOwnDeliveries
+      tags: [node]
+      x-right: read
+      summary: List a page of the deliveries that this node has recorded
+      parameters:
+        - { name: since, in: query, schema: { type: string, format: date-time }, description: Only deliveries at or after this time }
+        - { name: until, in: query, schema: { type: string, format: date-time }, description: Only deliveries before this time }
+        - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
+        - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
+        - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 2000, default: 2000 }, description: Maximum number of results }
+      responses:
+        '200':
+          description: The page
+          content: { application/json: { schema: { $ref: '#/components/schemas/HistoryPage' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/resend:
+    post:
+      operationId: resendFiles
+      tags: [node]
+      x-right: operate
+      summary: Send archived files again under their original names
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/Resend' } } }
+      responses:
+        '200':
+          description: The number of files. With `progress`, one state per line.
+          content:
+            application/json: { schema: { $ref: '#/components/schemas/Resent' } }
+            application/x-ndjson: { schema: { $ref: '#/components/schemas/Resent' } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/dead:
     get:
@@ -1105,6 +1160,22 @@ components:
         next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
         total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
+    Delivery:
+      description: 'One file that one collector has published.'
+      type: object
+      required: [time, name, size, cluster, collector, recorded_by]
+      properties:
+        time: { type: string, format: date-time, description: 'by the clock of the node `recorded_by`, in UTC' }
+        name: { type: string }
+        published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
+        size: { type: integer, format: int64, description: 'in bytes' }
+        sha256: { type: string, description: 'omitted if the collector runs bucket-relay for Node.js and reported none' }
+        sender: { type: string, description: 'The name of the sending node, or its id if the name is unknown. It is omitted for a client that is not a node, such as curl.' }
+        cluster: { type: string }
+        collector: { type: string }
+        id: { type: string }
+        recorded_by: { type: string, description: 'the node whose history has this record: the collector''s or the sender' }
+        possible_duplicate: { type: boolean, description: 'Reports that another collector may have published the file too.' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1136,6 +1207,32 @@ components:
         index: { type: integer, format: int64, description: 'index of the table' }
         nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' }, description: 'sorted by name' }
         warnings: { type: array, items: { type: string } }
+    History:
+      description: 'The response to GET /v1/history. It is streamed, so the deliveries come first.'
+      type: object
+      required: [deliveries, nodes, complete]
+      properties:
+        deliveries: { type: array, items: { $ref: '#/components/schemas/Delivery' }, description: 'oldest first' }
+        nodes: { type: array, items: { $ref: '#/components/schemas/HistoryNode' }, description: 'sorted by name' }
+        complete: { type: boolean, description: 'no node has a gap' }
+    HistoryNode:
+      description: 'Says how well one node''s history covers a request.'
+      type: object
+      required: [name]
+      properties:
+        name: { type: string, description: 'the node''s name, or its address if the name is unknown' }
+        node_id: { type: string }
+        since: { type: string, format: date-time, description: 'The time from which the node''s history is complete. It is omitted if that is unknown.' }
+        missed: { type: integer, format: int64, description: 'Counts the events that the node could not record and that may belong to the period.' }
+        gap: { type: string, description: 'Says why records of this node may be missing. It is omitted if none are.' }
+    HistoryPage:
+      description: 'The response to GET /v1/history/page: a part of one node''s own records. A delivery between two nodes has a record on both.'
+      type: object
+      required: [deliveries, node]
+      properties:
+        deliveries: { type: array, items: { $ref: '#/components/schemas/Delivery' }, description: 'oldest first; may be empty although `next` is set' }
+        next: { type: string, description: 'the parameter `after` of the next page; omitted on the last page' }
+        node: { $ref: '#/components/schemas/HistoryNode' }
     InboxCounts:
       description: 'An inbox''s totals since its node started.'
       type: object
@@ -1298,6 +1395,7 @@ components:
         files: { type: integer }
         at_least: { type: boolean, description: 'counting is in progress, so `files` is a lower bound' }
         oldest_s: { type: number, description: 'age of the oldest file in seconds, 0 when none' }
+        late_s: { type: number, description: 'Like `oldest_s`, but counts only the time in which the file was allowed to go: inside send windows and since the last pause. It is 0 during a pause. Version 0.3.0 and older omit it.' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
@@ -1359,6 +1457,36 @@ components:
         changed: { type: array, items: { type: string }, description: 'settings that are in effect now' }
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
+    Resend:
+      description: 'A request to send archived files again.'
+      type: object
+      required: [since]
+      properties:
+        spool: { type: string, description: 'the outbox; the default is every outbox that has an archive' }
+        since: { type: string, format: date-time, description: 'And `until` select files by the time at which they entered the archive.' }
+        until: { type: string, format: date-time, description: 'exclusive; the default is now' }
+        match: { type: string, description: 'a pattern for the original name, such as `*.csv`' }
+        to: { type: string, description: 'The only collector that gets the files, as COLLECTOR or CLUSTER@COLLECTOR. It gets the files that the rules send to its cluster. If `to` is empty, the files are routed like new files.' }
+        ignore_rules: { type: boolean, description: 'the collector `to` gets the files of other clusters too' }
+        dry_run: { type: boolean, description: 'count the files without sending them' }
+        progress: { type: boolean, description: 'Asks for newline-delimited JSON: a few states per second, of which the last has `done`.' }
+    Resent:
+      description: 'The state of a resend.'
+      type: object
+      required: [files, bytes, queued]
+      properties:
+        files: { type: integer, description: 'selected files, without the skipped ones' }
+        bytes: { type: integer, format: int64, description: 'their size' }
+        queued: { type: integer }
+        skipped: { type: integer, description: 'Counts the matching files that the rules do not send to any cluster, or not to that of To.' }
+        shortened: { type: integer, description: 'Counts the selected files whose long names could not be recovered in full.' }
+        failed: { type: integer, description: 'files that could not be queued' }
+        sample: { type: array, items: { type: string }, description: 'Has the first few selected names.' }
+        problems: { type: array, items: { type: string }, description: 'Names the first few skipped files and the first few failed files, each with the reason.' }
+        waiting: { type: string, description: 'what the resend is waiting for' }
+        done: { type: boolean }
+        error: { type: string, description: 'why the resend stopped before it had tried all files' }
+        until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted.' }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object
@@ -1644,6 +1772,7 @@ components:
         since: { type: string, format: date-time, description: 'The time of the oldest event in the node''s history, for any file. It is omitted if the history is empty.' }
         missed: { type: integer, format: int64, description: 'Counts the events after `since`, for any file, that the node could not record.' }
         more: { type: boolean, description: 'Reports that the node has older steps too.' }
+        pattern: { type: boolean, description: 'Reports that the node has treated the name as a pattern.' }
     Transfer:
       description: 'The body of POST /v1/leader/transfer.'
       type: object

@@ -22,17 +22,20 @@ func CutQueueName(name string) (cluster, collector string, ok bool) {
 // Queue describes the files in one outbox that wait for one collector, or for any collector of a
 // cluster.
 type Queue struct {
-	Spool     string     `json:"spool"` // name of the outbox
-	Queue     string     `json:"queue"` // `<cluster>@<collector>`, or `<cluster>@` for any collector
-	Cluster   string     `json:"cluster"`
-	Collector string     `json:"collector,omitempty"`
-	Files     int        `json:"files"`
-	AtLeast   bool       `json:"at_least,omitempty"` // counting is in progress, so Files is a lower bound
-	OldestS   float64    `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
-	Status    string     `json:"status" schema:"Condition"`
-	Reason    string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy    string     `json:"remedy,omitempty"` // what an operator can do; for the status waiting, only if it persists
-	Since     *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	Spool     string  `json:"spool"` // name of the outbox
+	Queue     string  `json:"queue"` // `<cluster>@<collector>`, or `<cluster>@` for any collector
+	Cluster   string  `json:"cluster"`
+	Collector string  `json:"collector,omitempty"`
+	Files     int     `json:"files"`
+	AtLeast   bool    `json:"at_least,omitempty"` // counting is in progress, so Files is a lower bound
+	OldestS   float64 `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
+	// LateS is like OldestS, but counts only the time in which the file was allowed to go: inside send
+	// windows and since the last pause. It is 0 during a pause. Version 0.3.0 and older omit it.
+	LateS  *float64   `json:"late_s,omitempty"`
+	Status string     `json:"status" schema:"Condition"`
+	Reason string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do; for the status waiting, only if it persists
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 }
 
 // QueueList is the response to GET /v1/queues.

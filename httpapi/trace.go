@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // The steps of a trace, which describe a file's history and current location.
@@ -67,6 +69,8 @@ type TracedNode struct {
 	Missed int64 `json:"missed,omitempty"`
 	// More reports that the node has older steps too.
 	More bool `json:"more,omitempty"`
+	// Pattern reports that the node has treated the name as a pattern.
+	Pattern bool `json:"pattern,omitempty"`
 }
 
 // Trace is the response to GET /v1/trace.
@@ -106,7 +110,7 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 }
 
-// Trace returns the history of the files with the given name or id, or the latest events if name is
+// Trace returns the history of the files with the given name, pattern or id, or the latest events if name is
 // empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
 // ErrNotFound.
 func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
@@ -117,5 +121,13 @@ func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, err
 	if local {
 		q.Set("local", "true")
 	}
-	return get[Trace](ctx, c, "/v1/trace?"+q.Encode())
+	found, err := get[Trace](ctx, c, "/v1/trace?"+q.Encode())
+	if _, invalid := spool.ParsePattern(name); invalid == nil && spool.HasWildcards(name) {
+		for i, n := range found.Nodes {
+			if !n.Pattern && n.Error == "" {
+				found.Nodes[i].Error = "runs an older version that does not support patterns, and searched only for this exact name"
+			}
+		}
+	}
+	return found, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/activity"
+	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -62,7 +63,7 @@ func (n *Node) openParts() (err error) {
 	n.access.Attach(n.network)
 	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
 	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
-	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, spare, n.log); err != nil {
+	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, n.cfg.Log.HistoryKeep, spare, n.log); err != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", err)
 	}
 	if n.mounts, err = volume.OpenMounts(dir); err != nil {
@@ -118,6 +119,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
+		History: n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}), Resender: n.outboxes,
 		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)

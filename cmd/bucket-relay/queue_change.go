@@ -174,16 +174,30 @@ func (q *queueChange) whyUnchanged(allShared bool) string {
 // confirm asks the user to type the number of files that will be lost. Without a terminal it returns
 // an error that asks for --yes.
 func confirm(ctx context.Context, c *call, files int, what string) error {
-	missing := usageError{fmt.Errorf("this would permanently %s; add --yes to confirm", what)}
+	answer, err := ask(ctx, c, "This will permanently "+what+".\nType the number of files to confirm: ")
+	switch {
+	case errors.Is(err, errNoAnswer):
+		return usageError{fmt.Errorf("this would permanently %s; add --yes to confirm", what)}
+	case err == nil && answer != strconv.Itoa(files):
+		return fmt.Errorf("%.20q is not %d; nothing was changed", answer, files)
+	}
+	return err
+}
+
+// errNoAnswer is returned by ask if there is no terminal or the answer is empty.
+var errNoAnswer = errors.New("no answer")
+
+// ask prints a question on the terminal and returns the line that the user types.
+func ask(ctx context.Context, c *call, question string) (string, error) {
 	in, ok := c.stdin.(*os.File)
 	if !ok {
-		return missing
+		return "", errNoAnswer
 	}
 	info, err := in.Stat()
 	if _, seen := console.Width(c.stderr); err != nil || info.Mode()&os.ModeCharDevice == 0 || !seen {
-		return missing
+		return "", errNoAnswer
 	}
-	fmt.Fprintf(c.stderr, "This will permanently %s.\nType the number of files to confirm: ", what)
+	fmt.Fprint(c.stderr, question)
 	typed := make(chan string, 1)
 	go func() { // the read cannot be interrupted; it ends with the process
 		text, _ := bufio.NewReader(in).ReadString('\n') // EOF without input yields ""
@@ -191,15 +205,12 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 	}()
 	select {
 	case <-ctx.Done():
-		return errors.New("interrupted; nothing was changed")
+		return "", errors.New("interrupted; nothing was changed")
 	case text := <-typed:
-		switch text {
-		case strconv.Itoa(files):
-			return nil
-		case "":
+		if text == "" {
 			fmt.Fprintln(c.stderr)
-			return missing
+			return "", errNoAnswer
 		}
-		return fmt.Errorf("%.20q is not %d; nothing was changed", text, files)
+		return text, nil
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func newTrace() *cobra.Command {
@@ -26,7 +27,7 @@ dead letter.
 
 NAME is the full file name, or a file id from a log or 'bucket-relay dead ls'.
 If a collector renamed the file because its name was in use, trace the new name
-to follow the file further.
+to follow the file further. NAME may also be a pattern, such as 'order-*.json'.
 
 Current states are read from the outboxes and inboxes. Past events come from
 each node's history, whose size is limited by the setting history_size, so old
@@ -37,6 +38,7 @@ As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. To see where a file would be sent, use
 'bucket-relay route'.`,
 		Example: `  bucket-relay trace order-17.json
+  bucket-relay trace 'order-17*'
   bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -79,6 +81,9 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 func (c *call) printTraceGaps(found httpapi.Trace) {
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.stderr, "no responding node has a record of "+console.Printable(c.args[0]))
+		if _, err := spool.ParsePattern(c.args[0]); err != nil && spool.HasWildcards(c.args[0]) {
+			fmt.Fprintf(c.stderr, "only this exact name was searched for, because %v\n", err)
+		}
 		defer fmt.Fprintln(c.stderr, "a node with network.servers or network.static cannot be queried from other machines; if the file came from such a node, run this command there")
 	}
 	for _, n := range found.Nodes {

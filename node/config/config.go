@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -86,6 +87,9 @@ type Log struct {
 	// HistoryBytes bounds the file history that 'trace' reads. 0 disables the history and deletes
 	// the existing one. Other values must be at least minHistory. The default is 64 MB.
 	HistoryBytes int64
+	// HistoryKeep is how long the history keeps an event, if HistoryBytes allows it. The default, 0,
+	// means no limit. Other values must be at least minKeep.
+	HistoryKeep time.Duration
 }
 
 // defaultConfig returns a valid configuration without uploaders and collectors.
@@ -147,6 +151,7 @@ func (f fileReader) read(doc ast.Node) {
 		field{"log_format", f.text(&c.Log.Format)},
 		field{"log_level", f.logLevel(&c.Log.Level)},
 		field{"history_size", f.size(&c.Log.HistoryBytes)},
+		field{"history_keep", f.duration(&c.Log.HistoryKeep)},
 		field{"network", f.network},
 		field{"uploaders", f.uploaders},
 		field{"collectors", f.collectors},
@@ -183,6 +188,9 @@ func (c Config) checkNode(ps *Problems) {
 		}
 	}
 	k.oneOf("log_format", c.Log.Format, "text", "json")
+	if keep := c.Log.HistoryKeep; keep != 0 && keep < minKeep {
+		k.problem("history_keep", "use at least 1h, such as 90d, or remove the setting to limit the history only by size", "history_keep %s is too short", keep)
+	}
 	if n := c.Log.HistoryBytes; n != 0 && n < minHistory {
 		k.problem("history_size", "use at least 1MB, or 0 to turn the history off", "history_size is too small (%d bytes)", n)
 	}

@@ -16,7 +16,7 @@ func InForce(running, next Config) Config {
 	c := next
 	c.Name, c.DataDir, c.Advertise, c.HTTPNames = running.Name, running.DataDir, running.Advertise, running.HTTPNames
 	c.HTTP, c.Raft, c.Gossip = running.HTTP, running.Raft, running.Gossip
-	c.Log.Format, c.Log.HistoryBytes = running.Log.Format, running.Log.HistoryBytes
+	c.Log.Format, c.Log.HistoryBytes, c.Log.HistoryKeep = running.Log.Format, running.Log.HistoryBytes, running.Log.HistoryKeep
 	c.Network, c.Clusters = running.Network, running.Clusters
 	if !running.hasCredentials() {
 		c.Insecure = running.Insecure
@@ -63,7 +63,7 @@ func (c Config) values() []namedValue {
 		{"name", c.Name}, {"data_dir", c.DataDir}, {"http", c.HTTP}, {"raft", c.Raft}, {"gossip", c.Gossip},
 		{"advertise", c.Advertise}, {"http_names", c.HTTPNames}, {"insecure", c.Insecure},
 		{"plain_from", c.Security.PlainFrom}, {"https", c.Security.HTTPS.chain()},
-		{"log_format", c.Log.Format}, {"log_level", c.Log.Level}, {"history_size", c.Log.HistoryBytes},
+		{"log_format", c.Log.Format}, {"log_level", c.Log.Level}, {"history_size", c.Log.HistoryBytes}, {"history_keep", c.Log.HistoryKeep},
 		{"clusters", c.Clusters}, {"network", c.Network},
 		{"network.key_file", fmt.Sprint(c.Security.Keys)}, {"network.token_file", string(c.Security.Token)},
 		{"the static file", c.Table.Clusters}, {"notify", c.Notify}, {"tests", c.Tests},
@@ -112,6 +112,7 @@ func (c Config) outboxes() (all []spoolSettings) {
 		all = append(all, spoolSettings{u.Spool, []namedValue{
 			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", patternText(u.Filter)}, {"ignore", patternText(u.Ignore)}, {"final_names", patternText(u.FinalNames)},
 			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
+			{"send_window", u.SendWindow},
 			{"subdirectories", u.Subdirectories}, {"ordered", u.Ordered}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window}, {"compress", u.Compress},
 		}})
 	}

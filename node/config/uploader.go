@@ -69,6 +69,9 @@ type Uploader struct {
 	// Rate limits the total sent to all collectors, in bytes per second. The default, 0, means no
 	// limit. Other values must be at least minRate.
 	Rate int64
+	// SendWindow lists the periods in which files without high priority are sent, in the format of
+	// sendwindow.Parse. The default, none, means always.
+	SendWindow []string
 	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
 	// "always".
 	Compress string
@@ -124,6 +127,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"window", f.integer(&u.Window)},
 			field{"max_age", f.duration(&u.MaxAge)},
 			field{"rate", f.rate(&u.Rate)},
+			field{"send_window", f.sendWindow(&u.SendWindow)},
 			field{"compress", f.choice(&u.Compress, "auto, never or always")},
 		)
 		if u.Name == "" {
@@ -153,8 +157,9 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		}
 	}
 	if _, err := ParseCron(u.CronTime); err != nil {
-		k.problem("cron_time", `use six fields (second, minute, hour, day, month, weekday) in UTC, such as "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
+		k.problem("cron_time", `use six fields (second, minute, hour, day, month, weekday) and an optional time zone, such as "*/10 * * * * *"`, "cron_time %s: %v", quote(u.CronTime), err)
 	}
+	u.checkSendWindow(k)
 	if u.Ignore != nil && u.Ignore.String() == "" {
 		k.problem("ignore", "set a pattern or remove the setting", "ignore is empty, which matches every file")
 	}

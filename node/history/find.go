@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Found is the result of [Log.Find].
@@ -23,7 +25,19 @@ type Found struct {
 
 // Find returns up to limit of the latest events whose Name, As or ID equals name. It sees all events
 // added before the call. It may return partial results together with an error.
-func (l *Log) Find(ctx context.Context, name string, limit int) (out Found, err error) {
+func (l *Log) Find(ctx context.Context, name string, limit int) (Found, error) {
+	part := appendQuoted([]byte{':'}, name) // the colon excludes JSON field names
+	return l.find(ctx, part, func(e Event) bool { return e.Name == name || e.As == name || e.ID == name }, limit)
+}
+
+// FindPattern is like Find for the events whose Name or As matches a pattern.
+func (l *Log) FindPattern(ctx context.Context, p spool.Pattern, limit int) (Found, error) {
+	part := appendQuoted(nil, p.Literal())
+	return l.find(ctx, part[1:len(part)-1], func(e Event) bool { return e.Name != "" && p.Matches(e.Name) || e.As != "" && p.Matches(e.As) }, limit)
+}
+
+// find decodes only the lines that contain part.
+func (l *Log) find(ctx context.Context, part []byte, matches func(Event) bool, limit int) (out Found, err error) {
 	if l == nil {
 		return out, nil
 	}
@@ -48,7 +62,7 @@ func (l *Log) Find(ctx context.Context, name string, limit int) (out Found, err 
 		}
 		errs = append(errs, err)
 		out.Missed += missedIn(text)
-		out.add(eventsOf(text, name, limit+1-len(out.Events)), limit)
+		out.add(eventsOf(text, part, matches, limit+1-len(out.Events)), limit)
 		if i == 0 || out.Since.IsZero() {
 			out.Since = firstTime(text, out.Since)
 		}
@@ -131,15 +145,14 @@ func readSegment(path string, buf []byte) ([]byte, error) {
 	return buf[:0], fmt.Errorf("%s has an unsupported history format", path)
 }
 
-// eventsOf returns up to limit of the last events in text that match name, oldest first.
-func eventsOf(text []byte, name string, limit int) (events []Event) {
-	lines := linesWith(text, appendQuoted([]byte{':'}, name)) // the colon excludes JSON field names
-	for _, line := range slices.Backward(lines) {
+// eventsOf returns up to limit of the last events in text that contain part and match, oldest first.
+func eventsOf(text, part []byte, matches func(Event) bool, limit int) (events []Event) {
+	for _, line := range slices.Backward(linesWith(text, part)) {
 		var e Event
 		if len(events) >= limit {
 			break
 		}
-		if json.Unmarshal(line, &e) == nil && (e.Name == name || e.As == name || e.ID == name) {
+		if json.Unmarshal(line, &e) == nil && matches(e) {
 			events = append(events, e)
 		}
 	}
@@ -162,7 +175,7 @@ func missedIn(text []byte) (n int64) {
 func linesWith(text, part []byte) (lines [][]byte) {
 	for {
 		i := bytes.Index(text, part)
-		if i < 0 {
+		if i < 0 || len(text) == 0 {
 			return lines
 		}
 		end := lineEnd(text, i)

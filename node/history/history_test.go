@@ -21,7 +21,7 @@ import (
 func mustOpen(t testing.TB, dir string, limit int64) (*Log, *nodetest.Log) {
 	t.Helper()
 	logged := &nodetest.Log{}
-	l, err := Open(dir, limit, func() int64 { return math.MaxInt64 }, slog.New(slog.NewTextHandler(logged, nil)))
+	l, err := Open(dir, limit, 0, func() int64 { return math.MaxInt64 }, slog.New(slog.NewTextHandler(logged, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestRestartKeepsTheHistoryAndSkipsATruncatedLine(t *testing.T) {
 	}
 }
 
-// The history is limited by size, not by age, and the writer still wakes after a long idle period.
+// Without a retention time, the history is limited only by size, and the writer still wakes after a long idle period.
 func TestEventsDoNotExpire(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -170,7 +170,7 @@ func TestOldestSegmentsAreRemovedAtTheLimit(t *testing.T) {
 		t.Errorf("%d bytes after a start with a limit of %d", size, limit/4)
 	}
 	mustClose(t, l)
-	if l, err := Open(dir, 0, nil, nil); l != nil || err != nil {
+	if l, err := Open(dir, 0, 0, nil, nil); l != nil || err != nil {
 		t.Errorf("%v, %v", l, err)
 	}
 	if _, err := os.Stat(dir); err == nil {
@@ -315,7 +315,7 @@ func TestLatestSpansSegments(t *testing.T) {
 // New events replace the oldest ones.
 func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	dir, spare := t.TempDir(), int64(1<<30)
-	l, err := Open(dir, 1<<20, func() int64 { return spare }, slog.New(slog.DiscardHandler))
+	l, err := Open(dir, 1<<20, 0, func() int64 { return spare }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

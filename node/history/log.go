@@ -25,8 +25,9 @@ const (
 // Log is the history of one node. It is safe for concurrent use. A nil Log keeps no history, and
 // its methods do nothing.
 type Log struct {
-	files   segments // modified only by the writer
-	lines   []byte   // the writer's reusable buffer
+	files   segments      // modified only by the writer
+	keep    time.Duration // how long events are kept; 0 for no limit
+	lines   []byte        // the writer's reusable buffer
 	log     *slog.Logger
 	batches chan []Event
 	waiting atomic.Int64 // events in batches
@@ -42,9 +43,10 @@ type Log struct {
 }
 
 // Open opens the history in dir, creating the directory if necessary, and keeps at most limit
-// bytes. If limit is 0, Open removes any existing history and returns a nil Log. freeBytes returns the
+// bytes. Events older than keep are removed, unless keep is 0.
+// If limit is 0, Open removes any existing history and returns a nil Log. freeBytes returns the
 // free space available, in bytes. The history stops growing when that is too low.
-func Open(dir string, limit int64, freeBytes func() int64, log *slog.Logger) (*Log, error) {
+func Open(dir string, limit int64, keep time.Duration, freeBytes func() int64, log *slog.Logger) (*Log, error) {
 	if limit <= 0 {
 		return nil, removeAll(dir)
 	}
@@ -53,8 +55,9 @@ func Open(dir string, limit int64, freeBytes func() int64, log *slog.Logger) (*L
 		return nil, err
 	}
 	l := &Log{
-		files: files, log: log, batches: make(chan []Event, maxBatches), flushes: make(chan chan struct{}), finding: make(chan struct{}, 1),
+		files: files, keep: keep, log: log, batches: make(chan []Event, maxBatches), flushes: make(chan chan struct{}), finding: make(chan struct{}, 1),
 	}
+	l.expire()
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.work.Go(l.writeLoop)
 	return l, nil
@@ -116,6 +119,10 @@ func (l *Log) Close() error {
 func (l *Log) writeLoop() {
 	timer := time.NewTimer(gatherTime)
 	defer timer.Stop()
+	var expiry <-chan time.Time
+	if l.keep > 0 {
+		expiry = time.Tick(expiryInterval)
+	}
 	for {
 		var first []Event
 		var flushed chan struct{}
@@ -125,6 +132,8 @@ func (l *Log) writeLoop() {
 		}
 		select {
 		case <-retry:
+		case <-expiry:
+			l.expire()
 		case <-l.ctx.Done():
 			l.write(nil)
 			return

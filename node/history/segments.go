@@ -158,7 +158,8 @@ func (s *segments) put(text []byte) error {
 // stay within the limit. If free space is short, it lowers the limit so that new segments replace
 // old ones.
 func (s *segments) begin(first int64) error {
-	need := max(s.segmentLimit, first+int64(len(header)))
+	preamble := s.preamble()
+	need := max(s.segmentLimit, first+int64(len(preamble)))
 	if s.freeBytes() >= need {
 		s.bound = s.limit
 	} else if s.bound == s.limit {
@@ -181,13 +182,13 @@ func (s *segments) begin(first int64) error {
 	if err != nil {
 		return err
 	}
-	if _, err := f.WriteString(header); err != nil {
+	if _, err := f.WriteString(preamble); err != nil {
 		return errors.Join(err, f.Close(), os.Remove(s.path(number)))
 	}
 	s.last, s.torn = f, false
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sorted = append(s.sorted, segment{number, int64(len(header))})
+	s.sorted = append(s.sorted, segment{number, int64(len(preamble))})
 	return nil
 }
 

@@ -27,7 +27,11 @@ func (in *Inboxes) Locate(ctx context.Context, search *trace.Search) error {
 // locate searches an inbox for a file under each name that it was published as, and among the
 // dead letters of `bucket-relay each`.
 func (r *role) locate(ctx context.Context, search *trace.Search) error {
-	last := map[string]history.Event{search.Wanted.Name: {}}
+	names, listErr := search.NamesIn(ctx, r.cfg.Spool, r.cfg.Subdirectories)
+	last := map[string]history.Event{}
+	for _, name := range names {
+		last[name] = history.Event{}
+	}
 	for _, e := range search.Events {
 		if e.Kind == history.Received && e.Spool == string(r.cfg.ID) {
 			last[cmp.Or(e.As, e.Name)] = e
@@ -46,12 +50,13 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 			return err
 		}
 	}
-	return r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Matches(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
+	return errors.Join(listErr, r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Matches(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
 		if search.Wanted.Matches(id, d.Name) {
 			search.AddDead(d, "")
+			return search.CheckLimit()
 		}
 		return nil
-	})
+	}))
 }
 
 // locateAttempts adds trace steps for a file that `bucket-relay each` has taken but not finished.

@@ -86,7 +86,7 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 		}
 		out := httpapi.Queue{
 			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
-			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest),
+			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest), LateS: new(q.Late.Seconds()),
 		}
 		out.SetCondition(q.Condition)
 		queues = append(queues, out)

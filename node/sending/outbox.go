@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/link/httplink"
+	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -43,6 +44,10 @@ type role struct {
 // open opens an outbox and starts to empty it.
 func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	log := o.log.With("component", "uploader", "outbox", c.Name)
+	window, err := sendwindow.Parse(c.SendWindow...)
+	if err != nil {
+		return nil, fmt.Errorf("uploader %s: send_window %w", c.Name, err)
+	}
 	monitor := new(disk.Monitor)
 	ob, err := outbox.Open(ctx, outbox.Config{
 		OpenDir: monitor.Wrap(disk.Open),
@@ -71,6 +76,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own := o.common
 	own.MaxConn, own.Window, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log
 	own.Rate = c.Rate
+	own.SendWindow = window
 	u := delivery.Open(own, ob, open, o.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
 	o.recordMounts(r)

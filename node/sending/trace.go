@@ -13,8 +13,11 @@ import (
 func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
 	for _, r := range o.all() {
-		r.locateUnclaimed(search)
-		errs = append(errs, r.locateQueued(ctx, search), r.outbox.FindDead(ctx, search.Wanted, func(d outbox.Dead) error {
+		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
+		for _, name := range names {
+			r.locateUnclaimed(search, name)
+		}
+		errs = append(errs, err, r.locateQueued(ctx, search), r.outbox.FindDead(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
 		}))
@@ -23,8 +26,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 }
 
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
-func (r *role) locateUnclaimed(search *trace.Search) {
-	name := search.Wanted.Name
+func (r *role) locateUnclaimed(search *trace.Search, name string) {
 	reason, rejected, since := r.outbox.WaitReason(name)
 	if reason == "" && !trace.FileExists(r.path(), name) {
 		return

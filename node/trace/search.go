@@ -79,7 +79,7 @@ func overrides(step httpapi.Step, kind history.Kind) bool {
 }
 
 // errTooMany ends a search that has too many results.
-var errTooMany = fmt.Errorf("more than %d files have that name; the trace is incomplete", maxSteps)
+var errTooMany = fmt.Errorf("more than %d files match; the trace is incomplete", maxSteps)
 
 // CheckLimit returns an error if the search has too many steps. The Locator must then stop.
 func (s *Search) CheckLimit() error {

@@ -43,7 +43,7 @@ type Tracer struct{ cfg Config }
 // New returns a Tracer.
 func New(cfg Config) *Tracer { return &Tracer{cfg} }
 
-// Trace returns the steps of the files with the given name or id. If name is empty, it returns the
+// Trace returns the steps of the files with the given name, pattern or id. If name is empty, it returns the
 // latest events of all files. The first entry of the result's Nodes describes this node, and
 // includes any error of the search.
 func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
@@ -53,8 +53,9 @@ func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 	if name == "" {
 		return t.latest(ctx, s)
 	}
-	found, err := t.searchHistory(ctx, name)
-	s.Wanted, s.Events = outbox.ParseQuery(name), found.Events
+	s.Wanted = outbox.ParseQuery(name)
+	found, err := t.searchHistory(ctx, s.Wanted)
+	s.Events = found.Events
 	errs := []error{err}
 	for _, l := range t.cfg.Locators {
 		errs = append(errs, l.Locate(ctx, s))
@@ -62,6 +63,7 @@ func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 	s.addEvents()
 	SortSteps(s.steps)
 	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), Missed: found.Missed, More: found.More}
+	_, self.Pattern = s.Wanted.Pattern()
 	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
 		self.Error = "the search timed out because the node holds too many files; the trace may be incomplete"
 	} else if err != nil {
@@ -84,10 +86,13 @@ func (t *Tracer) latest(ctx context.Context, s *Search) httpapi.Trace {
 }
 
 // searchHistory uses at most half of searchTimeout, so that a hung disk leaves time for the queues.
-func (t *Tracer) searchHistory(ctx context.Context, name string) (history.Found, error) {
+func (t *Tracer) searchHistory(ctx context.Context, want outbox.Query) (history.Found, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2)
 	defer cancel()
-	return t.cfg.History.Find(ctx, name, maxSteps)
+	if pattern, ok := want.Pattern(); ok {
+		return t.cfg.History.FindPattern(ctx, pattern, maxSteps)
+	}
+	return t.cfg.History.Find(ctx, want.Name, maxSteps)
 }
 
 // unknownSenders returns the senders of the file that cannot be queried from here: clients and nodes of a

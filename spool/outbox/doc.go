@@ -23,6 +23,7 @@
 //	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
 //	    done/<id>.<name>                  the .done file of a file that is being claimed
+//	    resend-<n>, resent/               copies of archived files, and their origins; see resend.go
 //	    claimed                           locks out older builds; see package version1
 //	    reserve/                          space for the first claims on a full disk
 //	    old/                              claims of version 1 that are not yet in queues

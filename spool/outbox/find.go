@@ -10,25 +10,38 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Query is a query for a file by name or by id. For an id, Name holds the text of the id.
+// Query is a query for a file by name, by pattern or by id. For an id, Name holds the text of the id.
 type Query struct {
-	Name   string
-	suffix string // suffix of the matching queue entries; "" in a query by id
-	prefix string // prefix of the matching queue entries; "" in a query by name
-	id     spool.ID
+	Name    string
+	suffix  string // suffix of the matching queue entries; "" in a query by id
+	prefix  string // prefix of the matching queue entries; "" in a query by name
+	id      spool.ID
+	pattern *spool.Pattern // nil unless the query is a pattern
 }
 
 // ParseQuery parses a query. Text that is a valid id is treated as an id, even if a file has that name.
+// Text with wildcards is a pattern, unless its syntax is invalid.
 func ParseQuery(text string) Query {
 	if id, err := spool.ParseID(text); err == nil {
 		return Query{Name: text, prefix: id.FileName(""), id: id}
 	}
+	if p, err := spool.ParsePattern(text); err == nil && spool.HasWildcards(text) {
+		return Query{Name: text, pattern: &p}
+	}
 	return Query{Name: text, suffix: "." + spool.FlatName(text)}
+}
+
+// Pattern returns the query's pattern. ok is false for a name or an id.
+func (w Query) Pattern() (p spool.Pattern, ok bool) {
+	if w.pattern == nil {
+		return p, false
+	}
+	return *w.pattern, true
 }
 
 // Matches reports whether a file matches the query.
 func (w Query) Matches(id spool.ID, name string) bool {
-	return w.prefix != "" && id == w.id || w.suffix != "" && name == w.Name
+	return w.prefix != "" && id == w.id || w.suffix != "" && name == w.Name || w.pattern != nil && w.pattern.Matches(name)
 }
 
 // mayMatch is a cheap pre-filter on the name of a directory entry.

@@ -136,13 +136,24 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 			return err
 		}
 		defer to.mu.RUnlock()
-		if err := to.copyAll(q, items, last, errs); err != nil {
+	}
+	resent, archived := o.findResent(to, items, last)
+	defer resent.close()
+	if to != nil {
+		if err := to.copyAll(q, items, archived, errs); err != nil {
 			return err
 		}
 	}
 	remove := func(i int) {
-		if last[i] && errs[i] == nil {
-			errs[i] = o.removeContent(q, items[i], to)
+		if !last[i] || errs[i] != nil {
+			return
+		}
+		into := to
+		if !archived[i] {
+			into = nil
+		}
+		if errs[i] = o.removeContent(q, items[i], into); errs[i] == nil {
+			resent.forget(i)
 		}
 	}
 	if to != nil && !to.needsCopy { // sequential, so that the first file with a name keeps it

@@ -33,6 +33,7 @@ type Outbox struct {
 	registry registry
 	writers  writers
 	sealing  sealing
+	resendMu sync.Mutex // held throughout Resend, and while resent/ is removed
 	counts   struct {
 		queues  atomic.Int64
 		shared  atomic.Int64 // files in shared/

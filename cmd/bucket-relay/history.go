@@ -1,0 +1,131 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func newHistory() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "history",
+		Short: "List the files that were delivered",
+		Long: `List the deliveries that all nodes have recorded, oldest first, with time, name,
+size, SHA-256, sender and collector. A file has one line for each collector that
+has published it.
+
+` + timeHelp + `
+
+The settings history_size and history_keep limit each node's history. The
+command names on standard error each node whose history does not cover the
+period or that did not respond. With --strict, the exit code is then 1.
+
+In CSV output, a name that a spreadsheet would take for a formula, a number or a
+date gets a leading apostrophe. Use --json for the exact names.`,
+		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
+  bucket-relay history --since 2026-07-01 --until 2026-08-01 --csv > july.csv
+  bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
+	}
+	var f httpapi.HistoryFilter
+	period := periodFlags(cmd, "delivered")
+	cmd.Flags().StringVar(&f.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select deliveries to this cluster")
+	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
+	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
+	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
+	noCompletion(cmd, "match")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
+		if f.Since, f.Until, err = period(); err != nil {
+			return err
+		}
+		if err := f.Check(); err != nil {
+			return usageError{err}
+		}
+		var out httpapi.HistoryWriter = &historyTable{w: c.stdout}
+		switch {
+		case c.json && *asCSV:
+			return usageError{errors.New("--json and --csv cannot be combined")}
+		case c.json:
+			out = httpapi.NewHistoryJSON(c.stdout)
+		case *asCSV:
+			out = httpapi.NewHistoryCSV(c.stdout)
+		}
+		nodes, err := c.node.History(ctx, f, out.Add)
+		if errors.Is(err, httpapi.ErrNotFound) {
+			return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
+		}
+		if err != nil {
+			return err
+		}
+		err = out.End(nodes)
+		printHistoryGaps(c.stderr, f, nodes)
+		return failUnless(!*strict || httpapi.CountGaps(nodes) == 0, err)
+	})
+}
+
+// printHistoryGaps prints why the list may be incomplete. Without --since, no period was requested, so
+// it prints from when the list is complete.
+func printHistoryGaps(w io.Writer, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) {
+	var youngest httpapi.HistoryNode
+	for _, n := range nodes {
+		if n.Gap != "" {
+			fmt.Fprintf(w, "the list may be incomplete: %s: %s\n", console.Printable(n.Name), console.Printable(n.Gap))
+		}
+		if n.Since != nil && (youngest.Since == nil || n.Since.After(*youngest.Since)) {
+			youngest = n
+		}
+	}
+	if f.Since.IsZero() && youngest.Since != nil {
+		fmt.Fprintf(w, "the history of %s begins at %s UTC, so earlier deliveries may be missing\n",
+			console.Printable(youngest.Name), youngest.Since.UTC().Format(time.DateTime))
+	}
+}
+
+// historyTable prints deliveries as they arrive. Its columns widen when a longer value appears, and the
+// name comes last, because its length varies most.
+type historyTable struct {
+	w                 io.Writer
+	sender, collector int // widths; 0 before the first row
+}
+
+// Add implements httpapi.HistoryWriter.
+func (t *historyTable) Add(d httpapi.Delivery) error {
+	sender, collector := console.Printable(cmp.Or(d.Sender, "-")), console.Printable(httpapi.QueueName(d.Cluster, d.Collector))
+	isFirst := t.sender == 0
+	t.sender, t.collector = max(t.sender, len(sender), len("SENDER")), max(t.collector, len(collector), len("COLLECTOR"))
+	if isFirst {
+		if err := t.row("TIME (UTC)", "SENDER", "COLLECTOR", "BYTES", "SHA-256", "NAME"); err != nil {
+			return err
+		}
+	}
+	name := console.Printable(d.Name)
+	if d.PublishedAs != "" {
+		name += " (as " + console.Printable(d.PublishedAs) + ")"
+	}
+	if d.PossibleDuplicate {
+		name += " (possible duplicate)"
+	}
+	return t.row(d.Time.UTC().Format(stepTime), sender, collector, strconv.FormatInt(d.Size, 10), console.Printable(cmp.Or(d.SHA256, "-")), name)
+}
+
+func (t *historyTable) row(at, sender, collector, size, sum, name string) error {
+	_, err := fmt.Fprintf(t.w, "%-23s  %-*s  %-*s  %10s  %-64s  %s\n", at, t.sender, sender, t.collector, collector, size, sum, name)
+	return err
+}
+
+// End implements httpapi.HistoryWriter.
+func (t *historyTable) End([]httpapi.HistoryNode) (err error) {
+	if t.sender == 0 {
+		_, err = fmt.Fprintln(t.w, "no deliveries match")
+	}
+	return err
+}

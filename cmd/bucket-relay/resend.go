@@ -1,0 +1,153 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func newResend() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
+		Short: "Send archived files again",
+		Long: `Send files from the archives of a node's outboxes again, under their original
+names and oldest first. Run the command against the node that sent the files.
+The archive stays unchanged.
+
+The files are routed like new files, so in a cluster of mode all every collector
+gets them again. With --to, only that collector gets the files that the rules
+send to its cluster. Use --to to refill an inbox whose disk was lost.
+
+` + timeHelp + `
+
+The command shows the number of files and asks before it sends them. Without a
+terminal, it requires --yes. It ends when the files are queued, and
+'bucket-relay spools' shows how many are left to deliver.`,
+		Example: `  bucket-relay resend --since 7d --match stock.csv --dry-run
+  bucket-relay resend --since 2026-07-01 --match '*.csv'
+  bucket-relay resend --since 30d --to orders_2 --yes`,
+	}
+	var r httpapi.Resend
+	period := periodFlags(cmd, "archived")
+	cmd.Flags().StringVar(&r.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&r.To, "to", "", "send only to this `collector` (default: follow the rules)")
+	cmd.Flags().BoolVar(&r.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
+	outbox := outboxFlag(cmd, "use only this outbox's archive")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be sent, and send nothing")
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	completeFlag(cmd, "to", completeFromNode(collectorIDs))
+	noCompletion(cmd, "match")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
+		if r.Since, r.Until, err = period(); err != nil {
+			return err
+		}
+		for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
+			if f := cmd.Flag(flag); f.Changed && f.Value.String() == "" {
+				return usageError{fmt.Errorf("--%s is empty", flag)}
+			}
+		}
+		if r.Since.IsZero() {
+			return usageError{errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d")}
+		}
+		if err := r.Check(); err != nil {
+			return usageError{err}
+		}
+		r.Spool, r.DryRun = *outbox, true
+		found, err := c.node.Resend(ctx, r, nil)
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown path") {
+			return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
+		}
+		if err != nil {
+			return err
+		}
+		printResendProblems(c.stderr, r, found)
+		what := describeResend(r, found)
+		switch {
+		case found.Files == 0:
+			return failUnless(*dryRun, show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
+		case *dryRun:
+			return show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
+		case *yes:
+			fmt.Fprintf(c.stderr, "about to %s\n", what)
+		default:
+			if err := confirmResend(ctx, c, what); err != nil {
+				return err
+			}
+		}
+		r.DryRun, r.Until = false, found.Until
+		return resend(ctx, c, r, len(found.Problems))
+	})
+}
+
+// resend queues the files and shows the progress. The first few problems have been printed already.
+func resend(ctx context.Context, c *call, r httpapi.Resend, printed int) error {
+	line := console.NewLine(c.stderr)
+	done, err := c.node.Resend(ctx, r, func(s httpapi.Resent) {
+		line.Show(float64(s.Queued+s.Failed)/float64(max(s.Files, 1)), func() string {
+			text := fmt.Sprintf("%d of %d files queued", s.Queued, s.Files)
+			if s.Waiting != "" {
+				text += "; waiting " + s.Waiting
+			}
+			return text
+		})
+	})
+	line.Erase()
+	if err == nil && done.Error != "" {
+		err = errors.New(done.Error)
+	}
+	for _, problem := range done.Problems[min(printed, len(done.Problems)):] {
+		fmt.Fprintln(c.stderr, console.Printable(problem))
+	}
+	if err != nil {
+		return fmt.Errorf("stopped after at least %d of %d files, which stay queued: %w", done.Queued, done.Files, err)
+	}
+	if done.Failed > 0 {
+		fmt.Fprintf(c.stderr, "%s could not be queued\n", console.Count(done.Failed, "file", "files"))
+	}
+	return failUnless(done.Failed == 0, show(c, done, nil, func(w io.Writer, done httpapi.Resent) {
+		fmt.Fprintf(w, "%s queued\n", console.Count(done.Queued, "file", "files"))
+	}))
+}
+
+func describeResend(r httpapi.Resend, found httpapi.Resent) string {
+	to := "to the collectors that the rules choose"
+	if r.To != "" {
+		to = "to collector " + r.To
+	}
+	return fmt.Sprintf("resend %s (%s) %s, starting with %s", console.Count(found.Files, "archived file", "archived files"),
+		console.Bytes(found.Bytes), to, console.Printable(strings.Join(found.Sample, ", ")))
+}
+
+func printResendProblems(w io.Writer, r httpapi.Resend, found httpapi.Resent) {
+	for _, problem := range found.Problems {
+		fmt.Fprintln(w, console.Printable(problem))
+	}
+	if found.Skipped > 0 {
+		remedy := "use --to and --ignore-rules to include them"
+		if r.To != "" {
+			remedy = "add --ignore-rules to include them"
+		}
+		fmt.Fprintf(w, "the rules exclude %s; %s\n", console.Count(found.Skipped, "matching file", "matching files"), remedy)
+	}
+	if found.Shortened > 0 {
+		fmt.Fprintf(w, "the archive may have shortened the names of %s, and the full names are unknown\n", console.Count(found.Shortened, "file", "files"))
+	}
+}
+
+func confirmResend(ctx context.Context, c *call, what string) error {
+	answer, err := ask(ctx, c, "This will "+what+".\nContinue? [y/N] ")
+	switch {
+	case errors.Is(err, errNoAnswer):
+		return usageError{fmt.Errorf("this would %s; add --yes to confirm", what)}
+	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
+		return errors.New("not confirmed; nothing was sent")
+	}
+	return err
+}

@@ -1,0 +1,149 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Resend is a request to send archived files again.
+type Resend struct {
+	Spool string `json:"spool,omitempty"` // the outbox; the default is every outbox that has an archive
+	// Since and Until select files by the time at which they entered the archive.
+	Since time.Time `json:"since"`
+	Until time.Time `json:"until,omitzero"`  // exclusive; the default is now
+	Match string    `json:"match,omitempty"` // a pattern for the original name, such as `*.csv`
+	// To is the only collector that gets the files, as COLLECTOR or CLUSTER@COLLECTOR. It gets the files
+	// that the rules send to its cluster. If To is empty, the files are routed like new files.
+	To          string `json:"to,omitempty"`
+	IgnoreRules bool   `json:"ignore_rules,omitempty"` // the collector To gets the files of other clusters too
+	DryRun      bool   `json:"dry_run,omitempty"`      // count the files without sending them
+	// Progress asks for newline-delimited JSON: a few states per second, of which the last has `done`.
+	Progress bool `json:"progress,omitempty"`
+}
+
+// Resent is the state of a resend.
+type Resent struct {
+	Files  int   `json:"files"` // selected files, without the skipped ones
+	Bytes  int64 `json:"bytes"` // their size
+	Queued int   `json:"queued"`
+	// Skipped counts the matching files that the rules do not send to any cluster, or not to that of To.
+	Skipped int `json:"skipped,omitempty"`
+	// Shortened counts the selected files whose long names could not be recovered in full.
+	Shortened int `json:"shortened,omitempty"`
+	Failed    int `json:"failed,omitempty"` // files that could not be queued
+	// Sample has the first few selected names.
+	Sample []string `json:"sample,omitempty"`
+	// Problems names the first few skipped files and the first few failed files, each with the reason.
+	Problems []string `json:"problems,omitempty"`
+	Waiting  string   `json:"waiting,omitempty"` // what the resend is waiting for
+	Done     bool     `json:"done,omitempty"`
+	Error    string   `json:"error,omitempty"` // why the resend stopped before it had tried all files
+	// Until is the effective [Resend.Until]. After a dry run, a request that passes this time affects only
+	// files that were counted.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// Resender sends archived files again.
+type Resender interface {
+	// Resend receives a request that has passed Check and has Until set. It calls progress from its own
+	// goroutine. The files counted in Queued are durable in their queues. Once it has called progress,
+	// it reports a failure in the field Error.
+	//
+	// Errors: ErrNotFound for an unknown outbox. ErrInvalid for an unknown collector, or if no
+	// outbox has an archive.
+	Resend(ctx context.Context, r Resend, progress func(Resent)) (Resent, error)
+}
+
+// Check returns an error that names the cause if the request is invalid.
+func (r Resend) Check() error {
+	_, _, isQueue := CutQueueName(r.To)
+	switch {
+	case r.Since.IsZero():
+		return errors.New("since is missing: it selects the files by the time at which they were archived")
+	case r.To != "" && !isQueue && (strings.Contains(r.To, "@") || fsm.CheckIdent(r.To) != nil):
+		return fmt.Errorf("to %.100q: want COLLECTOR or CLUSTER@COLLECTOR", r.To)
+	case r.IgnoreRules && r.To == "":
+		return errors.New("the rules can be ignored only if a collector is given")
+	}
+	if _, err := spool.ParsePattern(r.Match); err != nil {
+		return err
+	}
+	return checkPeriod(r.Since, r.Until)
+}
+
+// progressInterval is the shortest time between two states of a resend.
+const progressInterval = 200 * time.Millisecond
+
+func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
+	if a.cfg.Resender == nil {
+		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+	}
+	var req Resend
+	if err := readBody(r, &req); err != nil {
+		return err
+	}
+	if now := time.Now().UTC(); req.Until.IsZero() || req.Until.After(now) {
+		req.Until = now
+	}
+	if err := req.Check(); err != nil {
+		return problemf(ErrInvalid, "%v", err)
+	}
+	var written time.Time
+	report := func(state Resent) {
+		if req.Progress && (state.Done || time.Since(written) >= progressInterval) {
+			w.Header().Set("Content-Type", "application/x-ndjson")
+			// If the client disconnects, the request's context ends.
+			_ = json.NewEncoder(w).Encode(state)
+			_, written = http.NewResponseController(w).Flush(), time.Now()
+		}
+	}
+	done, err := a.cfg.Resender.Resend(r.Context(), req, report)
+	if err != nil {
+		return err
+	}
+	if !req.DryRun {
+		a.cfg.Logger.Info("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
+			"to", req.To, "files", done.Queued, "left", done.Files-done.Queued, "peer", r.RemoteAddr)
+	}
+	if done.Done, done.Until = true, req.Until; !req.Progress {
+		return writeJSON(w, done)
+	}
+	report(done)
+	return nil
+}
+
+// Resend sends archived files again, or counts them. It calls progress, unless that is nil, with each
+// intermediate state. After an error it returns the last state that it received. A node of version
+// 0.3.0 or older returns ErrNotFound.
+func (c *Client) Resend(ctx context.Context, r Resend, progress func(Resent)) (state Resent, err error) {
+	if r.Progress = progress != nil; !r.Progress {
+		return post[Resent](ctx, c, "/v1/resend", r)
+	}
+	body, err := json.Marshal(r)
+	if err != nil {
+		return state, fmt.Errorf("encode request: %w", err)
+	}
+	req := clientRequest{method: http.MethodPost, path: "/v1/resend", body: bytes.NewReader(body), contentType: "application/json", wait: bulkTimeout}
+	err = c.stream(ctx, req, func(body io.Reader) error {
+		for dec := json.NewDecoder(body); ; progress(state) {
+			var next Resent
+			if err := dec.Decode(&next); err != nil {
+				return incomplete(err)
+			}
+			if state = next; state.Done {
+				return nil
+			}
+		}
+	})
+	return state, err
+}

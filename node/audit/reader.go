@@ -1,0 +1,84 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// Reader lists the deliveries in one node's history. It is safe for concurrent use.
+type Reader struct {
+	Name, NodeID string       // of this node
+	History      *history.Log // may be nil
+	// NodeNames returns the names of the known nodes by id.
+	NodeNames func() map[string]string
+}
+
+// Page returns a page of the node's records, as [httpapi.Historian] specifies.
+func (r Reader) Page(ctx context.Context, f httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
+	out := httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: r.Name, NodeID: r.NodeID}}
+	if !r.History.Keeps() {
+		out.Node.Gap = "keeps no history; check its history_size and its log"
+		return out, nil
+	}
+	pattern, err := spool.ParsePattern(f.Match)
+	if err != nil {
+		return out, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
+	}
+	page, err := r.History.Deliveries(ctx, history.Selection{Since: f.Since, Until: f.Until, Matches: func(e history.Event) bool {
+		return (f.Cluster == "" || strings.HasPrefix(e.Queue, f.Cluster+"@")) && (pattern.Matches(e.Name) || e.As != "" && pattern.Matches(e.As))
+	}}, after, limit)
+	switch {
+	case errors.Is(err, history.ErrCursor):
+		return out, fmt.Errorf("%w: after: want the field next of the previous page", httpapi.ErrInvalid)
+	case err != nil:
+		out.Node.Gap, page.Next = "cannot read its history: "+err.Error(), ""
+	case page.Overtaken:
+		out.Node.Gap = "removed its oldest events while they were being listed"
+	case after == "":
+		out.Node.Gap = coverageGap(f.Since, page.CompleteSince)
+	}
+	if !page.CompleteSince.IsZero() {
+		out.Node.Since = new(page.CompleteSince.UTC())
+	}
+	out.Next, out.Node.Missed = page.Next, page.Missed
+	names := r.NodeNames()
+	for _, e := range page.Events {
+		out.Deliveries = append(out.Deliveries, r.deliveryOf(e, names))
+	}
+	return out, nil
+}
+
+// coverageGap describes a history that begins after the requested time.
+func coverageGap(requested, begins time.Time) string {
+	switch {
+	case requested.IsZero():
+	case begins.IsZero():
+		return "has an empty history, which does not cover the requested period"
+	case begins.After(requested):
+		return "has history only since " + begins.UTC().Format(time.DateTime) + " UTC, which does not cover the requested period"
+	}
+	return ""
+}
+
+func (r Reader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
+	d := httpapi.Delivery{
+		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, ID: e.ID, RecordedBy: r.Name,
+		PossibleDuplicate: e.PossibleDuplicate,
+	}
+	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
+	if e.Kind == history.Received {
+		d.Sender = cmp.Or(names[e.Peer], e.Peer)
+	}
+	if e.SHA != (spool.Digest{}) {
+		d.SHA256 = e.SHA.String()
+	}
+	return d
+}

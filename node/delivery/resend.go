@@ -1,0 +1,173 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+const (
+	// maxResendBytes ends a batch of copies, so that sending starts early and progress is visible.
+	maxResendBytes = 64 << 20
+	// maxResendPoll is the longest time between two checks of the queues while a resend waits.
+	maxResendPoll = 250 * time.Millisecond
+)
+
+// Resend sends archived files of one outbox again. It is not safe for concurrent use.
+type Resend struct {
+	u           *Uploader
+	to          string // the only queue, or "" for the queues that the rules choose
+	ignoreRules bool
+	queues      map[string]bool // that have received files
+}
+
+// NewResend prepares a resend. to is empty, a collector, or CLUSTER@COLLECTOR. A collector gets only
+// the files that the rules send to its cluster, unless ignoreRules is set. NewResend returns ErrTarget
+// for an unknown collector.
+func (u *Uploader) NewResend(to string, ignoreRules bool) (*Resend, error) {
+	if to != "" && !strings.Contains(to, "@") {
+		cluster, ok := u.clusterOf(fsm.CollectorID(to))
+		if !ok {
+			return nil, targetError("collector " + to + " is not registered; `bucket-relay collectors` lists the ids")
+		}
+		to = outbox.QueueName(string(cluster), to)
+	}
+	if to != "" {
+		if _, err := u.checkTarget("", to); err != nil {
+			return nil, err
+		}
+	}
+	return &Resend{u: u, to: to, ignoreRules: ignoreRules, queues: map[string]bool{}}, nil
+}
+
+func (u *Uploader) clusterOf(id fsm.CollectorID) (fsm.ClusterName, bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for name, cl := range u.router.Table.Clusters {
+		if slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return c.ID == id }) {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// Skips returns why a file is not resent, or "" if it is.
+func (r *Resend) Skips(f outbox.Archived) (reason string) {
+	if r.ignoreRules {
+		return ""
+	}
+	r.u.mu.Lock()
+	routes := r.u.router.Routes
+	r.u.mu.Unlock()
+	if routes.Filter != nil && !routes.Filter.MatchString(f.Name) {
+		return ReasonFilter
+	}
+	clusters, reason := routes.Rules.Clusters(f.Name, f.Size)
+	if len(clusters) == 0 {
+		return reason
+	}
+	if cluster, _, _ := outbox.CutQueueName(r.to); r.to != "" && !slices.Contains(clusters, fsm.ClusterName(cluster)) {
+		return "the rules do not send it to cluster " + cluster
+	}
+	return ""
+}
+
+func (r *Resend) admit(f intake.File) intake.File {
+	routed := intake.File{To: []intake.Recipient{{Queue: r.to, Fixed: !strings.HasSuffix(r.to, "@")}}}
+	if r.to == "" {
+		routed = r.u.admit(f)
+	}
+	for _, to := range routed.To {
+		r.queues[to.Queue] = true
+	}
+	return routed
+}
+
+// ResendProgress receives the progress of [Resend.Run].
+type ResendProgress interface {
+	// Done reports that a file is queued, or why it is not.
+	Done(f outbox.Archived, err error)
+	// Waiting reports that the resend waits, and why. It is called repeatedly.
+	Waiting(reason string)
+}
+
+// Run queues the files in their order. It waits for free space while the outbox has files to deliver.
+//
+// Requests overtake each other, and a collector with on_conflict: replace keeps the last arrival. Run
+// therefore lets one version of a name leave before it queues the next, unless the queue is held up.
+func (r *Resend) Run(ctx context.Context, files []outbox.Archived, progress ResendProgress) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.u.ctx, cancel)()
+	pending := map[string]bool{} // names that may still be queued
+	for len(files) > 0 {
+		if pending[files[0].Name] {
+			queued := time.Now()
+			if err := poll(ctx, func() bool { return !r.isSending(queued) }, progress, "for an earlier file of the same name to be delivered"); err != nil {
+				return err
+			}
+			clear(pending)
+		}
+		n, size := 0, int64(0)
+		for ; n < min(len(files), schedule.MaxBatchFiles) && !pending[files[n].Name] && (n == 0 || size+files[n].Size <= maxResendBytes); n++ {
+			pending[files[n].Name], size = true, size+files[n].Size
+		}
+		if err := r.queueBatch(ctx, files[:n], progress); err != nil {
+			return err
+		}
+		files = files[n:]
+	}
+	return nil
+}
+
+func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progress ResendProgress) (err error) {
+	var errs []error
+	queue := func() bool {
+		mayFreeSpace := r.u.outbox.Stats().Claimed > 0
+		errs, err = r.u.outbox.Resend(ctx, batch, r.admit)
+		r.u.endClaim()
+		return !errors.Is(err, spool.ErrFull) || errs != nil || !mayFreeSpace
+	}
+	if err := poll(ctx, queue, progress, "for queued files to be delivered, because the outbox's disk is nearly full"); err != nil {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("resend %s: %w", batch[0].Name, err)
+	}
+	for i, f := range batch {
+		progress.Done(f, errs[i])
+	}
+	return nil
+}
+
+// isSending reports whether a queue of the resend has files from before a time and is delivering them.
+func (r *Resend) isSending(before time.Time) bool {
+	return slices.ContainsFunc(r.u.Status(), func(q QueueStatus) bool {
+		isUsed := r.queues[q.Name] || r.queues[outbox.QueueName(string(q.Cluster), "")]
+		return isUsed && q.Condition.OK() && q.Depth.Files > 0 && !q.Depth.Oldest.After(before)
+	})
+}
+
+// poll calls done at growing intervals until it returns true.
+func poll(ctx context.Context, done func() bool, progress ResendProgress, reason string) error {
+	for wait := time.Millisecond; !done(); wait = min(2*wait, maxResendPoll) {
+		if wait == maxResendPoll {
+			progress.Waiting(reason)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(wait):
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/audit"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+const (
+	// historyInMemory is the number of records that the pages of all nodes hold together.
+	historyInMemory = 50_000
+	minHistoryPage  = 50
+	// pageResponseTime is how long a node may work on a page. Time on the link does not count.
+	pageResponseTime = 2 * queryTimeout
+)
+
+// History implements [httpapi.Historian]. Safe for concurrent use.
+type History struct {
+	audit.Reader
+	overview *Overview
+}
+
+// History returns the history of all nodes. own reads this node's records.
+func (o *Overview) History(own audit.Reader) *History { return &History{own, o} }
+
+// Deliveries implements httpapi.Historian.
+func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode) {
+	var nodes []httpapi.HistoryNode // this node first
+	all := func(yield func(httpapi.Delivery) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		others, oneIsEnough := h.overview.cfg.Network.Others()
+		var sources []audit.Source
+		var behindServer []httpapi.HistoryNode
+		if oneIsEnough {
+			next, stop := iter.Pull(fromServer(ctx, others, f, &behindServer))
+			defer stop()
+			sources, others = append(sources, next), nil
+		}
+		nodes = make([]httpapi.HistoryNode, 1+len(others))
+		sources = append(sources, h.sources(ctx, others, f, nodes)...)
+		names := h.NodeNames()
+		for d := range audit.Merge(sources) {
+			if d.Sender = cmp.Or(names[d.Sender], d.Sender); !yield(d) { // another node may know only the id
+				return
+			}
+		}
+		nodes = append(nodes, behindServer...)
+	}
+	return all, func() []httpapi.HistoryNode {
+		return sortByName(slices.Clone(nodes), func(n httpapi.HistoryNode) (name, id string) { return n.Name, n.NodeID })
+	}
+}
+
+// sources fetches the first page of this node and of the others concurrently. Each source reports to
+// its element of nodes.
+func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []audit.Source {
+	limit := min(max(historyInMemory/len(nodes), minHistoryPage), httpapi.MaxHistoryPage)
+	sources := make([]audit.Source, len(nodes))
+	var wg sync.WaitGroup
+	open := func(i int, name, id string, fetch func(after string) (httpapi.HistoryPage, string)) {
+		wg.Go(func() {
+			first, failure := fetch("")
+			if failure != "" {
+				first = httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: name, NodeID: id, Gap: failure}}
+			}
+			sources[i] = audit.Pages(first, &nodes[i], fetch)
+		})
+	}
+	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) {
+		page, err := h.Page(ctx, f, after, limit)
+		return page, response[httpapi.HistoryPage]{err: err}.failure()
+	})
+	for i, other := range others {
+		if other.Client == nil && other.NodeID != "" {
+			other.Client, _ = h.overview.At(ctx, other.NodeID, false) // a site with a tunnel; otherwise Why applies
+		}
+		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
+			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
+				return c.HistoryPage(ctx, f, after, limit)
+			})
+			other.Lost = other.Lost && resp.err != nil
+			return resp.value, resp.failure()
+		})
+	}
+	wg.Wait()
+	return sources
+}
+
+// serverTimeout limits the check whether a server responds.
+const serverTimeout = 5 * time.Second
+
+var errStopped = errors.New("the reader has stopped")
+
+// fromServer yields the deliveries that the first responding server lists for all nodes. It then sets
+// *nodes to those nodes, or to the servers that failed.
+func fromServer(ctx context.Context, servers []network.Other, f httpapi.HistoryFilter, nodes *[]httpapi.HistoryNode) iter.Seq[httpapi.Delivery] {
+	return func(yield func(httpapi.Delivery) bool) {
+		started := false
+		for _, server := range servers {
+			resp := queryOne(ctx, server, func(ctx context.Context, c *httpapi.Client) ([]httpapi.HistoryNode, error) {
+				if _, err := c.HistoryPage(httpapi.WithResponseTime(ctx, serverTimeout), httpapi.HistoryFilter{}, "", 1); err != nil {
+					return nil, err // the stream has no such timeout
+				}
+				return c.History(ctx, f, func(d httpapi.Delivery) error {
+					if started = true; !yield(d) {
+						return errStopped
+					}
+					return nil
+				})
+			})
+			if resp.err == nil {
+				*nodes = resp.value
+				return
+			}
+			*nodes = append(*nodes, httpapi.HistoryNode{Name: server.Name, NodeID: server.NodeID, Gap: resp.failure()})
+			if started { // another server would repeat deliveries
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package sending
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// maxResendExamples is the number of selected, skipped and failed files that a resend names.
+const maxResendExamples = 5
+
+// Resend implements httpapi.Resender.
+func (o *Outboxes) Resend(ctx context.Context, req httpapi.Resend, progress func(httpapi.Resent)) (httpapi.Resent, error) {
+	tally := &resendTally{report: progress}
+	roles, err := o.withArchive(req.Spool)
+	if err != nil {
+		return tally.Resent, err
+	}
+	pattern, err := spool.ParsePattern(req.Match)
+	if err != nil {
+		return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
+	}
+	resends, files := make([]*delivery.Resend, len(roles)), make([][]outbox.Archived, len(roles))
+	for i, r := range roles {
+		if resends[i], err = r.uploader.NewResend(req.To, req.IgnoreRules); err != nil {
+			return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
+		}
+		if files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches); err != nil {
+			return tally.Resent, fmt.Errorf("%w: cannot read the archive of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
+		}
+		files[i] = slices.DeleteFunc(files[i], func(f outbox.Archived) bool { return !tally.selects(f, resends[i].Skips(f)) })
+	}
+	if req.DryRun {
+		return tally.Resent, nil
+	}
+	progress(tally.Resent)
+	for i, r := range roles {
+		if err := resends[i].Run(ctx, files[i], tally); err != nil {
+			if errors.Is(err, context.Canceled) {
+				err = errors.New("the request was canceled, or the outbox was closed by a reload or a stop")
+			}
+			tally.Error = fmt.Sprintf("outbox %s: %v", r.name, err)
+			break
+		}
+	}
+	tally.Resent.Waiting = ""
+	return tally.Resent, nil
+}
+
+// withArchive returns the named outbox, or all outboxes that have an archive.
+func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
+	const remedy = "only files that were delivered with `after: { archive: DIR }` can be resent"
+	for _, r := range o.all() {
+		switch {
+		case r.former || name != "" && r.name != name:
+		case r.cfg.Archive == "" && name != "":
+			return nil, fmt.Errorf("%w: outbox %s has no archive; %s", httpapi.ErrInvalid, name, remedy)
+		case r.cfg.Archive == "":
+		case slices.ContainsFunc(roles, func(other *role) bool { return other.cfg.Archive == r.cfg.Archive }):
+			return nil, fmt.Errorf("%w: several outboxes share the archive %s; specify the outbox whose rules apply", httpapi.ErrInvalid, r.cfg.Archive)
+		default:
+			roles = append(roles, r)
+		}
+	}
+	for _, c := range o.Configuration() {
+		if c.Archive != "" && (name == "" || name == c.Name) && o.at(c.Spool) == nil {
+			return nil, fmt.Errorf("%w: outbox %s is not open; `bucket-relay spools` shows why", httpapi.ErrUnavailable, c.Name)
+		}
+	}
+	switch {
+	case len(roles) > 0:
+		return roles, nil
+	case name != "":
+		return nil, fmt.Errorf("%w: outbox %s", httpapi.ErrNotFound, name)
+	}
+	return nil, fmt.Errorf("%w: no outbox of this node has an archive; %s, and the command must run against the sending node", httpapi.ErrInvalid, remedy)
+}
+
+// resendTally counts the files of a resend. It implements delivery.ResendProgress.
+type resendTally struct {
+	httpapi.Resent
+	report func(httpapi.Resent)
+}
+
+// selects counts a matching file and reports whether it is resent. skipped is why it is not.
+func (t *resendTally) selects(f outbox.Archived, skipped string) bool {
+	if skipped != "" {
+		if t.Skipped++; t.Skipped <= maxResendExamples {
+			t.Problems = append(t.Problems, "skipped "+f.Name+": "+skipped)
+		}
+		return false
+	}
+	t.Files, t.Bytes = t.Files+1, t.Bytes+f.Size
+	if f.Shortened {
+		t.Shortened++
+	}
+	if len(t.Sample) < maxResendExamples && !slices.Contains(t.Sample, f.Name) {
+		t.Sample = append(t.Sample, f.Name)
+	}
+	return true
+}
+
+// Done implements delivery.ResendProgress.
+func (t *resendTally) Done(f outbox.Archived, err error) {
+	if err == nil {
+		t.Queued++
+	} else if t.Failed++; t.Failed <= maxResendExamples {
+		t.Problems = append(t.Problems, fmt.Sprintf("cannot resend %s: %v", f.Path, err))
+	}
+	t.Waiting("")
+}
+
+// Waiting implements delivery.ResendProgress.
+func (t *resendTally) Waiting(reason string) {
+	t.Resent.Waiting = reason
+	t.report(t.Resent)
+}

@@ -1,0 +1,38 @@
+package trace
+
+import (
+	"context"
+	"errors"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// NamesIn returns the names to look for in an outbox or inbox. For a name or an id, that is the
+// wanted text itself. For a pattern, it also returns the matching files in dir.
+func (s *Search) NamesIn(ctx context.Context, dir string, subdirectories bool) (names []string, err error) {
+	names = []string{s.Wanted.Name}
+	pattern, ok := s.Wanted.Pattern()
+	if !ok {
+		return names, nil
+	}
+	top, err := disk.Open(dir)
+	if err != nil {
+		return names, err
+	}
+	defer func() { err = errors.Join(err, top.Close()) }()
+	walk, err := disk.NewTree(top).Walk(nil)
+	if err != nil {
+		return names, err
+	}
+	walk.Skip = func(string) bool { return !subdirectories }
+	err = disk.EachOf(walk, func(e disk.Entry) error {
+		if e.Name != s.Wanted.Name && pattern.Matches(e.Name) {
+			if len(names) > maxSteps {
+				return errTooMany
+			}
+			names = append(names, e.Name)
+		}
+		return ctx.Err()
+	})
+	return names, err
+}

@@ -1,0 +1,185 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// The archive has no index, so that operators can move, restore and delete its files freely. A file's
+// original name is recovered from its name in the archive:
+//
+//	stock~cc70408a5f7f5.csv       the suffix is the seq, which must be a plausible time
+//	stock~<epoch>-<seq>.csv       likewise
+//	<epoch>.<seq>.<flat name>     a file that was blocked by the name of its directory
+//	stock.csv~1f                  version 0.2.0, whose seqs count from 1
+//	stock.csv~<epoch>.1f          likewise
+
+// ErrNoArchive is returned when the outbox deletes delivered files.
+var ErrNoArchive = errors.New("the outbox has no archive")
+
+// Archived is a file in the archive.
+type Archived struct {
+	Name string // the original name
+	Path string // the name in the archive
+	Size int64
+	// At is when the file entered the archive, or was last restored or changed. It is the modification
+	// time on a system without ctime.
+	At time.Time
+	// Shortened reports that the archive had to shorten Name, and that the full name is unknown.
+	Shortened bool
+
+	version time.Time // orders the files of one name: the time of the claim, or else the modification time
+}
+
+// Archived returns the files that entered the archive in a period and whose original names match,
+// oldest first. A zero until means no bound. Files with the same name are in the order in which they
+// were produced, even if they were delivered in another order.
+func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches func(name string) bool) (files []Archived, err error) {
+	if o.archive == nil {
+		return nil, ErrNoArchive
+	}
+	top, err := o.openArchiveHandle()
+	if err != nil {
+		return nil, err
+	}
+	d := disk.NewTree(top)
+	defer func() { err = errors.Join(err, d.Close()) }()
+	var long []string // names that a shortened name may stem from
+	err = o.eachArchived(d, func(e disk.Entry) error {
+		if e.Type != 0 || spool.CheckPath(e.Name) != nil {
+			return ctx.Err()
+		}
+		f := parseArchiveName(e.Name)
+		if f.Name == f.Path && len(f.Name) >= minShortenedBytes {
+			long = append(long, f.Name)
+		}
+		if !f.Shortened && !matches(f.Name) {
+			return ctx.Err()
+		}
+		st, err := d.Stat(e.Name)
+		if errors.Is(err, fs.ErrNotExist) { // the sweep has removed it
+			return nil
+		}
+		if f.At, f.Size = st.Changed(), st.Size; f.version.IsZero() {
+			f.version = st.MTime
+		}
+		if err == nil && !f.At.Before(since) && (until.IsZero() || f.At.Before(until)) {
+			files = append(files, f)
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+	restoreShortened(files, long)
+	files = slices.DeleteFunc(files, func(f Archived) bool { return !matches(f.Name) })
+	sortArchived(files)
+	return files, err
+}
+
+// sortArchived sorts by the time of archiving, and then reorders the versions of each name among
+// their positions.
+func sortArchived(files []Archived) {
+	byVersion := func(a, b Archived) int {
+		return cmp.Or(a.version.Compare(b.version), cmp.Compare(len(a.Path), len(b.Path)), strings.Compare(a.Path, b.Path))
+	}
+	slices.SortFunc(files, func(a, b Archived) int { return cmp.Or(a.At.Compare(b.At), byVersion(a, b)) })
+	positions := map[string][]int{}
+	for i, f := range files {
+		positions[f.Name] = append(positions[f.Name], i)
+	}
+	var versions []Archived
+	for _, at := range positions {
+		versions = versions[:0]
+		for _, i := range at {
+			versions = append(versions, files[i])
+		}
+		slices.SortFunc(versions, byVersion)
+		for k, i := range at {
+			files[i] = versions[k]
+		}
+	}
+}
+
+var (
+	// seqSuffix matches the suffix of archiveNames, with the stem before it and the extensions after it.
+	seqSuffix = regexp.MustCompile(`^(.+)~((?:[0-9a-f]{16}-)?([0-9a-f]{11,14}))((?:\.[^/]*)?)$`)
+	// version1Suffix matches the suffix of version 0.2.0. A short suffix on a name without an extension,
+	// as in README~2, is more likely the work of a collector, and stays.
+	version1Suffix = regexp.MustCompile(`^(?:(.+)~[0-9a-f]{16}\.[0-9a-f]{1,10}|(.*[^/]\.[^./]+)~[1-9a-f][0-9a-f]{0,9})$`)
+)
+
+// minShortenedBytes is a lower bound for the length of a name that a suffix can shorten.
+const minShortenedBytes = 100
+
+// parseArchiveName reverses archiveNames. It sets Name, Path, Shortened and, if the name has it, version.
+func parseArchiveName(at string) Archived {
+	f := Archived{Name: at, Path: at}
+	if !strings.Contains(at, "~") && !strings.Contains(at, "%") {
+		return f
+	}
+	if _, seq, name, ok := spool.CutFileName(at); ok && strings.Contains(name, "/") {
+		if claimed, ok := claimTime(seq); ok {
+			f.Name, f.version = name, claimed
+			return f
+		}
+	}
+	if m := seqSuffix.FindStringSubmatch(at); m != nil {
+		seq, _ := strconv.ParseUint(m[3], 16, 64) // the pattern has checked it
+		name := m[1] + m[4]
+		if claimed, ok := claimTime(seq); ok && spool.CheckPath(name) == nil && spool.SuffixedName(name, m[2]) == at {
+			// The name was at its limit if one more character would have been cut off.
+			longer := m[1] + "xxxx" + m[4]
+			f.Name, f.version, f.Shortened = name, claimed, len(spool.SuffixedName(longer, m[2])) < len(at)+4
+			return f
+		}
+	}
+	if m := version1Suffix.FindStringSubmatch(at); m != nil && spool.CheckPath(m[1]+m[2]) == nil {
+		f.Name = m[1] + m[2]
+	}
+	return f
+}
+
+// claimTime returns the time that a seq encodes. ok is false if the seq is not one that this package
+// allocates: such a suffix is part of the file's own name. Seqs count from firstSeq while the clock
+// shows the first days of 1970.
+func claimTime(seq uint64) (at time.Time, ok bool) {
+	if seq < firstSeq || seq > 1<<56 {
+		return at, false
+	}
+	at = time.UnixMicro(int64(seq / 2))
+	return at, seq < firstSeq+1<<32 || at.Year() >= 2000 && time.Until(at) < maxExtraAge
+}
+
+// restoreShortened replaces each shortened name with the only long name that leads to its path. A file
+// gets a suffix because its name is taken, so that name is in the archive until the sweep removes it.
+func restoreShortened(files []Archived, long []string) {
+	slices.Sort(long)
+	for i, f := range files {
+		if !f.Shortened {
+			continue
+		}
+		m := seqSuffix.FindStringSubmatch(f.Path)
+		var found []string
+		first, _ := slices.BinarySearch(long, m[1])
+		for _, name := range long[first:] {
+			if !strings.HasPrefix(name, m[1]) || len(found) > 1 {
+				break
+			}
+			if path.Dir(name) == path.Dir(f.Path) && spool.SuffixedName(name, m[2]) == f.Path {
+				found = append(found, name)
+			}
+		}
+		if len(found) == 1 {
+			files[i].Name, files[i].Shortened = found[0], false
+		}
+	}
+}

@@ -1,0 +1,238 @@
+package outbox
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// A resend never changes the archive. It handles a batch of files in these steps:
+//
+//	R1 durably copy each file to .relay/resend-<n>    a crash leaves copies, which Open removes
+//	R2 write .relay/resent/<hash> for each copy       holds the file's name in the archive
+//	R3 claim the copies under the original names      from here on they are ordinary queued files
+//
+// A hard link would save the copy, but would change the ctime from which the archive counts a file's
+// age. The record of R2 keeps Finish from archiving the file a second time. It is not synced: without
+// it, the archive only gains a second copy. The hash covers the copy's inode, size and modification
+// time and its name, which all survive a move to another queue.
+const (
+	resendPrefix = "resend-"
+	resentName   = "resent"
+)
+
+// Resend durably queues copies of archived files under their original names and new ids, in the order
+// given. admit chooses the recipients. The caller limits the size of the batch.
+//
+// The first result has one entry per file, which is nil if the file is queued. The second result is
+// an error of the whole batch. It is spool.ErrFull if the copies do not fit on the outbox's disk, in
+// which case no file is queued.
+func (o *Outbox) Resend(ctx context.Context, files []Archived, admit func(intake.File) intake.File) (errs []error, err error) {
+	if o.archive == nil {
+		return nil, ErrNoArchive
+	}
+	top, err := o.openArchiveHandle()
+	if err != nil {
+		return nil, err
+	}
+	archive := disk.NewTree(top)
+	defer func() { _ = archive.Close() }() // it was only read
+	if err := o.beginCall(); err != nil {
+		return nil, err
+	}
+	defer o.endCall()
+	o.resendMu.Lock()
+	defer o.resendMu.Unlock()
+	if err := errors.Join(o.finishResend(), o.checkResendSpace(files)); err != nil {
+		return nil, err
+	}
+	records, err := o.dirs.relay.Sub(resentName, true)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = records.Close() }() // its entries need not be durable
+	errs, stats := make([]error, len(files)), make([]disk.Stat, len(files))
+	// The copies do not use forEachConcurrently, whose goroutines belong to the deliveries.
+	var wg sync.WaitGroup
+	for worker := range maxRemovers {
+		wg.Go(func() {
+			for i := worker; i < len(files); i += maxRemovers {
+				if errs[i] = ctx.Err(); errs[i] == nil {
+					stats[i], errs[i] = o.stageResend(archive, records, files[i], resendName(i))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if err = ctx.Err(); err == nil {
+		err = o.claimResent(files, stats, errs, admit)
+	}
+	for i, f := range files {
+		if errs[i] != nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+			_ = disk.RemoveIfExists(records, resentRecord(f.Name, stats[i])) // a leftover is harmless
+		}
+	}
+	return errs, errors.Join(err, o.finishResend())
+}
+
+func resendName(i int) string { return fmt.Sprintf("%s%d", resendPrefix, i) }
+
+func resentRecord(name string, st disk.Stat) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "1 %d %d %d %s", st.Ino, st.Size, st.MTime.UnixNano(), name))
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// checkResendSpace leaves the disk's reserve to the producers.
+func (o *Outbox) checkResendSpace(files []Archived) error {
+	var size int64
+	for _, f := range files {
+		size += f.Size
+	}
+	if sp, err := o.dirs.relay.Space(); err == nil {
+		if reason := sp.Shortage(sp.Reserve(), size); reason != "" {
+			return fmt.Errorf("%w: the disk of outbox %s: %s", spool.ErrFull, o.cfg.Dir, reason)
+		}
+	}
+	return nil
+}
+
+// stageResend performs R1 and R2 for one file.
+func (o *Outbox) stageResend(archive *disk.Tree, records disk.Dir, f Archived, staged string) (st disk.Stat, err error) {
+	src, err := archive.Open(f.Path)
+	if err != nil {
+		return st, err
+	}
+	defer func() { _ = src.Close() }()
+	if err := copyFile(src, o.dirs.relay, staged); err != nil {
+		return st, err
+	}
+	if st, err = o.dirs.relay.Stat(staged); err != nil {
+		return st, err
+	}
+	name := resentRecord(f.Name, st)
+	if err := disk.RemoveIfExists(records, name); err != nil {
+		return st, err
+	}
+	record, err := records.Create(name, 0o640)
+	if err != nil {
+		return st, err
+	}
+	_, err = record.Write([]byte(f.Path))
+	return st, errors.Join(err, record.Close())
+}
+
+// errNotQueued is the result for a file whose claim failed. The claim logs the cause.
+var errNotQueued = errors.New("cannot move the copy into its queues; see the node's log")
+
+// claimResent performs R3, and sets errs for the files that are not queued.
+func (o *Outbox) claimResent(files []Archived, stats []disk.Stat, errs []error, admit func(intake.File) intake.File) error {
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
+	if err := o.finishClaims(); err != nil {
+		return err
+	}
+	c := &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true}
+	// Without this sync, a power cut could keep a queued copy's old name too.
+	c.onQueued = func([]*claim) error { return o.dirs.relay.Sync() }
+	index := map[*claim]int{}
+	for i, f := range files {
+		if errs[i] != nil {
+			continue
+		}
+		routed := admit(intake.File{Name: f.Name, Stat: stats[i]})
+		if len(routed.To) == 0 {
+			errs[i] = errors.New(routed.Reason)
+			continue
+		}
+		one := &claim{File: &intake.File{Name: f.Name, Stat: stats[i], To: routed.To}, id: o.ids.next(false), from: o.dirs.relay, fromName: resendName(i)}
+		c.files, index[one], errs[i] = append(c.files, one), i, errNotQueued
+	}
+	err := o.enqueue(c)
+	for _, one := range c.files {
+		errs[index[one]] = nil
+	}
+	return err
+}
+
+// finishResend completes an unfinished claim, which may need the copies, and then removes the copies
+// that were not queued.
+func (o *Outbox) finishResend() error {
+	o.claiming.mu.Lock()
+	err := o.finishClaims()
+	o.claiming.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return o.removeResendCopies()
+}
+
+func (o *Outbox) removeResendCopies() error {
+	return disk.Each(o.dirs.relay, func(e disk.Entry) error {
+		if !strings.HasPrefix(e.Name, resendPrefix) {
+			return nil
+		}
+		return disk.RemoveIfExists(o.dirs.relay, e.Name)
+	})
+}
+
+// resentFiles finds the resent files among those that are about to be removed.
+type resentFiles struct {
+	o       *Outbox
+	records disk.Dir // nil if there are none
+	found   []string // the record of each item, or ""
+}
+
+// findResent returns which items must be archived: those in last, except for copies of files that the
+// archive still has. to is nil if nothing is archived. The caller must call close.
+func (o *Outbox) findResent(to *archive, items []Item, last []bool) (r resentFiles, archived []bool) {
+	if o.archive == nil {
+		return r, last
+	}
+	records, err := o.dirs.relay.Sub(resentName, false)
+	if err != nil {
+		return r, last
+	}
+	r, archived = resentFiles{o, records, make([]string, len(items))}, make([]bool, len(items))
+	for i, it := range items {
+		if archived[i] = last[i]; !last[i] {
+			continue
+		}
+		name := resentRecord(it.Name, it.stat)
+		at, err := disk.ReadSmall(records, name, spool.MaxPathBytes)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if r.found[i] = name; err == nil && to != nil && spool.CheckPath(string(at)) == nil {
+			st, err := to.dir.Stat(string(at))
+			archived[i] = err != nil || st.Size != it.Size || !isStoredTime(it.MTime, st.MTime)
+		}
+	}
+	return r, archived
+}
+
+// forget removes the record of an item whose content is gone.
+func (r resentFiles) forget(i int) {
+	if r.records != nil && r.found[i] != "" {
+		_ = disk.RemoveIfExists(r.records, r.found[i]) // a leftover is harmless
+	}
+}
+
+// close removes resent/ if it is empty, so that later deliveries look for no records.
+func (r resentFiles) close() {
+	if r.records == nil {
+		return
+	}
+	_ = r.records.Close() // its entries need not be durable
+	if r.o.resendMu.TryLock() {
+		defer r.o.resendMu.Unlock()
+		_ = r.o.dirs.relay.RemoveSub(resentName) // fails unless it is empty
+	}
+}
