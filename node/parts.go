@@ -91,7 +91,7 @@ func (n *Node) connectReporting() {
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels, History: n.history, Logger: n.log,
 	})
-	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools})
+	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools, Sites: n.network.Sites})
 	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
@@ -99,7 +99,7 @@ func (n *Node) connectReporting() {
 	})
 	n.overview = overview.New(overview.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
-		AuthorizeForward: n.access.AuthorizeForward,
+		AuthorizeForward: n.access.AuthorizeForward, Activity: n.activity.Activity,
 	})
 }
 
@@ -118,7 +118,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	}
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(n.overview, authorize), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
+		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
 		History: n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}), Resender: n.outboxes,
 		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),

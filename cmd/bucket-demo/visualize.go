@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/page"
-	"github.com/bucket-relay/bucket-relay/httpapi/ui"
 )
 
 func newVisualize() *cobra.Command {
@@ -36,7 +35,7 @@ diagram of the relay, based on the nodes' admin API.`,
 	cmd.Flags().StringArrayVar(&relays, "relay", nil, relayUsage)
 	cmd.Flags().StringVar(&next, "cluster", "archive", "destination cluster")
 	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "admin API addresses for the diagram (default: the --relay URLs)")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		relays, err := parseRelays(relays)
 		if err != nil {
 			return err
@@ -50,18 +49,18 @@ diagram of the relay, based on the nodes' admin API.`,
 				nodes = append(nodes, r.client.Addr())
 			}
 		}
-		picture, err := ui.Open(ui.Config{Nodes: nodes, Logger: log})
+		diagram, err := page.NewRelay(nodes)
 		if err != nil {
 			return err
 		}
+		defer diagram.Close()
 		ctx, cancel := context.WithCancel(cmd.Context())
 		var wg sync.WaitGroup
 		wg.Go(func() { watchLoop(ctx, relays, next, log) })
 		wg.Go(func() { consumeLoop(ctx, inboxes, v.process, log) })
 		defer wg.Wait()
 		defer cancel()
-		defer func() { err = errors.Join(err, picture.Close()) }()
-		return serveHTTP(ctx, listen, v.handler(picture), log)
+		return serveHTTP(ctx, listen, v.handler(diagram), log)
 	}
 	return cmd
 }
@@ -74,11 +73,11 @@ type visualize struct {
 	shown  atomic.Bool // at least one report has arrived
 }
 
-func (v *visualize) handler(picture *ui.Watcher) http.Handler {
+func (v *visualize) handler(diagram *page.Relay) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /", page.Handler())
 	mux.Handle("GET /events", v.points)
-	mux.Handle("GET /relay/", http.StripPrefix("/relay", picture.Handler()))
+	mux.Handle("GET /relay/", http.StripPrefix("/relay", diagram))
 	mux.HandleFunc("GET /readyz", v.ready)
 	return requireIPHost(mux)
 }

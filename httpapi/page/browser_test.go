@@ -14,13 +14,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-const nodesDrawn = `document.querySelectorAll('#nodes-list details').length === 10`
+const drawn = `document.querySelectorAll('#clusters details').length >= 3`
 
-// press clicks the first enabled button whose label starts with text. within is a CSS selector for
+// text returns an expression that tests the visible text of the first element that matches selector.
+func text(selector, pattern string) string {
+	return `/` + pattern + `/s.test(document.querySelector('` + selector + `').innerText)`
+}
+
+// click clicks the first element that matches selector, once it exists.
+func click(b *pagetest.Browser, selector string) {
+	b.Want(selector, `document.querySelector('`+selector+`')`)
+	b.Run(pagetest.Eval(`document.querySelector('` + selector + `').click()`))
+}
+
+// press clicks the first enabled button whose label starts with label. within is a CSS selector for
 // the part of the page to search.
-func press(b *pagetest.Browser, within, text string) {
-	find := `[...document.querySelectorAll('` + within + ` button')].find((b) => b.textContent.startsWith('` + text + `') && !b.disabled)`
-	b.Want("the button "+text, find)
+func press(b *pagetest.Browser, within, label string) {
+	find := `[...document.querySelectorAll('` + within + ` button')].find((b) => b.textContent.startsWith('` + label + `') && !b.disabled)`
+	b.Want("the button "+label, find)
 	b.Run(pagetest.Eval(find + `.click()`))
 }
 
@@ -31,49 +42,107 @@ func wantChange(t *testing.T, s *fakeNetwork, change string) {
 
 // A bookmarked URL may contain the token.
 func TestPageWithTokenInURL(t *testing.T) {
-	b, s := pagetest.Open(t), newFakeNetwork()
+	b, s := pagetest.Open(t), newStuckNetwork()
 	b.Visit(strings.Replace(s.serve(t, nil), "://", "://x:token@", 1), 1280, 800)
-	b.Want("the nodes", nodesDrawn)
+	b.Want("the clusters", drawn)
 }
 
-// An operator inspects and changes a network of ten nodes and a hundred collectors.
-func TestPageShowsAndChangesNetwork(t *testing.T) {
-	b, s := pagetest.Open(t), newFakeNetwork()
+// Each network fits a desktop and a phone, in both colour schemes.
+func TestPageLayouts(t *testing.T) {
+	b := pagetest.Open(t)
+	for _, c := range []struct {
+		name    string
+		network *fakeNetwork
+		verdict string
+	}{
+		{"healthy", newHealthyNetwork(), "Everything is working"},
+		{"stuck", newStuckNetwork(), "3 problems need attention"},
+		{"fleet", newFleetNetwork(1000), "2 problems need attention"},
+	} {
+		b.Visit(c.network.serve(t, nil), 1280, 800)
+		b.Want("the verdict", text("#verdict", c.verdict)+` && `+drawn)
+		if len(c.network.sites) > 0 {
+			press(b, ".tabs", "Sites")
+			b.Want("the sites", `document.querySelector('#sites details')`)
+		}
+		for device, width := range map[string]int64{"desktop": 1280, "phone": 360} {
+			b.Run(chromedp.EmulateViewport(width, 800))
+			b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= innerWidth`)
+			b.Want("problems in the first screen", `document.querySelector('#problems').getBoundingClientRect().top + scrollY < 150`)
+			b.Want("a chart of an hour", `document.querySelector('#traffic .line').getBoundingClientRect().width / document.querySelector('#traffic').clientWidth > 0.75`)
+			for _, colours := range []string{"light", "dark"} {
+				b.Scheme(colours, "reduce")
+				b.Shot(c.name + "-" + device + "-" + colours)
+			}
+		}
+	}
+}
+
+// An operator with 1,000 sites groups and filters them. A site is queried only on request.
+func TestPageWithAThousandSites(t *testing.T) {
+	b, s := pagetest.Open(t), newFleetNetwork(1000)
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", nodesDrawn)
-	b.Want("the stuck cluster is first", `/images/.test(document.querySelector('#clusters-list details').textContent) && document.querySelectorAll('#clusters-list details[open]').length === 0`)
-	b.Want("the summary", `/1 stuck.*3 min.*250.*10 of 10.*leader: n1/s.test(document.querySelector('#summary').textContent)`)
-	b.Shot("network-light")
+	press(b, "#problems", "List all 27")
+	b.Want("the silent sites with relative times", text(".members", `Site depot-259 is silent.*last contact 4 h ago`))
+	press(b, ".tabs", "Sites")
+	b.Want("one page of sites", text("#sites", `1 to 50 of 1,000`))
+	b.Want("a small document", `document.querySelectorAll('*').length < 3000`)
+	press(b, "#sites .groups", "shop-")
+	b.Want("one group", text("#sites", `1 to 50 of 300`))
+	b.Run(chromedp.SendKeys("#details input.names", "truck-404"))
+	b.Want("one site", `document.querySelectorAll('#sites details').length === 1 && document.querySelectorAll('.lanes > .lane').length === 2`)
+	b.Want("the local time as a tooltip", `document.querySelector('#sites time').title === new Date(document.querySelector('#sites time').dateTime).toLocaleString()`)
+	click(b, "#sites summary")
+	b.Want("the site's last report", text("#sites .inner", `Remedy|outbox positions`)+` && document.querySelector('#sites .row')`)
+	if queried := s.queriedSites(); len(queried) > 0 {
+		t.Errorf("sites were queried without a request: %v", queried)
+	}
+	press(b, "#sites", "Query the site")
+	b.Want("the site's pool", text("#sites .inner", `pool of tracking.*77 files queued`))
+	b.Shot("fleet-site")
+	b.WantClean(addr)
+}
 
-	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').click()`))
-	b.Want("the cluster's queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
-	b.Want("the worst queue is first", `/images_04.*243 files/s.test(document.querySelector('#clusters-list .row').textContent)`)
-	b.Shot("network-queues-light")
-	press(b, "#clusters-list .row", "Move")
+// An operator acts on the problems, and inspects and changes a cluster.
+func TestPageShowsAndChangesNetwork(t *testing.T) {
+	b, s := pagetest.Open(t), newStuckNetwork()
+	addr := s.serve(t, nil)
+	b.Scheme("light", "reduce")
+	b.Visit(addr, 1280, 800)
+	const stuckQueue = `.problem[data-id^="queue"]`
+	b.Want("the stuck queue", text(stuckQueue, `images_b are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
+	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 in the pool`))
+	b.Want("a rate in the diagram", text(`.lane[data-id="images"]`, `420\/min`))
+	press(b, stuckQueue, "Move")
+	b.Want("the destinations", text("#to", `any collector of archive.*images_a on n1`))
 	press(b, "#dialog", "Move 200 files")
-	wantChange(t, s, "move images@images_04 to ")
-	press(b, "#clusters-list .row", "Drain")
-	b.Want("the number of affected files", `/The 243 files already queued/.test(document.querySelector('#dialog').textContent)`)
+	wantChange(t, s, "move images@images_b to ")
+
+	press(b, stuckQueue, "Details")
+	b.Want("the worst queue is first", text("#clusters .row", `images_b.*243 files`))
+	b.Shot("network-queues-light")
+	press(b, "#clusters .row", "Drain")
+	b.Want("the number of affected files", text("#dialog", `The 243 files already queued`))
 	press(b, "#dialog", "Drain")
-	wantChange(t, s, "drain images images_04 true")
-	press(b, "#clusters-list .row", "Pause")
+	wantChange(t, s, "drain images images_b true")
+	b.Want("a closed dialog", `!document.querySelector('#dialog').open`)
+	press(b, "#clusters .row", "Pause")
 	press(b, "#dialog", "Pause")
-	wantChange(t, s, "pause queue images@images_04")
-	b.Want("the pause", `/queue images@images_04 on n3.*the web page on n1/.test(document.querySelector('#pauses').innerText)`)
-	b.Shot("network-paused-light")
-	press(b, "#pauses", "Resume")
-	wantChange(t, s, "resume queue images@images_04")
-	press(b, "#clusters-list .inner", "Set mode")
+	wantChange(t, s, "pause queue images@images_b")
+	b.Want("the pause", text("#problems", `queue images@images_b is paused on n3.*the web page on n1`))
+	press(b, "#problems", "Resume")
+	wantChange(t, s, "resume queue images@images_b")
+	press(b, "#clusters .inner", "Set mode")
 	b.Run(pagetest.Eval(`document.querySelector('#mode').value = 'all'`))
 	press(b, "#dialog", "Set mode")
 	wantChange(t, s, "mode images all")
 
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'picture.jpg'; document.querySelector('#search button').click()`))
-	b.Want("the file's location", `/is queued in outbox camera for images_04: its node is unreachable/.test(document.querySelector('#steps .now').textContent)`)
+	b.Want("the file's location", `/is queued in outbox camera for images_b: its node is unreachable/.test(document.querySelector('#steps .now').textContent)`)
 	b.Want("the node that did not respond", `/results from n7 are missing/.test(document.querySelector('#trace-nodes').textContent)`)
-	press(b, "#last", "Show")
+	press(b, ".tabs", "Recent files")
 	b.Want("the recent files", `/some.jpg was picked up from outbox camera/.test(document.querySelector('#last-steps').textContent)`)
 	b.Scheme("dark", "reduce")
 	b.Shot("network-found-dark")
@@ -83,66 +152,62 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 // Retrying or removing dead letters applies to the files that match the filter of the displayed
 // list. To remove many files, the user must confirm by typing how many there are.
 func TestPageChangesDeadLetters(t *testing.T) {
-	b, s := pagetest.Open(t), newFakeNetwork()
+	b, s := pagetest.Open(t), newStuckNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", nodesDrawn)
-	b.Run(pagetest.Eval(`document.querySelector('#dead-list summary').click()`))
+	b.Want("the clusters", drawn)
+	press(b, "#problems", "Review")
 	b.Want("one page of dead letters", `document.querySelectorAll('.letters li').length === 100`)
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click()`))
-	press(b, "#dead-list", "Retry 1 file")
+	press(b, "#dead", "Retry 1 file")
 	wantChange(t, s, "retry 1")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
 	b.Want("the matching dead letters", `document.querySelectorAll('.letters li').length === 9`)
 	s.mu.Lock() // while the unfiltered list is loading, the buttons must still apply to the nine files
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click(); document.querySelector('.letters input').click()`))
-	press(b, "#dead-list", "Retry 9 files")
+	press(b, "#dead", "Retry 9 files")
 	s.mu.Unlock()
 	wantChange(t, s, "retry 9")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
-	b.Want("an empty list", `/^No matching files/.test(document.querySelector('#dead-list [role=status]').textContent)`)
+	b.Want("an empty list", `/^No matching files/.test(document.querySelector('#dead [role=status]').textContent)`)
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
-	b.Want("a button with the number", `/Remove 240 files/.test(document.querySelector('#dead-list .danger').textContent)`)
+	b.Want("a button with the number", `/Remove 240 files/.test(document.querySelector('#dead .danger').textContent)`)
 	s.mu.Lock() // add a dead letter that the page has not listed
 	late := s.dead[0]
 	late.ID, late.At = "d999", time.Now().Add(time.Hour)
 	s.dead = append(s.dead, late)
 	s.mu.Unlock()
-	press(b, "#dead-list", "Remove 240 files")
+	press(b, "#dead", "Remove 240 files")
 	b.Want("a button that is disabled until the number is typed", `document.querySelector('#dialog .danger').disabled`)
 	b.Shot("network-remove-light")
 	b.Run(chromedp.SendKeys("#typed", "240"+kb.Enter))
 	wantChange(t, s, "remove 240")
-	b.Want("the dead letter that was added later", `/^1 file as of/.test(document.querySelector('#dead-list [role=status]').textContent)`)
+	b.Want("the dead letter that was added later", `/^1 file as of/.test(document.querySelector('#dead [role=status]').textContent)`)
 	b.WantClean(addr)
 }
 
 func TestPageOnAPhoneByKeyboard(t *testing.T) {
-	b, s := pagetest.Open(t), newFakeNetwork()
+	b, s := pagetest.Open(t), newStuckNetwork()
 	addr := s.serve(t, nil)
 	b.Scheme("dark", "reduce")
 	b.Visit(addr, 360, 800)
-	b.Want("the nodes", nodesDrawn)
-	b.Run(pagetest.Eval(`document.querySelector('#clusters-list summary').focus()`), chromedp.KeyEvent(kb.Enter))
-	b.Want("the cluster's queues", `document.querySelectorAll('#clusters-list .row').length === 20`)
-	b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= 360`)
-	b.Shot("network-phone-dark")
-	b.Run(chromedp.KeyEvent(kb.Tab), chromedp.KeyEvent(kb.Tab))
-	b.Want("the first button of a queue", `/^Drain/.test(document.activeElement.textContent)`)
+	b.Want("the clusters", drawn)
+	b.Run(pagetest.Eval(`document.querySelector('#search button').focus()`), chromedp.KeyEvent(kb.Tab))
+	b.Want("the first action of the first problem", `/^Move/.test(document.activeElement.textContent)`)
 	b.Run(chromedp.KeyEvent(kb.Enter))
 	b.Want("the dialog", `document.querySelector('#dialog').open && document.querySelector('#dialog').contains(document.activeElement)`)
 	b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= 360`)
 	b.Shot("network-phone-dialog-dark")
 	b.Run(chromedp.KeyEvent(kb.Escape))
-	b.Want("the focus returns to the button", `!document.querySelector('#dialog').open && /^Drain/.test(document.activeElement.textContent)`)
+	b.Want("the focus returns to the button", `!document.querySelector('#dialog').open && /^Move/.test(document.activeElement.textContent)`)
 	b.WantClean(addr)
 }
 
 // A viewer with only the read right sees a notice and no buttons for changes.
 func TestPageWithReadOnlyToken(t *testing.T) {
-	b, s := pagetest.Open(t), newFakeNetwork()
+	b, s := pagetest.Open(t), newStuckNetwork()
 	addr := s.serve(t, func(_ *http.Request, right httpapi.Right, _ string) error {
 		if right == httpapi.RightOperate {
 			return httpapi.ErrForbidden
@@ -150,24 +215,31 @@ func TestPageWithReadOnlyToken(t *testing.T) {
 		return nil
 	})
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", nodesDrawn)
-	b.Run(pagetest.Eval(`document.querySelectorAll('#clusters-list summary, #dead-list summary').forEach((s) => s.click())`))
-	b.Want("the queues and dead letters", `document.querySelectorAll('.row').length === 100 && document.querySelectorAll('.letters li').length === 100`)
-	b.Want("the read-only notice", `/Read-only/.test(document.querySelector('#read-only').textContent)`)
-	b.Want("no button that changes anything", `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /Drain|Move|Retry|Remove|mode/.test(b.textContent))`)
+	b.Want("the clusters", drawn)
+	const noChanges = `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /^(Drain|Move|Pause|Retry|Remove|Set mode)/.test(b.textContent))`
+	b.Want("the read-only notice", `document.querySelector('#read-only').checkVisibility()`)
+	for tab, rows := range map[string]string{"clusters": ".row", "nodes": ".row", "dead": ".letters li"} {
+		click(b, "#tab-"+tab)
+		click(b, "#"+tab+" summary")
+		b.Want("no button that changes anything in "+tab, `document.querySelector('#`+tab+` `+rows+`') && `+noChanges)
+	}
 	b.WantClean(addr)
 }
 
 // Names are shown as text, even if they look like HTML.
 func TestHostileNamesOnThePage(t *testing.T) {
 	name := `<img src=x onerror="console.error('ran')"><b>n1</b>`
-	b, s := pagetest.Open(t), newFakeNetwork(name, `"];--`, "constructor", "__proto__")
+	b, s := pagetest.Open(t), newStuckNetwork(name, "constructor", "__proto__")
+	s.sites = []httpapi.Site{{Name: name, NodeID: `"];--`, Version: name, Status: httpapi.StatusStuck, Reason: "`" + name + "`", Remedy: name}}
 	s.dead[0].Name = name
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
-	b.Want("the nodes", nodesDrawn)
-	b.Want("the name as text", `document.querySelector('#nodes-list').textContent.includes('<b>n1</b>')`)
-	b.Run(pagetest.Eval(`document.querySelector('#dead-list summary').click()`))
+	b.Want("the clusters", drawn)
+	for _, tab := range []string{"nodes", "sites"} {
+		click(b, "#tab-"+tab)
+		b.Want("the name as text", `['#`+tab+`', '#problems', '#diagram'].every((id) => document.querySelector(id).textContent.includes('<b>n1</b>'))`)
+	}
+	press(b, "#problems", "Review")
 	b.Want("the file as text", `document.querySelector('.letters').textContent.includes('<b>n1</b>')`)
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = '<img src=x>'; document.querySelector('#search button').click()`))
 	b.Want("the search as text", `document.querySelector('#trace-title').textContent === '<img src=x>'`)

@@ -2,15 +2,37 @@ package page
 
 import (
 	"cmp"
-	"maps"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// QueueRow combines the queues for one collector over all outboxes of the network.
+// ClusterRow is one cluster. Its condition is the worst of its queues and of its collectors'
+// reachability.
+type ClusterRow struct {
+	Name       string   `json:"name"`
+	Mode       fsm.Mode `json:"mode"` // empty if the cluster is not in the table
+	Key        string   `json:"key"`
+	Collectors int      `json:"collectors"`
+	Reachable  int      `json:"reachable"`
+	Files      int      `json:"files"`
+	Pool       int      `json:"pool"` // the part of Files that may go to any collector
+	OldestS    float64  `json:"oldest_s"`
+	Condition
+
+	queues []QueueRow
+}
+
+func (c ClusterRow) matches(f filter) bool {
+	return f.matches(c.Name) || slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.matches(f) })
+}
+
+// QueueRow combines the queues for one collector, or the pools of one cluster, over all outboxes of
+// the network.
 //
 // It embeds the API's type, so that a new field of [httpapi.Queue] reaches the page's JavaScript
 // without a change here. Files and OldestS cover all outboxes. The other embedded fields come from
@@ -18,113 +40,181 @@ import (
 type QueueRow struct {
 	httpapi.Queue
 
-	Node  string        `json:"node"`  // name of the node that runs the collector
-	State fsm.State     `json:"state"` // empty if the collector is not in the table
-	Alive bool          `json:"alive"`
-	In    []OutboxQueue `json:"in"`    // the queues that have files
-	Nodes []string      `json:"nodes"` // ids of the nodes that have this queue
+	Node  string    `json:"node"`  // name of the node that runs the collector
+	State fsm.State `json:"state"` // empty for a pool, and if the collector is not in the table
+	// Unreachable explains why the collector receives no files. It is empty if the collector is
+	// reachable or not in the table.
+	Unreachable string        `json:"unreachable,omitempty"`
+	In          []OutboxQueue `json:"in"`    // the queues that have files
+	Nodes       []string      `json:"nodes"` // ids of the nodes that have this queue
+
+	nodeID string // of the node that runs the collector
 }
 
 // OutboxQueue is the queue of one outbox, as its node reported it.
 type OutboxQueue struct {
 	httpapi.Queue
 
-	Node string `json:"node"` // id
+	Node     string `json:"node"` // id
+	NodeName string `json:"node_name"`
 }
 
-func newQueueRow(name, cluster, collector string) *QueueRow {
+func newQueueRow(cluster, collector string) *QueueRow {
 	return &QueueRow{
-		Queue: httpapi.Queue{Queue: name, Cluster: cluster, Collector: collector, Status: httpapi.StatusOK},
+		Queue: httpapi.Queue{Queue: httpapi.QueueName(cluster, collector), Cluster: cluster, Collector: collector, Status: httpapi.StatusOK},
 		In:    []OutboxQueue{}, Nodes: []string{},
 	}
 }
 
 // add adds the queue of one outbox to the row.
 func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
-	node := cmp.Or(n.NodeID, n.Name)
-	if !slices.Contains(r.Nodes, node) {
-		r.Nodes = append(r.Nodes, node)
+	if !slices.Contains(r.Nodes, n.id()) {
+		r.Nodes = append(r.Nodes, n.id())
 	}
 	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
 	if q.Files > 0 {
-		if len(r.In) == 0 || rank(q.Condition().Status) < rank(r.Condition().Status) {
+		if len(r.In) == 0 || worseFirst(q.Condition().Status, r.Condition().Status) < 0 {
 			r.Queue = q
 		}
-		r.In = append(r.In, OutboxQueue{q, node})
+		r.In = append(r.In, OutboxQueue{q, n.id(), n.Name})
 	}
 	r.Files, r.OldestS = files, oldest
 }
 
-// queueRows returns, by cluster, a row for each collector in the table and for each other queue
-// that has files.
-func (s survey) queueRows() map[string][]QueueRow {
-	names := map[string]string{}
-	for _, n := range s.nodes {
-		names[n.NodeID] = n.Name
-	}
-	rows := map[string]*QueueRow{}
-	for name, cluster := range s.clusters.Clusters {
-		for _, c := range cluster.Collectors {
-			id := httpapi.QueueName(name, c.ID)
-			row := newQueueRow(id, name, c.ID)
-			row.Node, row.State, row.Alive = cmp.Or(names[c.Node], c.Node), c.State, c.Alive
-			rows[id] = row
-		}
-	}
+func (r QueueRow) matches(f filter) bool { return f.matches(r.Cluster, r.Collector, r.Node) }
+
+// compareQueues sorts the worst queue first, and then the queue with the oldest file.
+func compareQueues(a, b QueueRow) int {
+	return cmp.Or(worseFirst(a.Condition().Status, b.Condition().Status), cmp.Compare(b.OldestS, a.OldestS), httpapi.CompareNames(a.Queue.Queue, b.Queue.Queue))
+}
+
+// queueRows returns, by cluster, a row for each collector in the table and for each other queue or
+// pool that has files.
+func (s *survey) queueRows() map[string][]QueueRow {
+	rows := s.collectorRows()
 	for _, n := range s.nodes {
 		for _, q := range n.Queues {
-			row := rows[q.Queue]
-			if row == nil && q.Files == 0 {
-				continue // an empty queue without a collector in the table
+			if rows[q.Queue] == nil && q.Files > 0 {
+				rows[q.Queue] = newQueueRow(q.Cluster, q.Collector)
 			}
-			if row == nil {
-				row = newQueueRow(q.Queue, q.Cluster, q.Collector)
-				rows[q.Queue] = row
+			if row := rows[q.Queue]; row != nil {
+				row.add(n, q)
 			}
-			row.add(n, q)
 		}
 	}
 	byCluster := map[string][]QueueRow{}
-	for _, id := range slices.SortedFunc(maps.Keys(rows), httpapi.CompareNames) {
-		row := *rows[id]
-		byCluster[row.Cluster] = append(byCluster[row.Cluster], row)
+	for _, row := range rows {
+		if row.Unreachable != "" && row.Condition().OK() {
+			row.SetCondition(spool.Waiting(row.Unreachable, ""))
+		}
+		byCluster[row.Cluster] = append(byCluster[row.Cluster], *row)
 	}
 	for _, list := range byCluster {
-		slices.SortStableFunc(list, func(a, b QueueRow) int {
-			return cmp.Or(cmp.Compare(rank(a.Condition().Status), rank(b.Condition().Status)), cmp.Compare(b.OldestS, a.OldestS))
-		})
+		slices.SortFunc(list, compareQueues)
 	}
 	return byCluster
 }
 
-func (s survey) clusterRows() []ClusterRow {
-	names := map[string]bool{}
-	for name := range s.clusters.Clusters {
-		names[name] = true
+// collectorRows returns an empty row for each collector in the table, by queue name.
+func (s *survey) collectorRows() map[string]*QueueRow {
+	names, failing := s.nodeNames(), s.failingCollectors()
+	rows := map[string]*QueueRow{}
+	for name, cluster := range s.clusters.Clusters {
+		for _, c := range cluster.Collectors {
+			row := newQueueRow(name, c.ID)
+			row.Node, row.nodeID, row.State = cmp.Or(names[c.Node], c.Address), c.Node, c.State
+			row.Unreachable = failing[row.Queue.Queue]
+			if !c.Alive {
+				row.Unreachable = fmt.Sprintf("collector %s on %s is unreachable", c.ID, row.Node)
+			}
+			rows[row.Queue.Queue] = row
+		}
 	}
-	for name := range s.queues {
-		names[name] = true
-	}
-	var rows []ClusterRow
-	for _, name := range slices.SortedFunc(maps.Keys(names), httpapi.CompareNames) {
-		c := s.clusters.Clusters[name]
-		row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), Condition: Condition{Status: spool.StatusOK}}
-		for _, m := range c.Collectors {
-			if m.Alive {
-				row.Alive++
+	return rows
+}
+
+// failingCollectors returns, by queue name, the failure of each collector that fails for all
+// outboxes. The table is not enough: it reports only whether the collector's node is alive, and a
+// static table reports nothing.
+func (s *survey) failingCollectors() map[string]string {
+	failing, working := map[string]string{}, map[string]bool{}
+	for _, n := range s.nodes {
+		rates := n.rates()
+		for _, sp := range n.Spools {
+			for _, t := range sp.Targets {
+				queue := httpapi.QueueName(t.Cluster, t.Collector)
+				switch {
+				case t.State == httpapi.TargetBackoff:
+					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to collector "+t.Collector+" fail")
+				case rates[route{sp.Kind, sp.Name, queue}].FilesPerS > 0: // an idle outbox has not tested the collector
+					working[queue] = true
+				}
 			}
 		}
-		for _, q := range s.queues[name] {
-			row.Files += q.Files
-			row.OldestS = max(row.OldestS, q.OldestS)
-		}
-		if queues := s.queues[name]; len(queues) > 0 { // the worst is first
-			row.Condition = conditionOf(queues[0].Condition())
-		}
-		rows = append(rows, row)
 	}
-	slices.SortStableFunc(rows, func(a, b ClusterRow) int {
-		return cmp.Or(cmp.Compare(rank(a.Status), rank(b.Status)), cmp.Compare(b.OldestS, a.OldestS))
+	for queue := range working {
+		delete(failing, queue)
+	}
+	return failing
+}
+
+func (s *survey) newClusterRows() []ClusterRow {
+	var rows []ClusterRow
+	for name, c := range s.clusters.Clusters {
+		rows = append(rows, newClusterRow(name, c, s.queues[name]))
+	}
+	for name, queues := range s.queues {
+		if _, listed := s.clusters.Clusters[name]; !listed {
+			rows = append(rows, newClusterRow(name, httpapi.Cluster{}, queues))
+		}
+	}
+	slices.SortFunc(rows, func(a, b ClusterRow) int {
+		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
 	})
 	return rows
+}
+
+func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow {
+	row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), queues: queues}
+	for _, q := range queues {
+		row.Files, row.OldestS = row.Files+q.Files, max(row.OldestS, q.OldestS)
+		if q.Collector == "" {
+			row.Pool = q.Files
+		}
+		if q.State != "" && q.Unreachable == "" {
+			row.Reachable++
+		}
+	}
+	row.Condition = row.availability()
+	if len(queues) > 0 && worseFirst(queues[0].Condition().Status, row.Status) < 0 { // the worst is first
+		row.Condition = conditionOf(queues[0].Condition())
+	}
+	return row
+}
+
+// availability reports whether the cluster could receive a file, even if no file is queued.
+func (c ClusterRow) availability() Condition {
+	switch {
+	case c.Collectors == 0:
+		return Condition{Status: spool.StatusWaiting, Reason: "the cluster has no collectors", Remedy: "start a collector in this cluster; files for it wait until then"}
+	case c.Reachable == 0:
+		var reasons []string
+		for _, q := range c.queues {
+			if q.Unreachable != "" {
+				reasons = append(reasons, q.Unreachable)
+			}
+		}
+		return Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start a collector of this cluster, or check the network path to it; files wait in their outboxes until then"}
+	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
+		return Condition{Status: spool.StatusWaiting, Reason: "all reachable collectors are draining", Remedy: "stop draining a collector, or start another one"}
+	}
+	return Condition{Status: spool.StatusOK}
+}
+
+// firstFew joins the first n items and counts the rest.
+func firstFew(items []string, n int, separator string) string {
+	if len(items) <= n {
+		return strings.Join(items, separator)
+	}
+	return fmt.Sprintf("%s%sand %s more", strings.Join(items[:n], separator), separator, number(len(items)-n))
 }

@@ -9,12 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// fakeNetwork simulates ten nodes with a hundred collectors. One node serves the requests for all
-// of them and records the changes.
+// fakeNetwork simulates a network. One node serves the requests for all nodes and records the
+// changes.
 type fakeNetwork struct {
 	httpapi.Node // nil; the page does not call the other methods
 	httpapi.Network
@@ -22,63 +21,11 @@ type fakeNetwork struct {
 	mu      sync.Mutex
 	nodes   []NodeReport
 	table   httpapi.Clusters
+	sites   []httpapi.Site
+	queried []string // ids of the sites that were queried
 	dead    []httpapi.DeadFile
 	surveys int
 	changes []string // the changes that the page requested
-}
-
-// newFakeNetwork returns a network whose first nodes have the given names.
-func newFakeNetwork(names ...string) *fakeNetwork {
-	s := &fakeNetwork{table: httpapi.Clusters{Clusters: map[string]httpapi.Cluster{}}}
-	for i := range 10 {
-		name := fmt.Sprintf("n%d", i+1)
-		if i < len(names) {
-			name = names[i]
-		}
-		role := httpapi.RoleVoter
-		if i == 0 {
-			role = httpapi.RoleLeader
-		}
-		s.nodes = append(s.nodes, NodeReport{Name: name, NodeID: fmt.Sprintf("id%d", i), Status: httpapi.Status{
-			Version: "v1.4.0", Name: name, Role: role, Leader: "n1", Standing: httpapi.Standing{Status: httpapi.StatusOK},
-			Disk: &httpapi.Disk{FreeBytes: int64(40+i) * 1e9, SizeBytes: 200e9},
-		}, Spools: []httpapi.Spool{{Name: "camera", Kind: httpapi.KindOutbox, Status: httpapi.StatusOK}}})
-	}
-	for _, name := range []string{"archive", "images", "orders"} {
-		s.table.Clusters[name] = httpapi.Cluster{Mode: fsm.ModeOne}
-	}
-	s.addCollectors("archive", 70)
-	s.addCollectors("images", 20)
-	s.addCollectors("orders", 10)
-	s.addQueue(2, "images@images_04", 231, 190, "its node is unreachable")
-	s.addQueue(3, "images@images_04", 12, 100, "its node is unreachable")
-	s.nodes[2].Status.Status, s.nodes[2].Status.Why = httpapi.StatusStuck, "images_04: its node is unreachable"
-	s.nodes[2].Status.Remedy = "start the node, or move its queue"
-	s.nodes[3].Spools[0].Dead = 250
-	for i := range 250 {
-		s.dead = append(s.dead, httpapi.DeadFile{
-			ID: fmt.Sprintf("d%03d", i), Spool: "camera", Name: fmt.Sprintf("picture-%03d.jpg", i), Size: 1 << 20, Code: "too-large",
-			Reason: "the file exceeds the limit of 1 MB", Attempts: 1, At: time.Now().Add(-time.Hour),
-		})
-	}
-	return s
-}
-
-func (s *fakeNetwork) addCollectors(cluster string, n int) {
-	c := s.table.Clusters[cluster]
-	for i := range n {
-		c.Collectors = append(c.Collectors, httpapi.ClusterCollector{
-			ID: fmt.Sprintf("%s_%02d", cluster, i), Node: fmt.Sprintf("id%d", i%10), State: fsm.StateActive, Alive: cluster != "images" || i != 4,
-		})
-	}
-	s.table.Clusters[cluster] = c
-}
-
-func (s *fakeNetwork) addQueue(node int, queue string, files int, oldest float64, reason string) {
-	cluster, collector, _ := httpapi.CutQueueName(queue)
-	s.nodes[node].Queues = append(s.nodes[node].Queues, httpapi.Queue{
-		Spool: "camera", Queue: queue, Cluster: cluster, Collector: collector, Files: files, OldestS: oldest, Status: httpapi.StatusStuck, Reason: reason,
-	})
 }
 
 func (s *fakeNetwork) Survey(context.Context) []NodeReport {
@@ -86,9 +33,32 @@ func (s *fakeNetwork) Survey(context.Context) []NodeReport {
 	defer s.mu.Unlock()
 	s.surveys++
 	all := slices.Clone(s.nodes)
-	all[3].Spools = slices.Clone(all[3].Spools)
-	all[3].Spools[0].Dead = len(s.dead)
+	all[1].Spools = slices.Clone(all[1].Spools)
+	if len(all[1].Spools) > 0 {
+		all[1].Spools[0].Dead = len(s.dead)
+	}
+	for i := range all {
+		all[i].Activity.Time = time.Now()
+	}
 	return all
+}
+
+func (s *fakeNetwork) Sites() []httpapi.Site { return s.sites }
+
+func (s *fakeNetwork) QuerySite(_ context.Context, id string) (NodeReport, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queried = append(s.queried, id)
+	return NodeReport{
+		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77}},
+		Queues: []httpapi.Queue{{Spool: "positions", Queue: "tracking@", Cluster: "tracking", Files: 77, Status: httpapi.StatusOK}},
+	}, nil
+}
+
+func (s *fakeNetwork) queriedSites() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.queried)
 }
 
 func (s *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
@@ -106,7 +76,7 @@ func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trac
 		at := time.Now().Add(-time.Minute)
 		out.Steps = []httpapi.Step{
 			{At: &at, Node: "n3", Step: httpapi.StepTaken, Name: name, Spool: "camera"},
-			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_04", Reason: "its node is unreachable"},
+			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_b", Reason: "its node is unreachable"},
 		}
 	}
 	return out
@@ -166,7 +136,7 @@ func (s *fakeNetwork) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpa
 func (s *fakeNetwork) Pause(_ context.Context, p httpapi.Pause) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes[2].Status.Pauses = []httpapi.Pause{p} // the page sends it to two nodes, and n3 stands for both
+	s.nodes[2].Status.Pauses = []httpapi.Pause{p} // n3 stands for all nodes
 	s.changes = append(s.changes, "pause "+p.Kind+" "+p.Name)
 	return nil
 }
@@ -203,7 +173,7 @@ func (s *fakeNetwork) hasChange(change string) bool {
 // serve starts the admin API with the page and returns its URL.
 func (s *fakeNetwork) serve(t *testing.T, authorize httpapi.Authorize) string {
 	t.Helper()
-	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Page: New(s, authorize), Authorize: authorize}))
+	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond}), Authorize: authorize}))
 	t.Cleanup(func() {
 		srv.CloseClientConnections()
 		srv.Close()

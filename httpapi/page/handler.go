@@ -2,10 +2,13 @@ package page
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"embed"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -16,18 +19,12 @@ import (
 //go:embed static
 var static embed.FS
 
-// contentTypes maps each served file to its content type.
+// contentTypes maps the extensions of the served files to their content types.
 var contentTypes = map[string]string{
-	"index.html":  "text/html; charset=utf-8",
-	"page.js":     "text/javascript; charset=utf-8",
-	"actions.js":  "text/javascript; charset=utf-8",
-	"api.js":      "text/javascript; charset=utf-8",
-	"dom.js":      "text/javascript; charset=utf-8",
-	"format.js":   "text/javascript; charset=utf-8",
-	"dead.js":     "text/javascript; charset=utf-8",
-	"trace.js":    "text/javascript; charset=utf-8",
-	"page.css":    "text/css; charset=utf-8",
-	"favicon.svg": "image/svg+xml",
+	".html": "text/html; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".svg":  "image/svg+xml",
 }
 
 // policy is the page's Content-Security-Policy. It allows only resources from the same origin, and
@@ -35,49 +32,31 @@ var contentTypes = map[string]string{
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// cacheTime is how long a survey, the state collected from all nodes, is cached for all viewers.
-const cacheTime = 2 * time.Second
+// defaultCacheTime is the default of [Config.CacheTime].
+const defaultCacheTime = 2 * time.Second
 
-// Network is the interface that the page needs from its node. Its methods must be safe for
-// concurrent use. Survey may take a few seconds.
-type Network interface {
-	// Survey returns the state of all nodes, starting with this node.
-	Survey(ctx context.Context) []NodeReport
-	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
-}
-
-// NodeReport is the state that one node reports.
-type NodeReport struct {
-	Name, NodeID string
-	Error        string // why the node did not respond; empty on success
-	NotQueryable bool   // the node cannot be queried, which is not a fault
-	Status       httpapi.Status
-	Spools       []httpapi.Spool
-	Queues       []httpapi.Queue
+// Config configures the page.
+type Config struct {
+	Network Network
+	// Authorize determines only whether the page offers actions to a viewer. Nil allows everything.
+	Authorize httpapi.Authorize
+	// CacheTime is how long all viewers share the state that was collected from the nodes. Zero
+	// means two seconds.
+	CacheTime time.Duration
 }
 
 // New returns the handler for / and /page/. The handler does not check that the viewer may read, so
-// the caller must do that. The handler uses authorize only to determine whether the page offers
-// actions to the viewer.
-func New(network Network, authorize httpapi.Authorize) http.Handler {
-	return &handler{network: network, authorize: authorize, lock: make(chan struct{}, 1)}
+// the caller must do that.
+func New(cfg Config) http.Handler {
+	cfg.CacheTime = cmp.Or(cfg.CacheTime, defaultCacheTime)
+	return &handler{cfg: cfg, lock: make(chan struct{}, 1), last: &survey{}}
 }
 
 type handler struct {
-	network   Network
-	authorize httpapi.Authorize
+	cfg Config
 
 	lock chan struct{} // a lock that guards last; send to acquire it
-	last survey
-}
-
-// survey is the state of all nodes and clusters at one moment, from which the page's rows are
-// built.
-type survey struct {
-	at       time.Time
-	nodes    []NodeReport
-	clusters httpapi.Clusters
-	queues   map[string][]QueueRow // by cluster
+	last *survey
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -87,72 +66,118 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch name {
 	case "network.json":
-		h.serveJSON(w, r, func(s survey) any {
-			v := newView(s, offset(r, "nodes"), offset(r, "clusters"), offset(r, "dead"), offset(r, "pauses"))
-			v.Operate = h.authorize.Check(r, httpapi.RightOperate, "") == nil
-			return v
-		})
+		serveJSON(w, r, h.view)
 	case "rows.json":
-		h.serveJSON(w, r, func(s survey) any {
-			if node := r.FormValue("node"); node != "" {
-				return paginate(s.spoolRows(node), offset(r, "from"))
-			}
-			return paginate(s.queues[r.FormValue("cluster")], offset(r, "from"))
-		})
+		serveJSON(w, r, h.rows)
+	case "sites.json":
+		serveJSON(w, r, h.sites)
+	case "site.json":
+		serveJSON(w, r, h.site)
 	default:
 		asset(w, r, name)
 	}
 }
 
-func (h *handler) serveJSON(w http.ResponseWriter, r *http.Request, extract func(survey) any) {
-	s, err := h.currentSurvey(r.Context())
+func serveJSON[T any](w http.ResponseWriter, r *http.Request, build func(*http.Request) (T, error)) {
+	body, err := build(r)
 	if err != nil {
 		httpapi.WriteProblem(w, r, err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(extract(s)) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(body) // the client may have disconnected
 }
 
-// currentSurvey returns the cached survey, or makes a new one if that is older than cacheTime.
-func (h *handler) currentSurvey(ctx context.Context) (survey, error) {
+func (h *handler) view(r *http.Request) (View, error) {
+	s, err := h.currentSurvey(r.Context())
+	if err != nil {
+		return View{}, err
+	}
+	v := s.view(filterOf(r))
+	v.Operate = h.cfg.Authorize.Check(r, httpapi.RightOperate, "") == nil
+	return v, nil
+}
+
+// rows returns a [List], whose type of row depends on the request.
+func (h *handler) rows(r *http.Request) (any, error) {
+	s, err := h.currentSurvey(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	of, f, from := r.FormValue("of"), filterOf(r), offset(r)
+	switch list := r.FormValue("list"); list {
+	case "problems":
+		return paginate(s.problemGroups[of], from), nil
+	case "clusters":
+		return paginate(matching(s.clusterRows, f), from), nil
+	case "queues":
+		return paginate(matching(s.queues[of], f), from), nil
+	case "nodes":
+		return paginate(matching(s.nodeRows, f), from), nil
+	case "spools":
+		return paginate(s.spoolRows(of), from), nil
+	case "dead":
+		return paginate(matching(s.deadRows, f), from), nil
+	default:
+		return nil, fmt.Errorf("%w: list %.40q", httpapi.ErrNotFound, list)
+	}
+}
+
+func (h *handler) sites(r *http.Request) (SiteList, error) {
+	s, err := h.currentSurvey(r.Context())
+	if err != nil {
+		return SiteList{}, err
+	}
+	return newSiteList(matching(s.sites, filterOf(r)), r.FormValue("by"), r.FormValue("group"), offset(r)), nil
+}
+
+// site queries one site. The page calls it only on the operator's request, because the site's link
+// may be metered.
+func (h *handler) site(r *http.Request) (List[SpoolRow], error) {
+	report, err := h.cfg.Network.QuerySite(r.Context(), r.FormValue("of"))
+	if err != nil {
+		return List[SpoolRow]{}, err
+	}
+	rows := report.spoolRows()
+	return List[SpoolRow]{Rows: append([]SpoolRow{}, rows...), Total: len(rows), Size: len(rows)}, nil
+}
+
+// currentSurvey returns the cached survey, or makes a new one if that has expired.
+func (h *handler) currentSurvey(ctx context.Context) (*survey, error) {
 	select {
 	case h.lock <- struct{}{}:
 		defer func() { <-h.lock }()
 	case <-ctx.Done():
-		return survey{}, httpapi.ErrUnavailable
+		return nil, httpapi.ErrUnavailable
 	}
-	if time.Since(h.last.at) < cacheTime {
+	if time.Since(h.last.at) < h.cfg.CacheTime {
 		return h.last, nil
 	}
-	table, err := h.network.Clusters(ctx, 0, 0)
+	s, err := takeSurvey(ctx, h.cfg.Network, h.last)
 	if err != nil {
-		return survey{}, err
+		return nil, err
 	}
-	s := survey{nodes: h.network.Survey(ctx), clusters: table, at: time.Now()}
-	if ctx.Err() != nil {
-		return survey{}, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
-	}
-	s.queues = s.queueRows()
 	h.last = s
 	return s, nil
 }
 
 // offset parses the parameter that gives the first row of a list.
-func offset(r *http.Request, key string) int {
-	n, _ := strconv.Atoi(r.FormValue(key))
+func offset(r *http.Request) int {
+	n, _ := strconv.Atoi(r.FormValue("from"))
 	return max(0, n)
 }
+
+func filterOf(r *http.Request) filter { return newFilter(r.FormValue("filter")) }
 
 // asset serves an embedded file. Browsers fetch it at every load, so a page never mixes files of
 // two versions.
 func asset(w http.ResponseWriter, r *http.Request, name string) {
 	raw, err := static.ReadFile("static/" + name)
-	if err != nil || contentTypes[name] == "" {
+	if err != nil {
 		httpapi.WriteProblem(w, r, httpapi.ErrNotFound)
 		return
 	}
-	w.Header().Set("Content-Type", contentTypes[name])
+	w.Header().Set("Content-Type", contentTypes[path.Ext(name)])
 	w.Header().Set("Content-Security-Policy", policy)
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(raw))
 }

@@ -9,25 +9,23 @@ import (
 
 func TestListsUseNaturalOrder(t *testing.T) {
 	t.Parallel()
-	var s survey
-	s.clusters.Clusters = map[string]httpapi.Cluster{}
+	f := &fakeNetwork{table: httpapi.Clusters{Clusters: map[string]httpapi.Cluster{}}}
 	for _, name := range []string{"n10", "n9", "n1"} {
-		s.nodes = append(s.nodes, NodeReport{
-			Name: name, NodeID: "id of " + name, Status: httpapi.Status{Pauses: []httpapi.Pause{{}}},
-			Spools: []httpapi.Spool{{Name: "out", Dead: 1}},
-		})
-		s.clusters.Clusters[name] = httpapi.Cluster{}
+		f.nodes = append(f.nodes, NodeReport{Name: name, NodeID: "id of " + name, Spools: []httpapi.Spool{{Name: "out", Dead: 1}}})
+		f.sites, f.dead = append(f.sites, httpapi.Site{Name: name}), make([]httpapi.DeadFile, 1)
+		f.table.Clusters[name] = httpapi.Cluster{Collectors: []httpapi.ClusterCollector{{ID: "n10"}, {ID: "n9"}, {ID: "n1"}}}
 	}
-	s.clusters.Clusters["n1"] = httpapi.Cluster{Collectors: []httpapi.ClusterCollector{{ID: "n10"}, {ID: "n9"}, {ID: "n1"}}}
-	s.queues = s.queueRows()
-	v := newView(s, 0, 0, 0, 0)
+	s, err := takeSurvey(t.Context(), f, &survey{})
+	if err != nil {
+		t.Fatal(err)
+	}
 	want := []string{"n1", "n9", "n10"}
 	for list, got := range map[string][]string{
-		"nodes":      names(v.Nodes.Rows, func(r NodeRow) string { return r.Name }),
-		"clusters":   names(v.Clusters.Rows, func(r ClusterRow) string { return r.Name }),
+		"nodes":      names(s.nodeRows, func(r NodeRow) string { return r.Name }),
+		"clusters":   names(s.clusterRows, func(r ClusterRow) string { return r.Name }),
 		"collectors": names(s.queues["n1"], func(r QueueRow) string { return r.Collector }),
-		"dead":       names(v.Dead.Rows, func(r DeadRow) string { return r.Name }),
-		"pauses":     names(v.Pauses.Rows, func(r PauseRow) string { return r.Node }),
+		"dead":       names(s.deadRows, func(r DeadRow) string { return r.Name }),
+		"sites":      names(s.sites, func(r SiteRow) string { return r.Name }),
 	} {
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: %q", list, got)

@@ -22,8 +22,8 @@ const (
 type Config struct {
 	// Spools returns the node's outboxes and inboxes.
 	Spools func() httpapi.Spools
-	// SitesQueued returns the number of files that are queued at client nodes. It may be nil.
-	SitesQueued func() int
+	// Sites returns the last reports of the client nodes.
+	Sites func() []httpapi.Site
 }
 
 // Recorder records a node's traffic. Safe for concurrent use.
@@ -74,8 +74,8 @@ func (r *Recorder) Loop(ctx context.Context) {
 		case <-tick.C:
 		}
 		sitesQueued := 0
-		if r.cfg.SitesQueued != nil {
-			sitesQueued = r.cfg.SitesQueued()
+		for _, site := range r.cfg.Sites() {
+			sitesQueued += site.Backlog
 		}
 		r.record(time.Now(), r.cfg.Spools().Spools, sitesQueued)
 	}

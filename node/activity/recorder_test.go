@@ -35,7 +35,7 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 			Spools: func() httpapi.Spools { // one file a second, for two hours
 				return httpapi.Spools{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds()))}
 			},
-			SitesQueued: func() int { return 3 },
+			Sites: func() []httpapi.Site { return []httpapi.Site{{Backlog: 1}, {Backlog: 2}} },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup

@@ -1,14 +1,11 @@
 package overview
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -18,6 +15,7 @@ type Network interface {
 	// servers: any one of them can query all nodes on its behalf.
 	Others() (others []network.Other, oneIsEnough bool)
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	Sites() []httpapi.Site
 }
 
 // Reporter reports on this node.
@@ -39,12 +37,13 @@ type Config struct {
 	Network      Network
 	Reporter     Reporter
 	Tracer       Tracer
+	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
 	// AuthorizeForward returns an error if a request that changes something may not be forwarded to
 	// the named node. ctx is the context of that request.
 	AuthorizeForward func(ctx context.Context, node string) error
 }
 
-// Overview implements [httpapi.Overview] and [page.Network]. Safe for concurrent use.
+// Overview implements [httpapi.Overview] and page.Network. Safe for concurrent use.
 type Overview struct{ cfg Config }
 
 // New returns an Overview.
@@ -73,30 +72,6 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
 	}
 	return sortByName(all, func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
-}
-
-// Survey implements page.Network. A client node reports itself and one of its servers.
-func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
-	queues := o.cfg.Reporter.Queues()
-	all := []page.NodeReport{{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(), Spools: o.cfg.Reporter.Spools().Spools, Queues: queues.Queues}}
-	responses, _ := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (value page.NodeReport, err error) {
-		var spools httpapi.Spools
-		var queues httpapi.QueueList
-		var statusErr, spoolsErr, queuesErr error
-		var wg sync.WaitGroup
-		wg.Go(func() { value.Status, statusErr = c.Status(ctx) })
-		wg.Go(func() { spools, spoolsErr = c.Spools(ctx) })
-		wg.Go(func() { queues, queuesErr = c.Queues(ctx) })
-		wg.Wait()
-		value.Spools, value.Queues = spools.Spools, queues.Queues
-		return value, cmp.Or(statusErr, spoolsErr, queuesErr)
-	})
-	for _, resp := range responses {
-		resp.value.Name, resp.value.NodeID = cmp.Or(resp.value.Status.Name, resp.Name), cmp.Or(resp.NodeID, resp.value.Status.NodeID)
-		resp.value.Error, resp.value.NotQueryable = resp.failure(), resp.Client == nil
-		all = append(all, resp.value)
-	}
-	return all
 }
 
 // At implements httpapi.Overview.

@@ -1,12 +1,13 @@
 // Package page is the demo's web page. It shows a live chart of the reports that passed through
-// the relay, next to a live diagram of the relay.
+// the relay, above a live diagram of the relay. The chart, the diagram and most styles are those of
+// the node's own page, which [Relay] serves.
 //
 // [Handler] serves the static files, and [Points] streams the chart's data. The page expects these
 // routes on one origin:
 //
 //	/               Handler
 //	/events         Points
-//	/relay/         ui.Watcher.Handler, below http.StripPrefix
+//	/relay/         Relay, below http.StripPrefix
 //
 // The page loads nothing from other origins, and its Content-Security-Policy enforces that.
 //

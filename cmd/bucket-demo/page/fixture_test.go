@@ -4,13 +4,9 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/httpapi/ui"
-	"github.com/bucket-relay/bucket-relay/httpapi/ui/uitest"
 )
 
 // fixture serves the page with three fake nodes. It generates four reports per second unless it is
@@ -18,7 +14,7 @@ import (
 type fixture struct {
 	t      *testing.T
 	addr   string
-	relay  *uitest.Relay
+	relay  *fakeNodes
 	points *Points
 	cut    func() // closes all client connections
 
@@ -33,15 +29,15 @@ type fixture struct {
 // newFixture starts a fixture with the given node names.
 func newFixture(t *testing.T, names ...string) *fixture {
 	t.Helper()
-	s := &fixture{t: t, relay: uitest.New(t, names...), points: NewPoints(), playing: true, opened: map[string]int{}}
-	watcher, err := ui.Open(ui.Config{Nodes: s.relay.Addrs()})
+	s := &fixture{t: t, relay: newFakeNodes(t, names), points: NewPoints(), playing: true, opened: map[string]int{}}
+	relay, err := NewRelay(s.relay.addrs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", Handler())
 	mux.Handle("/events", s.points)
-	mux.Handle("/relay/", http.StripPrefix("/relay/", watcher.Handler()))
+	mux.Handle("/relay/", http.StripPrefix("/relay", relay))
 	srv := httptest.NewServer(s.gate(mux))
 	s.cut = srv.CloseClientConnections
 	s.addr = srv.URL + "/"
@@ -51,22 +47,22 @@ func newFixture(t *testing.T, names ...string) *fixture {
 	}
 	done := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { s.play(done, names) })
+	wg.Go(func() { s.play(done) })
 	t.Cleanup(func() {
 		close(done)
 		wg.Wait()
-		_ = watcher.Close()
+		relay.Close()
 		srv.CloseClientConnections() // muted streams do not end by themselves
 		srv.Close()
 	})
 	return s
 }
 
-// play generates reports and deliveries until done is closed.
-func (s *fixture) play(done chan struct{}, names []string) {
+// play generates reports until done is closed.
+func (s *fixture) play(done chan struct{}) {
 	tick := time.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
-	for i := 0; ; i++ {
+	for {
 		select {
 		case <-done:
 			return
@@ -77,8 +73,6 @@ func (s *fixture) play(done chan struct{}, names []string) {
 		s.mu.Unlock()
 		if playing {
 			s.report(time.Now())
-			s.relay.Pass(names[i%3], "gateway", names[(i/2)%3], 1)
-			s.relay.Pass(names[(i+1)%3], "visualize", names[(i/3)%3], 1)
 		}
 	}
 }
@@ -102,7 +96,7 @@ func (s *fixture) pause(on bool) {
 // gate counts stream requests, and rejects or mutes them as configured.
 func (s *fixture) gate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/events") {
+		if r.URL.Path == "/events" {
 			s.mu.Lock()
 			s.opened[r.URL.Path]++
 			rejecting, muted := s.rejecting, s.muted

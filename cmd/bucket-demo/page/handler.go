@@ -13,11 +13,9 @@ var static embed.FS
 
 // files maps each URL path to its file and content type.
 var files = map[string]struct{ file, typ string }{
-	"/":            {"index.html", "text/html; charset=utf-8"},
-	"/page.js":     {"page.js", "text/javascript; charset=utf-8"},
-	"/chart.js":    {"chart.js", "text/javascript; charset=utf-8"},
-	"/style.css":   {"style.css", "text/css; charset=utf-8"},
-	"/favicon.svg": {"favicon.svg", "image/svg+xml"},
+	"/":          {"index.html", "text/html; charset=utf-8"},
+	"/page.js":   {"page.js", "text/javascript; charset=utf-8"},
+	"/style.css": {"style.css", "text/css; charset=utf-8"},
 }
 
 // policy allows only resources from the same origin. It forbids inline scripts, inline styles and

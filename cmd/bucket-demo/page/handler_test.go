@@ -18,13 +18,11 @@ func TestHandlerServesThePageAndNothingElse(t *testing.T) {
 		{"GET", "/", 200, "text/html; charset=utf-8"},
 		{"HEAD", "/", 200, "text/html; charset=utf-8"},
 		{"GET", "/page.js", 200, "text/javascript; charset=utf-8"},
-		{"GET", "/chart.js", 200, "text/javascript; charset=utf-8"},
 		{"GET", "/style.css", 200, "text/css; charset=utf-8"},
-		{"GET", "/favicon.svg", 200, "image/svg+xml"},
 		{"POST", "/", 405, "text/plain; charset=utf-8"},
 		{"GET", "/index.html", 404, "text/plain; charset=utf-8"},
 		{"GET", "/events", 404, "text/plain; charset=utf-8"},
-		{"GET", "/relay/relay.js", 404, "text/plain; charset=utf-8"},
+		{"GET", "/relay/page/flow.js", 404, "text/plain; charset=utf-8"},
 		{"GET", "/static/page.js", 404, "text/plain; charset=utf-8"},
 	} {
 		rec := httptest.NewRecorder()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // The page reconnects after an HTTP error, although EventSource does not retry in that case. It
@@ -16,37 +17,29 @@ func TestPageReconnectsAfterAnOutage(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, "n1", "n2", "n3")
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
-	reports, pictures := s.requests("/events"), s.requests("/relay/events")
+	reports := s.requests("/events")
 	s.reject(true)
 	b.Want("the banner", `/No data for \d+ s. The connection to the demo was lost/.test(document.querySelector('#banner').textContent)`)
-	b.Want("a stale diagram", `/No relay status for \d+ s/.test(document.querySelector('.rp-status').textContent)`)
 	b.Shot("light-cut")
-	pagetest.WaitFor(t, 11*time.Second, func() string {
-		if n, m := s.requests("/events")-reports, s.requests("/relay/events")-pictures; n < 3 || m < 3 {
-			return fmt.Sprintf("the page made %d and %d requests for the rejected streams, want 3 or more", n, m)
-		}
-		return ""
-	})
+	again := func(n int, what string) {
+		t.Helper()
+		nodetest.Eventually(t, what, func() (bool, string) {
+			return s.requests("/events") >= reports+n, fmt.Sprint(s.requests("/events")-reports, " requests")
+		})
+		reports = s.requests("/events")
+	}
+	again(3, "the page retries a rejected stream")
 	s.reject(false)
 	b.Want("no banner", `document.querySelector('#banner').hidden`)
-	b.Want("the picture", `/3 of 3 nodes up/.test(document.querySelector('.rp-status').textContent)`)
 
-	reports, pictures = s.requests("/events"), s.requests("/relay/events")
-	again := func(what string) func() string {
-		return func() string {
-			if s.requests("/events") <= reports || s.requests("/relay/events") <= pictures {
-				return what
-			}
-			return ""
-		}
-	}
+	reports = s.requests("/events")
 	s.mute()
-	pagetest.WaitFor(t, 20*time.Second, again("the page did not reconnect"))
+	again(1, "the page reconnects")
 	b.Want("the banner for a silent stream", `/No data for \d+ s. The demo is reachable/.test(document.querySelector('#banner').textContent)`)
-	reports, pictures = s.requests("/events"), s.requests("/relay/events")
+	reports = s.requests("/events")
 	// Advance the page's clock by a minute.
 	b.Run(pagetest.Eval(`{ const now = Date.now; Date.now = () => now() + 60000; }`))
-	pagetest.WaitFor(t, 10*time.Second, again("a stream that was silent for a minute was not reopened"))
+	again(1, "the page reopens a stream that was silent for a minute")
 }
 
 // A hidden page closes its streams, because a browser allows only six connections per server.
@@ -63,18 +56,18 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 		}
 		return ""
 	})
-	requests := s.relay.Requests("n1")
+	requests := s.relay.requests.Load()
 	pagetest.WaitFor(t, 10*time.Second, func() string {
 		before := requests
-		requests = s.relay.Requests("n1")
-		if <-time.After(600 * time.Millisecond); s.relay.Requests("n1") != before {
+		requests = s.relay.requests.Load()
+		if <-time.After(1200 * time.Millisecond); s.relay.requests.Load() != before {
 			return "the nodes are still polled"
 		}
 		return ""
 	})
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, false)))
 	pagetest.WaitFor(t, 10*time.Second, func() string {
-		if s.viewerCount() != 1 || s.relay.Requests("n1") == requests {
+		if s.viewerCount() != 1 || s.relay.requests.Load() == requests {
 			return "the page did not reconnect when it became visible"
 		}
 		return ""
@@ -89,13 +82,12 @@ func TestHostileNamesAreText(t *testing.T) {
 	b, s := pagetest.Open(t), newFixture(t, name, `"];--`, "n3")
 	b.Visit(s.addr, 1280, 800)
 	b.Want("the nodes", allUp)
-	b.Want("the name as text", `[...document.querySelectorAll('.rp-words li')].some((li) => li.textContent.includes('<b>n1</b>'))`)
-	b.Want("deliveries", `document.querySelector('[data-flow]')`)
-	b.Want("no element created from a name", `!document.querySelector('#relay img, #relay b')`)
+	b.Want("the name as text", `['#relay', '#nodes', '#relay-status'].every((id) => document.querySelector(id).textContent.includes('<b>n1</b>'))`)
+	b.Want("no element created from a name", `!document.querySelector('img')`)
 	b.WantClean(s.addr)
 }
 
-// The chart shows the latest event, and the page works without the relay diagram.
+// The chart shows the latest event, and the page works while no node responds.
 func TestPageDrawsReportsAsALine(t *testing.T) {
 	b := pagetest.Open(t)
 	report := func(second, seq int) string {
@@ -103,7 +95,14 @@ func TestPageDrawsReportsAsALine(t *testing.T) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", Handler())
-	mux.HandleFunc("/relay/", http.NotFound)
+	nodes := newFakeNodes(t, []string{"n1"})
+	nodes.setDown("n1", true)
+	relay, err := NewRelay(nodes.addrs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(relay.Close)
+	mux.Handle("/relay/", http.StripPrefix("/relay", relay))
 	mux.HandleFunc("/events", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		fmt.Fprintf(w, "event: points\ndata: [%s,%s]\n\n", report(1, 1), report(2, 2))
@@ -123,5 +122,5 @@ func TestPageDrawsReportsAsALine(t *testing.T) {
 		const nums = document.querySelector('#chart [data-series="1"]').getAttribute('d').match(/[ML][^ML]+/g).map((s) => s.slice(1).split(' ').map(Number));
 		return nums.length === 4 && nums.every((p, i) => i === 0 || (p[0] > nums[i - 1][0] && p[1] < nums[i - 1][1]));
 	})()`)
-	b.Want("an error about the missing diagram", `/could not be loaded/.test(document.querySelector('#relay').textContent)`)
+	b.Want("an error about the missing diagram", `/No relay status/.test(document.querySelector('#relay-status').textContent)`)
 }

@@ -3,6 +3,7 @@
 import { call, readResponse, request } from './api.js';
 import { el, notify } from './dom.js';
 import { count, files } from './format.js';
+import { changed, state } from './state.js';
 
 const dialog = document.querySelector('#dialog');
 
@@ -22,7 +23,7 @@ export function confirm({ title, body, button, mustType = 0, danger = false }, a
         notify(`The action failed and may be incomplete: ${err.message}`, true);
       }
       dialog.close();
-      document.dispatchEvent(new Event('changed'));
+      changed();
     },
   }, el('h2', { id: 'dialog-title' }, title), ...body);
   if (typed) {
@@ -40,7 +41,34 @@ const p = (text) => el('p', {}, text);
 
 const change = (method, path, body) => request(path, { method, body: body && JSON.stringify(body) }).then(readResponse);
 
-export function drain(row) {
+// queueButtons returns the actions for a queue or pool, for setButtons. If brief is set, it returns only the actions
+// that can clear a problem.
+export function queueButtons(q, { brief = false } = {}) {
+  if (!state.view.operate) return [];
+  const blocked = q.in.find((queue) => queue.blocked_by);
+  const isDraining = q.state === 'draining';
+  return [
+    blocked && ['Skip the file …', () => skip(blocked), 'main'],
+    q.files && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
+    q.state && !state.view.static && (!brief || (q.unreachable && !isDraining)) && [isDraining ? 'Stop draining …' : 'Drain …', () => drain(q)],
+    !brief && q.nodes.length && ['Pause …', () => pause({ kind: 'queue', name: q.queue, nodes: q.nodes }, q.files)],
+  ];
+}
+
+// skip makes the first file of an ordered queue a dead letter. The request names the file, so the node rejects it if
+// another file has become the first.
+function skip({ node, node_name: nodeName, spool, queue, blocked_by: name, files: total }) {
+  confirm({
+    title: `Skip ${name}?`, button: 'Skip the file',
+    body: [p(`The file blocks the ordered queue ${queue} of outbox ${spool} on ${nodeName}. It becomes a dead letter, and the ${files(total - 1)} behind it can be delivered.`),
+      p('If you retry the dead letter later, it arrives out of order.')],
+  }, async () => {
+    await call('v1/queues/skip', { node }, { spool, queue, name });
+    notify(`${name} is skipped and is now a dead letter.`);
+  });
+}
+
+function drain(row) {
   const undo = row.state === 'draining';
   const path = `v1/clusters/${encodeURIComponent(row.cluster)}/collectors/${encodeURIComponent(row.collector)}/drain`;
   confirm({
@@ -71,10 +99,9 @@ export function setMode(cluster) {
 }
 
 // move counts the files in each outbox with a dry run. It then moves only those files, not files that arrived later.
-export function move(row, others) {
-  const to = el('select', { id: 'to', onchange: () => recount() },
-    el('option', { value: '' }, 'apply the routing rules again'),
-    ...[`${row.cluster}@`, ...others].filter((name) => name !== row.queue).map((name) => el('option', { value: name }, name.endsWith('@') ? `any collector of ${row.cluster}` : name)));
+function move(row) {
+  const to = el('select', { id: 'to', onchange: () => recount() }, el('option', { value: '' }, 'apply the routing rules again'));
+  addDestinations(to, row).catch((err) => notify(`Cannot list the destinations: ${err.message}`, true));
   const status = p('Counting …');
   let counted = [];
   const submit = confirm({ title: `Move the files queued for ${row.collector || `any collector of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
@@ -108,9 +135,29 @@ export function move(row, others) {
   recount();
 }
 
+// addDestinations offers the other collectors of a queue's cluster, and the pool of each cluster.
+async function addDestinations(select, row) {
+  const [queues, clusters] = await Promise.all([loadAll({ list: 'queues', of: row.cluster }), loadAll({ list: 'clusters' })]);
+  const options = [
+    ...queues.filter((q) => q.state).map((q) => [q.queue, `${q.collector} on ${q.node}${q.unreachable ? ' (unreachable)' : ''}`]),
+    ...clusters.filter((c) => c.mode).map((c) => [`${c.name}@`, `any collector of ${c.name}`]),
+  ];
+  options.sort((a, b) => a[1].localeCompare(b[1], 'en', { numeric: true }));
+  select.append(...options.filter(([value]) => value !== row.queue).map(([value, text]) => el('option', { value }, text)));
+}
+
+// loadAll returns the rows of all pages of a list.
+async function loadAll(parameters) {
+  const first = await call('page/rows.json', parameters);
+  const starts = Array.from({ length: Math.ceil(first.total / first.size) - 1 }, (_, i) => (i + 1) * first.size);
+  const rest = await Promise.all(starts.map((from) => call('page/rows.json', { ...parameters, from })));
+  return [first, ...rest].flatMap((list) => list.rows);
+}
+
 // pause holds files in their queues. target has the kind and name of the pause, and the nodes on which to apply it.
 // waiting is the number of files that are queued now.
-export function pause(target, waiting, by) {
+export function pause(target, waiting) {
+  const by = `the web page on ${state.view.node}`;
   const time = el('select', { id: 'for' }, ...[['1h', '1 hour'], ['4h', '4 hours'], ['24h', '1 day'], ['', 'until resumed']]
     .map(([value, text]) => el('option', { value }, text)));
   const why = el('input', { id: 'why', maxLength: 200, autocomplete: 'off' });
@@ -125,12 +172,25 @@ export function pause(target, waiting, by) {
   });
 }
 
-export async function resume(row) {
+// resume ends a pause. target has the same fields as for pause.
+export async function resume({ kind, name, nodes }) {
   try {
-    await call('v1/resume', { node: row.node_id }, { kind: row.kind, name: row.name });
-    notify(`${row.kind} ${row.name} is resumed.`);
+    for (const node of nodes) await call('v1/resume', { node }, { kind, name });
+    notify(`${kind} ${name} is resumed.`);
   } catch (err) {
     notify(err.message, true);
   }
-  document.dispatchEvent(new Event('changed'));
+  changed();
+}
+
+export function removeSite(site) {
+  const collectors = site.collectors?.length ? ` and its ${count(site.collectors.length, 'collector')}` : '';
+  confirm({
+    title: `Remove site ${site.name}?`, danger: true, button: 'Remove the site',
+    body: [p(`Do this only if the site is retired. The network forgets the site${collectors}. No files are deleted.`),
+      p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no queued files.')],
+  }, async () => {
+    await change('DELETE', `v1/sites/${encodeURIComponent(site.id)}`);
+    notify(`Site ${site.name} is removed.`);
+  });
 }

@@ -1,5 +1,7 @@
 // Requests to the node.
 
+const READ_TIMEOUT_MS = 60000; // a GET fails after this time, so that a hung connection does not stop the polling
+
 // request fetches a path relative to the page. It drops any token in the page's URL, because fetch rejects a URL
 // with credentials.
 export const request = (path, options) => fetch(new URL(path, location.origin + location.pathname), options);
@@ -9,11 +11,32 @@ export const request = (path, options) => fetch(new URL(path, location.origin + 
 export async function call(path, parameters = {}, body) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value !== '' && value !== undefined));
   const options = body && { method: 'POST', body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } };
-  return readResponse(await request(`${path}?${query}`, options || {}));
+  return readResponse(await request(`${path}?${query}`, options || { signal: AbortSignal.timeout(READ_TIMEOUT_MS) }));
 }
 
 export async function readResponse(response) {
   if (response.ok) return response.status === 204 ? null : response.json();
   const problem = await response.json().catch(() => ({}));
   throw new Error(problem.detail || problem.title || `the node responded with status ${response.status}`);
+}
+
+// poll calls load now and then every interval ms, but only while the page is visible. It returns a function that
+// requests an immediate call. Calls never overlap.
+export function poll(load, interval) {
+  let timer = 0, running = false, again = false;
+  async function run() {
+    clearTimeout(timer);
+    again = running;
+    if (running || document.hidden) return;
+    running = true;
+    try {
+      await load();
+    } finally {
+      running = false;
+      timer = setTimeout(run, again ? 0 : interval);
+    }
+  }
+  document.addEventListener('visibilitychange', run);
+  run();
+  return run;
 }

@@ -3,25 +3,31 @@
 
 import { confirm } from './actions.js';
 import { call } from './api.js';
-import { el, notify, setText, syncList } from './dom.js';
+import { el, message, notify, setChildren, when } from './dom.js';
 import { count, files, number, size, timestamp } from './format.js';
+import { PagedList } from './list.js';
+import { changed, state } from './state.js';
 
-export function showDead(parent, list, mayOperate) {
-  syncList(parent, list.rows, (row) => `${row.node} ${row.spool}`, (row) => new DeadList(row).element, (e, row) => {
-    setText(e.querySelector('.number'), files(row.files));
-    e.classList.toggle('editable', mayOperate);
+export function deadList() {
+  return new PagedList({
+    query: () => ({ list: 'dead', filter: state.filter }),
+    id: (row) => `${row.node} ${row.spool}`,
+    make: () => new DeadLetters().element,
+    update: (e, row) => e.letters.show(row),
+    empty: 'No dead letters on the nodes. Those at a site are listed with that site.',
   });
 }
 
-class DeadList {
-  constructor({ node, name, spool }) {
-    Object.assign(this, { node, spool, filter: {}, selected: new Set(), list: null });
+// DeadLetters is the expandable row of one outbox or inbox.
+export class DeadLetters {
+  constructor() {
+    Object.assign(this, { filter: {}, selected: new Set(), list: null });
     this.body = el('div', { className: 'inner' });
-    this.element = el('details', { ontoggle: () => this.element.open && !this.list && this.load() },
-      el('summary', {}, el('b', {}, spool), el('span', { className: 'soft' }, `on ${name}`), el('span', { className: 'number' })), this.body);
+    this.element = el('details', { className: 'dead', ontoggle: () => this.element.open && this.load() }, el('summary', { className: 'description' }), this.body);
+    this.element.letters = this;
     this.rows = el('ul', { className: 'letters' });
     this.buttons = el('p', { className: 'buttons' });
-    this.next = el('button', { type: 'button', onclick: () => this.load(this.list.next) }, 'Next 100');
+    this.next = el('button', { type: 'button', hidden: true, onclick: () => this.load(this.list.next) }, 'Next 100');
     const input = (key, text) => el('input', { name: key, placeholder: text, 'aria-label': text, autocomplete: 'off', spellcheck: false });
     this.form = el('form', {
       className: 'filter',
@@ -33,6 +39,15 @@ class DeadList {
     }, input('name', 'Name or pattern (*.json)'), input('code', 'Error code'), el('button', {}, 'Filter'));
     this.status = el('p', { className: 'soft', role: 'status' });
     this.body.append(this.form, this.status, this.buttons, this.rows, this.next);
+  }
+
+  // show updates the heading and returns the element.
+  show({ node, name, spool, files: total }) {
+    Object.assign(this, { node, spool });
+    this.element.dataset.name = spool;
+    this.element.classList.toggle('editable', state.view.operate);
+    setChildren(this.element.firstChild, el('b', {}, spool), el('span', { className: 'soft' }, `on ${name}`), el('span', {}, count(total, 'dead letter')));
+    return this.element;
   }
 
   async load(after) {
@@ -58,8 +73,8 @@ class DeadList {
     this.next.hidden = !next;
     this.rows.replaceChildren(...dead.map((d) => el('li', {},
       el('input', { type: 'checkbox', 'aria-label': `Select ${d.name}`, onchange: (event) => this.select(d.id, event.target.checked) }),
-      el('div', {}, el('b', {}, d.name), ` ${size(d.size)}, ${timestamp(d.at)}`,
-        el('span', { className: 'soft' }, `${d.code}: ${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
+      el('div', {}, el('b', {}, d.name), el('span', { className: 'soft' }, ` ${size(d.size)} · `, when(d.at)),
+        message('reason', `${d.code}: ${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
     this.drawButtons();
   }
 
@@ -93,6 +108,6 @@ class DeadList {
     const failed = done.failed ? ` ${number(done.failed)} failed: ${firstError}` : '';
     notify(`${files(done.files)} ${action === 'retry' ? 'requeued' : 'removed'}.${failed}`, Boolean(done.failed));
     await this.load();
-    document.dispatchEvent(new Event('changed'));
+    changed();
   }
 }

@@ -1,9 +1,11 @@
 // Helpers that create and update elements.
 
-import { number } from './format.js';
+import { localize, number, relative } from './format.js';
+
+export const $ = (id) => document.getElementById(id);
 
 // el creates an element. Strings become text nodes and are never parsed as HTML. A property whose name starts with
-// "on" is an event listener.
+// "on" is an event listener. Empty children are skipped.
 export function el(name, properties = {}, ...children) {
   const e = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {
@@ -11,7 +13,15 @@ export function el(name, properties = {}, ...children) {
     else if (key in e) e[key] = value;
     else e.setAttribute(key, value);
   }
-  e.append(...children.filter((c) => c !== null && c !== undefined));
+  e.append(...children.filter(Boolean));
+  return e;
+}
+
+// svg creates an SVG element.
+export function svg(name, attributes = {}, ...children) {
+  const e = document.createElementNS('http://www.w3.org/2000/svg', name);
+  for (const [key, value] of Object.entries(attributes)) e.setAttribute(key, value);
+  e.append(...children);
   return e;
 }
 
@@ -19,12 +29,33 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+// setChildren replaces only the children that differ, so that a refresh keeps the user's text selection. The
+// children must have no event listeners.
+export function setChildren(parent, ...children) {
+  const wanted = children.filter(Boolean).map((c) => (typeof c === 'string' ? document.createTextNode(c) : c));
+  wanted.forEach((child, i) => {
+    const old = parent.childNodes[i];
+    if (!old) parent.append(child);
+    else if (!old.isEqualNode(child)) old.replaceWith(child);
+  });
+  while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
+}
+
+// setButtons gives parent one button for each [label, action, className]. It reuses a button with the same label,
+// which therefore keeps the focus.
+export function setButtons(parent, buttons) {
+  syncList(parent, buttons.filter(Boolean), ([label]) => label, ([label]) => el('button', { type: 'button' }, label), (e, [, action, className]) => {
+    e.onclick = action;
+    e.className = className || '';
+  });
+}
+
 // syncList gives parent one child per item, and reuses the element of an item with the same id. It does not reorder
 // the children while one has the focus or a dialog is open, so that a row does not move while the user works with it.
 export function syncList(parent, items, id, make, update) {
   const existing = new Map([...parent.children].map((e) => [e.dataset.id, e]));
-  const keepOrder = parent.contains(document.activeElement) || document.querySelector('dialog[open]');
-  for (const item of items) {
+  const keepOrder = parent.querySelector(':focus-visible') || document.querySelector('dialog[open]');
+  const elements = items.map((item) => {
     const key = id(item);
     let e = existing.get(key);
     if (!e) {
@@ -34,39 +65,50 @@ export function syncList(parent, items, id, make, update) {
     }
     existing.delete(key);
     update(e, item);
-  }
+    return e;
+  });
   for (const gone of existing.values()) gone.remove();
   if (keepOrder) return;
-  const now = new Map([...parent.children].map((e) => [e.dataset.id, e]));
-  items.forEach((item, i) => {
-    const e = now.get(id(item));
+  elements.forEach((e, i) => {
     if (parent.children[i] !== e) parent.insertBefore(e, parent.children[i]);
   });
 }
 
-// pager returns the page controls of a list, which are empty if the list fits on one page. It calls show with the
-// index of the first row of the requested page.
-export function pager(list, show) {
-  const bar = el('p', { className: 'pager' });
-  if (list.total <= list.rows.length) return bar;
-  const to = list.from + list.rows.length;
-  bar.append(
-    el('button', { type: 'button', disabled: list.from === 0, onclick: () => show(Math.max(0, list.from - 100)) }, 'Previous'),
-    el('span', {}, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}, worst first`),
-    el('button', { type: 'button', disabled: to >= list.total, onclick: () => show(to) }, 'Next'),
-  );
+// pager returns the page controls of a list. Its method show(list) updates them, and hides them if the list fits on
+// one page. They call turn with the index of the first row of the requested page.
+export function pager(turn) {
+  const previous = el('button', { type: 'button' }, 'Previous'), next = el('button', { type: 'button' }, 'Next'), text = el('span');
+  const bar = el('p', { className: 'pager', hidden: true }, previous, text, next);
+  bar.show = (list) => {
+    const to = list.from + list.rows.length;
+    bar.hidden = list.total <= list.rows.length;
+    Object.assign(previous, { disabled: list.from === 0, onclick: () => turn(Math.max(0, list.from - list.size)) });
+    Object.assign(next, { disabled: to >= list.total, onclick: () => turn(to) });
+    setText(text, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}, worst first`);
+  };
   return bar;
 }
 
 // badge returns a coloured label for a status.
-export function badge(status) {
-  return el('span', { className: `badge ${status}` }, status);
+export const badge = (status, text = status) => el('span', { className: `badge ${status}` }, text);
+
+// when returns a relative time, with the local time as its tooltip.
+export const when = (time) => el('time', { dateTime: time, title: new Date(time).toLocaleString() }, relative(time));
+
+// message returns a node's message with local times, and with the commands in backticks as code.
+export function message(className, text) {
+  return text && el('span', { className }, ...localize(text).split(/`([^`]+)`/).map((part, i) => (i % 2 ? el('code', {}, part) : part)));
 }
 
-// notify shows the result of an action at the top of the page.
+let noticeTimer = 0;
+
+// notify shows the result of an action. A failure stays until the user dismisses it.
 export function notify(text, bad = false) {
-  const notice = document.querySelector('#notice');
-  notice.textContent = text;
+  const notice = $('notice');
+  const hide = () => { notice.hidden = true; };
+  notice.replaceChildren(el('span', {}, text), el('button', { type: 'button', onclick: hide }, 'Dismiss'));
   notice.classList.toggle('bad', bad);
   notice.hidden = false;
+  clearTimeout(noticeTimer);
+  if (!bad) noticeTimer = setTimeout(hide, 10000);
 }

@@ -1,8 +1,11 @@
-// Formatting of numbers, sizes and times.
+// Formatting of numbers, sizes, rates and times.
 
 export const number = (n) => n.toLocaleString('en-GB');
-export const files = (n) => (n === 1 ? '1 file' : `${number(n)} files`);
-export const count = (n, one, many) => `${number(n)} ${n === 1 ? one : many}`;
+export const count = (n, one, many = `${one}s`) => `${number(n)} ${n === 1 ? one : many}`;
+export const files = (n) => count(n, 'file');
+
+// join joins the parts that are not empty.
+export const join = (...parts) => parts.filter(Boolean).join(' · ');
 
 // duration formats seconds in the largest unit that gives a value of at least 2.
 export function duration(seconds) {
@@ -20,9 +23,37 @@ export function size(bytes) {
   return `${bytes < 10 && i ? bytes.toFixed(1) : Math.round(bytes)} ${units[i]}`;
 }
 
+// rate formats files per second as files per minute, the unit of the chart.
+export const rate = (perSecond) => `${number(Math.round(60 * perSecond))}/min`;
+
+// backlog describes queued files, or returns '' if there are none.
+export const backlog = (n, oldest) => (n ? `${files(n)} queued${oldest >= 1 ? `, oldest ${duration(oldest)}` : ''}` : '');
+
 // timestamp formats a time in the local time zone. It includes the date unless that is today.
 export function timestamp(time) {
   const t = new Date(time);
   const clock = t.toLocaleTimeString('en-GB');
   return t.toDateString() === new Date().toDateString() ? clock : `${t.toLocaleDateString('en-CA')} ${clock}`;
+}
+
+// localize replaces the UTC times in a node's message with local times. Quoted commands remain as they are.
+export function localize(text) {
+  return text.replace(/`[^`]*`|\b(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (all, day, clock) => {
+    const time = Date.parse(`${day}T${clock}Z`);
+    return Number.isNaN(time) ? all : timestamp(time);
+  });
+}
+
+let nodeAhead = 0; // ms by which the node's clock is ahead of the browser's
+
+// setNodeTime makes relative times use the node's clock, because the browser's clock may be wrong.
+export function setNodeTime(time) {
+  nodeAhead = Date.parse(time) - Date.now();
+}
+
+// relative formats a time as "3 min ago" or "in 5 d".
+export function relative(time) {
+  const seconds = (Date.now() + nodeAhead - Date.parse(time)) / 1000;
+  if (Math.abs(seconds) < 5) return 'just now';
+  return seconds > 0 ? `${duration(seconds)} ago` : `in ${duration(-seconds)}`;
 }

@@ -1,7 +1,7 @@
 // The file search. It shows a file's history and current location, like `bucket-relay trace`.
 
 import { call } from './api.js';
-import { el } from './dom.js';
+import { el, message, when } from './dom.js';
 import { count, timestamp } from './format.js';
 
 const box = document.querySelector('#trace');
@@ -28,7 +28,10 @@ function recipient(s) {
 
 const onPeer = (s) => (s.peer ? ` on ${s.peer}` : '');
 
-export async function find(name) {
+let searches = 0;
+
+async function find(name) {
+  const search = ++searches;
   const title = document.querySelector('#trace-title');
   const steps = document.querySelector('#steps'), notes = document.querySelector('#trace-nodes');
   box.hidden = false;
@@ -42,6 +45,7 @@ export async function find(name) {
     title.textContent = `Cannot search for ${name}: ${err.message}`;
     return;
   }
+  if (search !== searches) return; // a newer search has replaced this one
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
   notes.replaceChildren(...found.nodes.map((n) => nodeNote(n, found.steps.length)).filter(Boolean).map((text) => el('li', {}, text)));
@@ -52,15 +56,15 @@ export async function find(name) {
 function stepLine(s, name) {
   const text = (stepTexts[s.step] || (() => s.step))(s);
   return el('li', { className: s.now ? 'now' : '' },
-    el('span', { className: 'soft' }, `${s.at ? timestamp(s.at) : ''} ${s.node}`),
-    el('span', {}, `${s.name !== name ? `${s.name} ` : ''}${text}${s.published_as ? ` as ${s.published_as}` : ''}${s.reason ? `: ${s.reason}` : ''}`,
-      s.remedy ? el('small', {}, s.remedy) : null));
+    el('span', { className: 'soft' }, s.at && `${timestamp(s.at)} · `, s.at && when(s.at)), el('span', { className: 'soft' }, s.node),
+    el('span', {}, s.name !== name && el('b', {}, `${s.name} `), `${text}${s.published_as ? ` as ${s.published_as}` : ''}${s.reason ? `: ${s.reason}` : ''}`,
+      message('remedy', s.remedy)));
 }
 
 // nodeNote describes the gaps in a node's results. If no steps were found, it says when the node's history begins.
 function nodeNote(n, hasSteps) {
   if (n.error) return `The results from ${n.name} are missing or incomplete: ${n.error}`;
-  const missed = n.missed ? `${n.name} could not record ${count(n.missed, 'event', 'events')}.` : '';
+  const missed = `${n.missed ? `${n.name} could not record ${count(n.missed, 'event')}. ` : ''}${n.more ? `${n.name} has older events that are not shown.` : ''}`;
   if (hasSteps) return missed;
   return n.since ? `The history of ${n.name} begins at ${timestamp(n.since)}. ${missed}` : `The history of ${n.name} is empty.`;
 }
@@ -74,13 +78,21 @@ document.querySelector('#trace-close').addEventListener('click', () => {
   document.querySelector('#name').focus();
 });
 
-document.querySelector('#last-show').addEventListener('click', async (event) => {
-  const list = document.querySelector('#last-steps');
-  try {
-    const { steps } = await call('v1/trace', { latest: true });
-    list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node has recorded any files.')]));
-    event.target.textContent = 'Refresh';
-  } catch (err) {
-    list.replaceChildren(el('li', {}, `Cannot load the recent files: ${err.message}`));
+// recentList lists the latest events of all files. It queries all nodes, so it refreshes only on request.
+export function recentList() {
+  const list = el('ol', { className: 'steps', id: 'last-steps' });
+  async function refresh() {
+    list.replaceChildren(el('li', {}, 'Loading …'));
+    try {
+      const { steps } = await call('v1/trace', { latest: true });
+      list.replaceChildren(...(steps.length ? steps.reverse().map((s) => stepLine(s)) : [el('li', {}, 'No node has recorded any files.')]));
+    } catch (err) {
+      list.replaceChildren(el('li', {}, `Cannot load the recent files: ${err.message}`));
+    }
   }
-});
+  return {
+    element: el('div', {}, el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: refresh }, 'Refresh')), list),
+    load: () => list.firstChild || refresh(),
+    reset() {},
+  };
+}

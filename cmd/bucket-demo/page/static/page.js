@@ -1,8 +1,12 @@
-// This script feeds the report stream to the chart, shows a banner when reports stop, and mounts
-// the relay diagram.
+// This script feeds the report stream to the chart, shows a banner when reports stop, and draws the
+// relay. The chart and the diagram are the modules of the node's own page.
 
-import { Chart } from './chart.js';
+import { call, poll } from './relay/page/api.js';
+import { Chart } from './relay/page/chart.js';
+import { $, el, setChildren, setText } from './relay/page/dom.js';
+import { drawFlow } from './relay/page/flow.js';
 
+const RELAY_REFRESH = 500; // ms between two updates of the diagram
 const QUIET = 3000; // ms without a report before the banner appears
 const RECONNECT_AFTER = 15000; // ms without a report before the stream is reopened
 
@@ -78,12 +82,6 @@ class Feed {
   }
 }
 
-const byId = (id) => document.getElementById(id);
-
-function put(element, text) {
-  if (element.textContent !== text) element.textContent = text;
-}
-
 // ago formats an age in whole seconds or minutes.
 function ago(ms) {
   const s = Math.max(0, Math.floor(ms / 1000));
@@ -92,41 +90,56 @@ function ago(ms) {
 }
 
 function showState(feed) {
-  put(byId('points-count'), String(feed.points.length));
+  setText($('points-count'), String(feed.points.length));
   const last = feed.points.at(-1);
-  put(byId('data-age'), last ? ago(Date.now() - feed.ahead - Date.parse(last.time)) : 'not yet');
-  const banner = byId('banner');
+  setText($('data-age'), last ? ago(Date.now() - feed.ahead - Date.parse(last.time)) : 'not yet');
+  const banner = $('banner');
   const silent = feed.silent();
   const quiet = silent >= QUIET;
   banner.hidden = !quiet;
   document.body.classList.toggle('quiet', quiet);
   if (!quiet) return;
   const why = feed.disconnected ? 'The connection to the demo was lost. Reconnecting.' : 'The demo is reachable, but no reports are arriving.';
-  put(byId('banner-seconds'), ` for ${Math.floor(silent / 1000)} s`);
-  put(byId('banner-why'), `. ${why}`);
+  setText($('banner-seconds'), ` for ${Math.floor(silent / 1000)} s`);
+  setText($('banner-why'), `. ${why}`);
 }
 
-const chart = new Chart(byId('chart'));
+const chart = new Chart($('chart'), {
+  series: [{ name: '1 min', area: true }, { name: '5 min' }, { name: '15 min' }],
+  format: (load) => load.toFixed(2),
+  leastTop: 1,
+  hint: 'Waiting for the first report …',
+});
 let drawn = '';
 const feed = new Feed('events', () => queueMicrotask(() => {
   showState(feed);
   const now = feed.points.map(nameOf).join();
-  if (now !== drawn) chart.show(feed.points);
+  if (now !== drawn) chart.show(feed.points.map((p) => ({ t: Date.parse(p.time), values: p.load })), { gap: 4000, span: 30000 });
   drawn = now;
 }));
 
-import('./relay/relay.js')
-  .then(({ mount }) => mount(byId('relay'), 'relay/events'))
-  .catch(() => put(byId('relay'), 'The relay diagram could not be loaded.'));
+function showRelayStatus(status, text) {
+  $('relay-status').className = status;
+  setText($('relay-status'), text);
+}
 
-// Link to the nodes' own pages if they have loopback addresses, which this browser can reach.
-fetch('relay/picture').then((response) => response.json()).then(({ nodes }) => {
-  const near = nodes.filter((node) => /^127\.|^localhost:/.test(node.address));
-  if (near.length) byId('nodes').append('Node pages: ');
-  for (const node of near) {
-    const link = document.createElement('a');
-    link.href = `//${node.address}/`;
-    link.textContent = node.name;
-    byId('nodes').append(link);
+// showNodeLinks links to the nodes' own pages if they have loopback addresses, which this browser
+// can reach.
+function showNodeLinks(nodes) {
+  const links = nodes.filter((node) => /^127\.|^localhost:/.test(node.address)).map((node) => el('a', { href: `//${node.address}/` }, node.name));
+  setChildren($('nodes'), links.length && "Open the operator's page on", ...links);
+}
+
+poll(async () => {
+  try {
+    const { flow, summary } = await call('relay/page/network.json');
+    drawFlow($('relay'), flow, { empty: 'No collector has registered yet.' });
+    const leader = summary.no_leader ? ', no leader' : summary.leader && `, ${summary.leader} is the leader`;
+    showRelayStatus(summary.no_leader || summary.up < summary.nodes ? 'waiting' : 'ok', `${summary.up} of ${summary.nodes} nodes up${leader}`);
+    showNodeLinks(await call('relay/nodes'));
+    document.body.classList.remove('stale');
+  } catch (err) {
+    showRelayStatus('down', `No relay status: ${err.message}`);
+    document.body.classList.add('stale');
   }
-}).catch(() => {}); // the diagram reports the error
+}, RELAY_REFRESH);

@@ -1,0 +1,220 @@
+package page
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// The limits of the diagram. It groups what does not fit.
+const (
+	maxLanes = 6
+	maxEnds  = 5 // on each side of a lane
+)
+
+// kindSite is the kind of an [End] that stands for the outboxes of a site.
+const kindSite httpapi.Kind = "site"
+
+// Flow is the diagram of the network.
+type Flow struct {
+	Lanes  []Lane `json:"lanes"`  // sorted by name
+	Hidden int    `json:"hidden"` // clusters that match the filter but do not fit
+}
+
+// Lane is one row of the diagram: a cluster, or a family of clusters, between its senders and its
+// inboxes. An outbox that sends to several clusters appears in each lane, so edges never cross.
+type Lane struct {
+	Name       string       `json:"name"`
+	Clusters   int          `json:"clusters"`
+	Mode       fsm.Mode     `json:"mode"`
+	Status     spool.Status `json:"status"`
+	Troubled   int          `json:"troubled"` // clusters whose status is not ok
+	Collectors int          `json:"collectors"`
+	Reachable  int          `json:"reachable"`
+	Pool       int          `json:"pool"` // files that wait for any collector
+	FilesPerS  float64      `json:"files_per_s"`
+	From       []End        `json:"from"`
+	To         []End        `json:"to"`
+}
+
+// End is an outbox, a site or an inbox, or a group of them, with the edge to its cluster.
+type End struct {
+	Kind     httpapi.Kind `json:"kind"`           // empty for a group of outboxes and sites
+	Name     string       `json:"name"`           // empty for the group of all remaining ends
+	Node     string       `json:"node,omitempty"` // name; empty for a group and a site
+	Count    int          `json:"count"`
+	Status   spool.Status `json:"status"`   // the worst in a group
+	Troubled int          `json:"troubled"` // members whose status is not ok
+	Reason   string       `json:"reason,omitempty"`
+
+	Files     int     `json:"files"` // backlog on the edge
+	OldestS   float64 `json:"oldest_s"`
+	FilesPerS float64 `json:"files_per_s"`
+	BytesPerS float64 `json:"bytes_per_s"`
+	// Measured is false if no node has measured the rate. Sites and older nodes report none.
+	Measured bool `json:"measured"`
+	// Estimated is set if FilesPerS is the cluster's rate minus the rates of all other senders.
+	Estimated bool `json:"estimated,omitempty"`
+	Unread    int  `json:"unread,omitempty"` // files in an inbox that no consumer has taken
+}
+
+func (e End) matches(f filter) bool { return f.matches(e.Name, e.Node) }
+
+// worsen applies a condition if it is worse than the end's status.
+func (e *End) worsen(c spool.Condition) {
+	if worseFirst(c.Status, e.Status) < 0 {
+		e.Status, e.Reason, e.Troubled = c.Status, c.Reason, 1
+	}
+}
+
+// newFlow selects and groups the lanes, so that the diagram has a bounded size.
+func newFlow(all []Lane, f filter) Flow {
+	lanes := []Lane{}
+	for _, lane := range all {
+		from, to := matching(lane.From, f), matching(lane.To, f)
+		switch {
+		case f.matches(lane.Name):
+			lane.estimateSites()
+		case len(from)+len(to) == 0:
+			continue
+		case len(to) == 0:
+			lane.From = from
+		case len(from) == 0:
+			lane.To = to
+		default:
+			lane.From, lane.To = from, to
+		}
+		lanes = append(lanes, lane)
+	}
+	if len(lanes) > maxLanes {
+		lanes = mergeLanes(lanes)
+	}
+	slices.SortFunc(lanes, func(a, b Lane) int {
+		return cmp.Or(worseFirst(a.Status, b.Status), cmp.Compare(len(b.From)+len(b.To), len(a.From)+len(a.To)), httpapi.CompareNames(a.Name, b.Name))
+	})
+	flow := Flow{Lanes: lanes[:min(len(lanes), maxLanes)]}
+	for _, lane := range lanes[len(flow.Lanes):] {
+		flow.Hidden += lane.Clusters
+	}
+	for i, lane := range flow.Lanes {
+		flow.Lanes[i].From, flow.Lanes[i].To = fitSenders(lane.From), fitInboxes(lane.To)
+	}
+	slices.SortFunc(flow.Lanes, func(a, b Lane) int { return httpapi.CompareNames(a.Name, b.Name) })
+	return flow
+}
+
+// estimateSites groups the lane's sites into one end, if they are its only senders without a
+// measured rate and belong to one family. That end gets the rest of the cluster's rate.
+func (l *Lane) estimateSites() {
+	var sites, others []End
+	rest := l.FilesPerS
+	for _, e := range l.From {
+		switch {
+		case e.Kind != kindSite && e.Measured:
+			others, rest = append(others, e), rest-e.FilesPerS
+		case e.Kind != kindSite, len(sites) > 0 && familyOf(e.Name) != familyOf(sites[0].Name):
+			return
+		default:
+			sites = append(sites, e)
+		}
+	}
+	if len(sites) == 1 || len(sites) > 0 && len(l.From) > maxEnds {
+		group := mergeEnds(sites, familyOf(sites[0].Name))
+		group.FilesPerS, group.Measured, group.Estimated = max(0, rest), true, true
+		l.From = append(others, group)
+	}
+}
+
+// mergeLanes replaces each large family of clusters with one lane.
+func mergeLanes(lanes []Lane) (merged []Lane) {
+	for _, family := range groupBy(lanes, func(l Lane) string { return familyOf(l.Name) }) {
+		if len(family) <= maxSimilar {
+			merged = append(merged, family...)
+			continue
+		}
+		sum := Lane{Name: familyOf(family[0].Name), Status: spool.StatusOK}
+		var from []End
+		for _, l := range family {
+			sum.Clusters, sum.Troubled, sum.Pool = sum.Clusters+1, sum.Troubled+l.Troubled, sum.Pool+l.Pool
+			sum.Collectors, sum.Reachable, sum.FilesPerS = sum.Collectors+l.Collectors, sum.Reachable+l.Reachable, sum.FilesPerS+l.FilesPerS
+			sum.Status = slices.MinFunc([]spool.Status{sum.Status, l.Status}, worseFirst)
+			from, sum.To = append(from, l.From...), append(sum.To, l.To...)
+		}
+		for _, edges := range groupBy(from, func(e End) [3]string { return [3]string{string(e.Kind), e.Name, e.Node} }) {
+			sender := mergeEnds(edges, edges[0].Name) // one sender with an edge to each cluster
+			sender.Node, sender.Count, sender.Troubled = edges[0].Node, edges[0].Count, min(sender.Troubled, edges[0].Count)
+			sum.From = append(sum.From, sender)
+		}
+		merged = append(merged, sum)
+	}
+	return merged
+}
+
+// fitSenders groups outboxes by name and sites by family, if there are too many to draw.
+func fitSenders(ends []End) []End {
+	if len(ends) <= maxEnds {
+		return fit(ends, maxEnds)
+	}
+	name := func(e End) string {
+		if e.Kind == kindSite {
+			return familyOf(e.Name)
+		}
+		return e.Name
+	}
+	var groups []End
+	for _, same := range groupBy(ends, func(e End) string { return string(e.Kind) + " " + name(e) }) {
+		groups = append(groups, mergeEnds(same, name(same[0])))
+	}
+	return fit(groups, maxEnds-1)
+}
+
+// fitInboxes draws only inboxes with a problem separately, if there are too many to draw.
+func fitInboxes(ends []End) []End {
+	troubled := 0
+	for _, e := range ends {
+		troubled += e.Troubled
+	}
+	return fit(ends, min(troubled, maxSimilar))
+}
+
+// fit returns the ends in the order of the diagram. If there are more than maxEnds, it keeps the
+// given number of the worst ends and groups the rest.
+func fit(ends []End, keep int) []End {
+	byName := func(a, b End) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), httpapi.CompareNames(a.Name, b.Name), httpapi.CompareNames(a.Node, b.Node))
+	}
+	ends = append([]End{}, ends...) // the caller's slice belongs to the shared survey
+	if len(ends) <= maxEnds {
+		slices.SortFunc(ends, byName)
+		return ends
+	}
+	slices.SortFunc(ends, func(a, b End) int {
+		return cmp.Or(worseFirst(a.Status, b.Status), cmp.Compare(b.Count, a.Count), byName(a, b))
+	})
+	slices.SortFunc(ends[:keep], byName)
+	return append(ends[:keep], mergeEnds(ends[keep:], ""))
+}
+
+// mergeEnds returns a group with the given name. A single end remains as it is.
+func mergeEnds(ends []End, name string) End {
+	if len(ends) == 1 {
+		return ends[0]
+	}
+	sum := End{Kind: ends[0].Kind, Name: name, Status: spool.StatusOK}
+	for _, e := range ends {
+		if e.Kind != sum.Kind {
+			sum.Kind = ""
+		}
+		if worseFirst(e.Status, sum.Status) < 0 {
+			sum.Status, sum.Reason = e.Status, e.Reason
+		}
+		sum.Count, sum.Troubled, sum.Unread = sum.Count+e.Count, sum.Troubled+e.Troubled, sum.Unread+e.Unread
+		sum.Files, sum.OldestS = sum.Files+e.Files, max(sum.OldestS, e.OldestS)
+		sum.FilesPerS, sum.BytesPerS = sum.FilesPerS+e.FilesPerS, sum.BytesPerS+e.BytesPerS
+		sum.Measured, sum.Estimated = sum.Measured || e.Measured, sum.Estimated || e.Estimated
+	}
+	return sum
+}

@@ -1,0 +1,132 @@
+package page
+
+import (
+	"cmp"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// route identifies the deliveries from an outbox to one collector, or into an inbox.
+type route struct {
+	kind         httpapi.Kind
+	spool, queue string
+}
+
+// rates returns the node's rates by route. Idle routes are missing.
+func (n NodeReport) rates() map[route]httpapi.ActivityRate {
+	rates := map[route]httpapi.ActivityRate{}
+	for _, r := range n.Activity.Rates {
+		rates[route{r.Kind, r.Spool, httpapi.QueueName(r.Cluster, r.Collector)}] = r
+	}
+	return rates
+}
+
+// laneParts collects the ends of all lanes from the nodes' reports.
+type laneParts struct {
+	senders map[string][]End   // by cluster
+	inboxes map[string]End     // by queue name; only inboxes of surveyed nodes
+	sent    map[string]float64 // files per second that the outboxes deliver, by queue name
+}
+
+// newLanes returns a lane for each cluster, with all of its ends.
+func (s *survey) newLanes() []Lane {
+	parts := laneParts{senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}}
+	for _, n := range s.nodes {
+		if n.isDown() {
+			n.Spools, n.Activity = s.lastSeen[n.id()].Spools, httpapi.Activity{}
+		}
+		parts.addNode(n)
+	}
+	for _, site := range s.sites {
+		parts.addSite(site)
+	}
+	var lanes []Lane
+	for _, c := range s.clusterRows {
+		lanes = append(lanes, parts.lane(c))
+	}
+	return lanes
+}
+
+func (p laneParts) addNode(n NodeReport) {
+	rates := n.rates()
+	for _, sp := range n.Spools {
+		end := End{Kind: sp.Kind, Name: sp.Name, Node: n.Name, Count: 1, Status: spool.StatusOK, Measured: n.Activity.StepS > 0}
+		if n.isDown() {
+			end.worsen(spool.Condition{Status: statusDown, Reason: n.Error})
+		}
+		for _, c := range n.ownConditions(sp) {
+			end.worsen(c)
+		}
+		if sp.Inbox == nil {
+			p.addOutbox(end, sp, rates)
+			continue
+		}
+		queue := httpapi.QueueName(sp.Inbox.Cluster, sp.Inbox.Collector)
+		end.FilesPerS = rates[route{sp.Kind, sp.Name, queue}].FilesPerS
+		if sp.Inbox.Unread != nil && !n.isDown() {
+			end.Unread = sp.Inbox.Unread.Files
+		}
+		p.inboxes[queue] = end
+	}
+}
+
+// addOutbox adds a copy of blank, with the edge's figures, to each cluster that the outbox sends to.
+func (p laneParts) addOutbox(blank End, sp httpapi.Spool, rates map[route]httpapi.ActivityRate) {
+	ends := map[string]*End{}
+	add := func(cluster string, files int, oldestS float64, c spool.Condition) *End {
+		if ends[cluster] == nil {
+			ends[cluster] = new(blank)
+		}
+		e := ends[cluster]
+		if files > 0 {
+			e.Files, e.OldestS = e.Files+files, max(e.OldestS, oldestS)
+			e.worsen(c)
+		}
+		return e
+	}
+	for _, t := range sp.Targets {
+		queue := httpapi.QueueName(t.Cluster, t.Collector)
+		rate := rates[route{sp.Kind, sp.Name, queue}]
+		e := add(t.Cluster, t.Queued+t.InFlight, t.OldestS, t.Condition())
+		e.FilesPerS, e.BytesPerS = e.FilesPerS+rate.FilesPerS, e.BytesPerS+rate.BytesPerS
+		p.sent[queue] += rate.FilesPerS
+	}
+	for _, pool := range sp.Pools {
+		add(pool.Cluster, pool.Files, pool.OldestS, pool.Condition())
+	}
+	for cluster, e := range ends {
+		p.senders[cluster] = append(p.senders[cluster], *e)
+	}
+}
+
+func (p laneParts) lane(c ClusterRow) Lane {
+	lane := Lane{
+		Name: c.Name, Clusters: 1, Mode: c.Mode, Status: c.Status, Collectors: c.Collectors, Reachable: c.Reachable, Pool: c.Pool,
+		From: p.senders[c.Name],
+	}
+	if isTroubled(c.Status) {
+		lane.Troubled = 1
+	}
+	for _, q := range c.queues {
+		if q.Collector == "" {
+			continue
+		}
+		// An inbox's own rate includes files from sites and other programs. For an inbox at a site,
+		// only the senders' rates are known.
+		end, surveyed := p.inboxes[q.Queue.Queue]
+		if !surveyed {
+			end = End{Kind: httpapi.KindInbox, Node: q.Node, Count: 1, Status: spool.StatusOK}
+		}
+		if !end.Measured && end.Status != statusDown {
+			end.FilesPerS, end.Measured = p.sent[q.Queue.Queue], true
+		}
+		end.Name, end.Files, end.OldestS = q.Collector, q.Files, q.OldestS
+		if q.Unreachable != "" {
+			end.worsen(spool.Condition{Status: statusDown, Reason: cmp.Or(q.Reason, q.Unreachable)})
+		}
+		end.worsen(q.Condition())
+		lane.To, lane.FilesPerS = append(lane.To, end), lane.FilesPerS+end.FilesPerS
+	}
+	return lane
+}

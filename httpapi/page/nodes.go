@@ -1,0 +1,141 @@
+package page
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NodeRow is one node.
+type NodeRow struct {
+	ID       string        `json:"id"`
+	Name     string        `json:"name"`
+	Version  string        `json:"version"`
+	Role     httpapi.Role  `json:"role"`
+	Files    int           `json:"files"` // queued files
+	OldestS  float64       `json:"oldest_s"`
+	Disk     *httpapi.Disk `json:"disk,omitempty"`
+	Warnings []string      `json:"warnings,omitempty"`
+	Condition
+
+	spools []string // names, for the filter
+}
+
+func (n NodeRow) matches(f filter) bool { return f.matches(n.Name) || f.matches(n.spools...) }
+
+// DeadRow counts the dead letters of an outbox or inbox.
+type DeadRow struct {
+	Node  string `json:"node"` // id
+	Name  string `json:"name"` // name of the node
+	Spool string `json:"spool"`
+	Files int    `json:"files"`
+}
+
+func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool) }
+
+// SpoolRow is an outbox or inbox of a node.
+type SpoolRow struct {
+	ID       string       `json:"id"`
+	Name     string       `json:"name"`
+	Kind     httpapi.Kind `json:"kind"`
+	Path     string       `json:"path"`
+	Files    int          `json:"files"` // queued files; for an inbox, unread files
+	OldestS  float64      `json:"oldest_s"`
+	Dead     int          `json:"dead"`
+	LastFile *time.Time   `json:"last_file,omitempty"`
+	Paused   bool         `json:"paused,omitempty"` // the whole outbox is paused
+	Queues   []QueueRow   `json:"queues"`           // the worst queues and pools that have files
+	Condition
+}
+
+func (s *survey) newNodeRows() []NodeRow {
+	var rows []NodeRow
+	for _, n := range s.nodes {
+		row := NodeRow{
+			ID: n.id(), Name: n.Name, Version: n.Status.Version, Role: n.Status.Role,
+			Disk: n.Status.Disk, Warnings: n.Status.Warnings, Condition: conditionOf(n.Status.Condition()),
+		}
+		switch {
+		case n.NotQueryable:
+			row.Condition = Condition{Status: statusUnknown, Reason: n.Error}
+		case n.isDown():
+			row.Condition = Condition{Status: statusDown, Reason: n.Error}
+		}
+		for _, sp := range n.Spools {
+			row.spools = append(row.spools, sp.Name)
+			if sp.Kind == httpapi.KindOutbox {
+				row.Files, row.OldestS = row.Files+sp.Queued, max(row.OldestS, sp.OldestS)
+			}
+		}
+		rows = append(rows, row)
+	}
+	slices.SortFunc(rows, func(a, b NodeRow) int {
+		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
+	})
+	return rows
+}
+
+func (s *survey) newDeadRows() []DeadRow {
+	var rows []DeadRow
+	for _, n := range s.nodes {
+		for _, sp := range n.Spools {
+			if files := deadLetters(sp); files > 0 {
+				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Files: files})
+			}
+		}
+	}
+	slices.SortFunc(rows, func(a, b DeadRow) int {
+		return cmp.Or(cmp.Compare(b.Files, a.Files), httpapi.CompareNames(a.Name, b.Name), httpapi.CompareNames(a.Spool, b.Spool))
+	})
+	return rows
+}
+
+// deadLetters counts the dead letters of a spool, including those of `bucket-relay each`.
+func deadLetters(sp httpapi.Spool) int {
+	if sp.Each != nil {
+		return sp.Dead + sp.Each.Dead
+	}
+	return sp.Dead
+}
+
+func (n NodeReport) spoolRows() []SpoolRow {
+	var rows []SpoolRow
+	for _, sp := range n.Spools {
+		row := SpoolRow{
+			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Kind: sp.Kind, Path: sp.Path, Files: sp.Queued, OldestS: sp.OldestS,
+			Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
+		}
+		if sp.Kind == httpapi.KindOutbox {
+			row.Queues = n.queuesOf(sp.Name)
+			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name })
+		}
+		if sp.Inbox != nil {
+			row.Files, row.OldestS, row.LastFile = 0, 0, sp.Inbox.LastFile
+			if u := sp.Inbox.Unread; u != nil {
+				row.Files = u.Files
+				if u.Oldest != nil {
+					row.OldestS = max(0, time.Since(*u.Oldest).Seconds())
+				}
+			}
+		}
+		rows = append(rows, row)
+	}
+	slices.SortStableFunc(rows, func(a, b SpoolRow) int { return worseFirst(a.Status, b.Status) })
+	return rows
+}
+
+// queuesOf returns one page of an outbox's queues and pools that have files.
+func (n NodeReport) queuesOf(outbox string) []QueueRow {
+	var rows []QueueRow
+	for _, q := range n.Queues {
+		if q.Spool == outbox && q.Files > 0 {
+			row := newQueueRow(q.Cluster, q.Collector)
+			row.add(n, q)
+			rows = append(rows, *row)
+		}
+	}
+	slices.SortFunc(rows, compareQueues)
+	return paginate(rows, 0).Rows
+}

@@ -1,0 +1,268 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// maxSimilar is the number of similar problems that are listed separately. More become one group.
+const maxSimilar = 3
+
+// Problem is one entry of the list at the top of the page. The optional fields name its subject,
+// from which the page's JavaScript derives the actions.
+type Problem struct {
+	ID    string `json:"id"`
+	Title string `json:"title"`
+	Condition
+	Files   int     `json:"files,omitempty"` // affected files
+	OldestS float64 `json:"oldest_s,omitempty"`
+	Members int     `json:"members,omitempty"` // for a group, the number of problems in it
+
+	Cluster string    `json:"cluster,omitempty"`
+	Node    string    `json:"node,omitempty"` // name
+	Queue   *QueueRow `json:"queue,omitempty"`
+	Pause   *PauseRow `json:"pause,omitempty"`
+	Dead    *DeadRow  `json:"dead,omitempty"`
+	Site    *SiteRow  `json:"site,omitempty"`
+
+	subject string // short name, for the description of a group
+	similar string // title of a group, without the leading number
+}
+
+// PauseRow is a pause that an operator has set on one or more nodes.
+type PauseRow struct {
+	httpapi.Pause
+
+	Nodes []string `json:"nodes"` // ids
+}
+
+// findProblems returns everything that is not ok, worst first. A node and its spools repeat the
+// worst condition of their parts, so each condition is listed only for the innermost part.
+func (s *survey) findProblems() []Problem {
+	all := slices.Concat(s.nodeProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
+	return all
+}
+
+// groupProblems replaces each large set of similar problems with one entry. It returns the members
+// by the id of that entry.
+func groupProblems(all []Problem) (listed []Problem, members map[string][]Problem) {
+	members = map[string][]Problem{}
+	for _, similar := range groupBy(all, func(p Problem) string { return string(p.Status) + " " + p.similar }) {
+		if len(similar) <= maxSimilar {
+			listed = append(listed, similar...)
+			continue
+		}
+		first := similar[0]
+		group := Problem{ID: "group " + string(first.Status) + " " + first.similar, Title: number(len(similar)) + " " + first.similar, Members: len(similar)}
+		group.Status, group.Remedy = first.Status, first.Remedy
+		var subjects []string
+		for _, p := range similar {
+			subjects = append(subjects, p.subject)
+			group.Files, group.OldestS = group.Files+p.Files, max(group.OldestS, p.OldestS)
+			if p.Remedy != first.Remedy {
+				group.Remedy = ""
+			}
+		}
+		group.Reason = firstFew(subjects, 4, ", ")
+		listed, members[group.ID] = append(listed, group), similar
+	}
+	return listed, members
+}
+
+func (s *survey) nodeProblems() (all []Problem) {
+	for _, n := range s.nodeRows {
+		p := Problem{ID: "node " + n.ID, Node: n.Name, Condition: n.Condition, subject: n.Name}
+		switch {
+		case s.node(n.ID).Stopped:
+			p.Title, p.similar = "Node "+n.Name+" is stopped", "nodes are stopped"
+			p.Condition = Condition{Status: spool.StatusWaiting, Remedy: "start the node, unless it has left the network; the files in its outboxes wait there"}
+		case n.Status == statusDown:
+			p.Title, p.similar = "Node "+n.Name+" is down", "nodes are down"
+			p.Remedy = "start the node, or check the network path to it; the files in its outboxes wait there"
+		case isTroubled(n.Status) && !s.node(n.ID).repeatsSpool():
+			p.Title, p.similar = fmt.Sprintf("Node %s is %s", n.Name, n.Status), "nodes are "+string(n.Status)
+		default:
+			continue
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+// repeatsSpool reports whether the node's condition is that of one of its spools or queues.
+func (n NodeReport) repeatsSpool() bool {
+	for _, sp := range n.Spools {
+		if strings.HasPrefix(n.Status.Why, string(sp.Kind)+" "+sp.Name+": ") || sp.Reason != "" && strings.HasSuffix(n.Status.Why, sp.Reason) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(n.Queues, func(q httpapi.Queue) bool { return strings.HasPrefix(n.Status.Why, "queue "+q.Queue+": ") })
+}
+
+func (s *survey) clusterProblems() (all []Problem) {
+	silent := s.silentSites()
+	for _, c := range s.clusterRows {
+		whole := Problem{ID: "cluster " + c.Name, Cluster: c.Name, Condition: c.availability(), subject: c.Name}
+		var queues []Problem
+		for _, q := range c.queues {
+			switch {
+			case q.Condition().OK(), s.isPaused(q):
+			case whole.Status == statusDown && q.Status == httpapi.StatusWaiting: // the cluster's entry covers it
+				if whole.Files, whole.OldestS = whole.Files+q.Files, max(whole.OldestS, q.OldestS); whole.Queue == nil && q.Files > 0 {
+					whole.Queue = &q
+				}
+			case q.Files > 0 || !silent[q.nodeID] && !s.node(q.nodeID).isDown(): // the entry of its node covers an idle collector
+				queues = append(queues, queueProblem(q))
+			}
+		}
+		switch {
+		case whole.Status == statusDown && whole.Files == 0 && c.Collectors == 1 && silent[c.queues[0].nodeID]: // the site's entry covers it
+		case whole.Status == statusDown:
+			whole.Title, whole.similar = "Cluster "+c.Name+" has no reachable collector", "clusters have no reachable collector"
+			all = append(all, whole)
+		case isTroubled(whole.Status) && len(queues) == 0:
+			whole.Title, whole.similar = "Cluster "+c.Name+" cannot receive files", "clusters cannot receive files"
+			all = append(all, whole)
+		}
+		all = append(all, queues...)
+	}
+	return all
+}
+
+// silentSites returns the ids of the sites that are silent.
+func (s *survey) silentSites() map[string]bool {
+	silent := map[string]bool{}
+	for _, site := range s.sites {
+		silent[site.ID] = site.Silent
+	}
+	return silent
+}
+
+// isPaused reports whether a pause explains why all files of a queue wait.
+func (s *survey) isPaused(row QueueRow) bool {
+	return row.Status == httpapi.StatusWaiting && row.Files > 0 && !slices.ContainsFunc(row.In, func(q OutboxQueue) bool {
+		return !q.Condition().OK() && !slices.ContainsFunc(s.node(q.Node).Status.Pauses, func(p httpapi.Pause) bool { return covers(p, q.Queue) })
+	})
+}
+
+// covers reports whether a pause applies to a queue of its node.
+func covers(p httpapi.Pause, q httpapi.Queue) bool {
+	return p.Kind == httpapi.PauseOutbox && p.Name == q.Spool || p.Kind == httpapi.PauseQueue && p.Name == q.Queue ||
+		p.Kind == httpapi.PauseCollector && p.Name == q.Collector
+}
+
+func queueProblem(q QueueRow) Problem {
+	destination := cmp.Or(q.Collector, "cluster "+q.Cluster)
+	p := Problem{
+		ID: "queue " + q.Queue.Queue, Cluster: q.Cluster, Queue: &q, Files: q.Files, OldestS: q.OldestS, Condition: conditionOf(q.Condition()),
+		Title: fmt.Sprintf("Files for %s are %s", destination, q.Status), subject: destination, similar: "queues are " + q.Status,
+	}
+	if q.Files == 0 {
+		p.Title, p.similar = fmt.Sprintf("Collector %s of cluster %s is unreachable", q.Collector, q.Cluster), "collectors are unreachable"
+		p.Remedy = "start the collector's node, or check the network path to it"
+	}
+	return p
+}
+
+func (s *survey) spoolProblems() (all []Problem) {
+	for _, n := range s.nodes {
+		for _, sp := range n.Spools {
+			subject := sp.Name + " on " + n.Name
+			for i, c := range n.ownConditions(sp) {
+				kind := map[httpapi.Kind]string{httpapi.KindOutbox: "Outbox", httpapi.KindInbox: "Inbox"}[sp.Kind]
+				all = append(all, Problem{
+					ID: fmt.Sprint("spool ", n.id(), " ", sp.Kind, " ", sp.Name, " ", i), Node: n.Name, Condition: conditionOf(c),
+					Title: fmt.Sprintf("%s %s is %s", kind, subject, c.Status), subject: subject, similar: fmt.Sprintf("%ses are %s", sp.Kind, c.Status),
+				})
+			}
+		}
+	}
+	return all
+}
+
+// ownConditions returns the problems of a spool, except for its queues, its dead letters and its
+// pause, which have their own entries.
+func (n NodeReport) ownConditions(sp httpapi.Spool) (all []spool.Condition) {
+	add := func(c spool.Condition) {
+		if !c.OK() && !slices.ContainsFunc(all, func(listed spool.Condition) bool { return strings.Contains(listed.Reason, c.Reason) }) {
+			all = append(all, c)
+		}
+	}
+	queue, _, _ := strings.Cut(sp.Reason, ": ")
+	_, _, isOfQueue := httpapi.CutQueueName(queue)
+	isOfPause := slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return strings.Contains(sp.Reason, p.String()) })
+	isOfDead := deadLetters(sp) > 0 && strings.Contains(sp.Remedy, "bucket-relay dead")
+	if !isOfQueue && !isOfPause && !isOfDead {
+		add(sp.Condition())
+	}
+	for _, w := range slices.Concat(sp.Rejected, sp.Waiting) {
+		if w.Status == httpapi.StatusStuck { // the spool's own condition may be a different one
+			add(w.Condition())
+		}
+	}
+	if sp.Each != nil && sp.Each.Blocked != "" {
+		add(spool.Stuck(sp.Each.Blocked, sp.Each.Remedy))
+	}
+	return all
+}
+
+func (s *survey) deadProblems() (all []Problem) {
+	for _, d := range s.deadRows {
+		subject := d.Spool + " on " + d.Name
+		title := number(d.Files) + " dead letters in " + subject
+		if d.Files == 1 {
+			title = "1 dead letter in " + subject
+		}
+		all = append(all, Problem{
+			ID: "dead " + d.Node + " " + d.Spool, Title: title, Dead: &d, subject: subject, similar: "outboxes or inboxes have dead letters",
+			Condition: Condition{Status: spool.StatusStuck, Remedy: "review why the files failed, fix the cause, and then retry or remove them"},
+		})
+	}
+	return all
+}
+
+func (s *survey) pauseProblems() (all []Problem) {
+	type nodePause struct {
+		httpapi.Pause
+		node NodeReport
+	}
+	var pauses []nodePause
+	for _, n := range s.nodes {
+		for _, p := range n.Status.Pauses {
+			pauses = append(pauses, nodePause{p, n})
+		}
+	}
+	for _, same := range groupBy(pauses, func(p nodePause) string { return p.Kind + " " + p.Name }) {
+		row := &PauseRow{Pause: same[0].Pause}
+		p := Problem{ID: "pause " + row.Kind + " " + row.Name, Pause: row, subject: row.Name, similar: "pauses are set"}
+		var names []string
+		for _, one := range same {
+			row.Nodes, names = append(row.Nodes, one.node.id()), append(names, one.node.Name)
+			for _, q := range one.node.Queues {
+				if covers(one.Pause, q) {
+					p.Files, p.OldestS = p.Files+q.Files, max(p.OldestS, q.OldestS)
+				}
+			}
+		}
+		slices.SortFunc(names, httpapi.CompareNames)
+		p.Title = fmt.Sprintf("The %s %s is paused on %s", row.Kind, row.Name, firstFew(names, 3, ", "))
+		p.Condition = Condition{Status: spool.StatusWaiting, Reason: row.Why, Since: row.Since}
+		all = append(all, p)
+	}
+	return all
+}
+
+// number formats a count with thousands separators, as the page's JavaScript does.
+func number(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
+}

@@ -1,0 +1,141 @@
+package page
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func titles(problems []Problem) []string {
+	return names(problems, func(p Problem) string { return fmt.Sprintf("%s: %s", p.Status, p.Title) })
+}
+
+// Each cause is listed once, although the outbox and the node repeat the condition of a queue.
+func TestProblemsAreListedOnceWorstFirst(t *testing.T) {
+	t.Parallel()
+	problems := viewOf(t, newStuckNetwork(), "filter=nothing").Problems.Rows
+	want := []string{"down: Cluster orders has no reachable collector", "stuck: Files for images_b are stuck", "stuck: 250 dead letters in camera on n2"}
+	if !slices.Equal(titles(problems), want) {
+		t.Fatalf("got %q, want %q", titles(problems), want)
+	}
+	for _, p := range problems {
+		if p.Remedy == "" || p.Queue == nil && p.Dead == nil {
+			t.Errorf("no remedy or no subject for an action: %+v", p)
+		}
+	}
+	if pool := problems[0].Queue; pool.Queue.Queue != "orders@" || problems[0].Files != 38 {
+		t.Errorf("the cluster's entry lacks its pool: %+v", problems[0])
+	}
+}
+
+func TestProblems(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		change func(*fakeNetwork)
+		want   []string
+	}{
+		"none": {func(*fakeNetwork) {}, nil},
+		"one of two collectors is unreachable": {
+			func(s *fakeNetwork) { s.table.Clusters["images"].Collectors[0].Alive = false },
+			[]string{"waiting: Collector images_a of cluster images is unreachable"},
+		},
+		"a stopped node": {
+			func(s *fakeNetwork) { s.nodes[2].Error, s.nodes[2].Stopped = "the node is stopped", true },
+			[]string{"waiting: Node n3 is stopped"},
+		},
+		"a node of its own": {
+			func(s *fakeNetwork) {
+				s.nodes[0].Status.SetCondition(spool.Stuck("the disk of data_dir is full", "free space"))
+			},
+			[]string{"stuck: Node n1 is stuck"},
+		},
+		"an outbox behind a worse queue": {
+			func(s *fakeNetwork) {
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+				s.nodes[0].Spools[0].Rejected = []httpapi.Waiting{{Status: httpapi.StatusStuck, Reason: "the name is too long", Files: 1}}
+			},
+			[]string{"stuck: Files for images_a are stuck", "stuck: Outbox camera on n1 is stuck"},
+		},
+		"a blocked consumer": {
+			func(s *fakeNetwork) {
+				s.nodes[2].Spools[1].Each = &httpapi.EachCounts{Blocked: "the bucket does not exist", Remedy: "create it"}
+			},
+			[]string{"stuck: Inbox images_b on n3 is stuck"},
+		},
+		"a pool without a cluster": {
+			func(s *fakeNetwork) {
+				s.addQueue(0, "typo@", 5, 1, spool.Stuck("cluster typo has no collectors", "start one"))
+			},
+			[]string{"stuck: Files for cluster typo are stuck"},
+		},
+		"a pause": {
+			func(s *fakeNetwork) {
+				s.addQueue(0, "images@images_a", 5, 1, spool.Waiting("paused", "resume it"))
+				for i := range 2 {
+					s.nodes[i].Status.Pauses = []httpapi.Pause{{Kind: httpapi.PauseOutbox, Name: "camera"}}
+				}
+			},
+			[]string{"waiting: The outbox camera is paused on n1, n2"},
+		},
+		"a token that expires soon": {
+			func(s *fakeNetwork) {
+				s.sites = []httpapi.Site{{Name: "shop", TokenExpires: new(time.Now().Add(time.Hour))}}
+			},
+			[]string{"waiting: The token of site shop expires soon"},
+		},
+	} {
+		s := newHealthyNetwork()
+		c.change(s)
+		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// A cluster that cannot receive a file is not ok, even while no file is queued for it.
+func TestClusterWithoutReachableCollectorIsNotOK(t *testing.T) {
+	t.Parallel()
+	fail := func(s *fakeNetwork) { s.nodes[0].Spools[1].Targets[0].State = httpapi.TargetBackoff }
+	for name, c := range map[string]struct {
+		change func(*fakeNetwork)
+		want   spool.Status
+	}{
+		"its node is not alive": {func(s *fakeNetwork) { s.table.Clusters["archive"].Collectors[0].Alive = false }, statusDown},
+		"deliveries fail":       {fail, statusDown},
+		"deliveries fail from only one outbox": {func(s *fakeNetwork) {
+			fail(s)
+			s.addRoute(1, "camera", "archive@vault", 1)
+		}, spool.StatusOK},
+		"it is draining": {func(s *fakeNetwork) { s.table.Clusters["archive"].Collectors[0].State = fsm.StateDraining }, spool.StatusWaiting},
+		"there is none":  {func(s *fakeNetwork) { s.table.Clusters["archive"] = httpapi.Cluster{Mode: fsm.ModeAll} }, spool.StatusWaiting},
+	} {
+		s := newHealthyNetwork()
+		c.change(s)
+		v := viewOf(t, s, "filter=archive")
+		if got := v.Flow.Lanes[0].Status; got != c.want || isTroubled(c.want) != (v.Problems.Total == 1) {
+			t.Errorf("%s: got %s with the problems %q, want %s", name, got, titles(v.Problems.Rows), c.want)
+		}
+	}
+}
+
+func TestSimilarProblemsAreGrouped(t *testing.T) {
+	t.Parallel()
+	h := New(Config{Network: newFleetNetwork(1000), CacheTime: time.Hour})
+	var v View
+	get(t, h, "/page/network.json", &v)
+	want := []string{"stuck: Site truck-404 is stuck", "stuck: Site truck-512 is stuck", "silent: 27 sites are silent"}
+	if got := titles(v.Problems.Rows); !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+	var members List[Problem]
+	get(t, h, "/page/rows.json?list=problems&of="+url.QueryEscape(v.Problems.Rows[2].ID), &members)
+	if members.Total != 27 || members.Rows[0].Site == nil {
+		t.Errorf("members of the group: %q", titles(members.Rows))
+	}
+}

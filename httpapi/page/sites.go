@@ -1,0 +1,142 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// maxSiteGroups limits the number of groups above the list of sites.
+	maxSiteGroups = 12
+	// tokenWarning is how long before its expiry a site's token is listed as a problem.
+	tokenWarning = 14 * 24 * time.Hour
+)
+
+// SiteRow is one site, as of its last report.
+type SiteRow struct {
+	ID           string     `json:"id"`
+	Name         string     `json:"name"`
+	Version      string     `json:"version"`
+	LastContact  time.Time  `json:"last_contact,omitzero"`
+	Silent       bool       `json:"silent"`
+	Address      string     `json:"address,omitempty"`
+	Server       string     `json:"server,omitempty"`
+	Files        int        `json:"files"`
+	OldestS      float64    `json:"oldest_s"`
+	Dead         int        `json:"dead"`
+	TokenExpires *time.Time `json:"token_expires,omitempty"`
+	TokenSoon    bool       `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
+	Collectors   []string   `json:"collectors,omitempty"`
+	Condition
+
+	sends  []httpapi.SiteQueue
+	spools []httpapi.Spool
+}
+
+func (r SiteRow) matches(f filter) bool {
+	return f.matches(r.Name, r.Version, string(r.Status), r.Address) || f.matches(r.Collectors...) ||
+		slices.ContainsFunc(r.sends, func(q httpapi.SiteQueue) bool { return f.matches(q.Cluster) })
+}
+
+// SiteList is the response to GET /page/sites.json.
+type SiteList struct {
+	Groups []SiteGroup `json:"groups"` // the largest groups, sorted by name
+	List[SiteRow]
+}
+
+// SiteGroup counts the sites that have the same family of names, version or status.
+type SiteGroup struct {
+	Name     string               `json:"name"`
+	Sites    int                  `json:"sites"`
+	Files    int                  `json:"files"`
+	Statuses map[spool.Status]int `json:"statuses"`
+}
+
+// newSiteRows returns the rows of the sites, worst first.
+func newSiteRows(sites []httpapi.Site, now time.Time) []SiteRow {
+	rows := make([]SiteRow, 0, len(sites))
+	for _, site := range sites {
+		row := SiteRow{
+			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent,
+			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
+			TokenExpires: site.TokenExpires, TokenSoon: site.TokenExpires != nil && site.TokenExpires.Sub(now) < tokenWarning,
+			Condition: conditionOf(site.Condition()), sends: site.Sends, spools: site.Spools,
+		}
+		if site.Oldest != nil {
+			row.OldestS = max(0, now.Sub(*site.Oldest).Seconds())
+		}
+		if site.Silent && row.Status != spool.StatusStuck {
+			row.Status = statusSilent
+		}
+		rows = append(rows, row)
+	}
+	slices.SortFunc(rows, func(a, b SiteRow) int {
+		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
+	})
+	return rows
+}
+
+// newSiteList groups the rows by name, version or status. If group is not empty, it lists only the
+// sites of that group.
+func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
+	key := func(r SiteRow) string {
+		switch by {
+		case "version":
+			return cmp.Or(r.Version, "unknown")
+		case "status":
+			return string(r.Status)
+		}
+		return familyOf(r.Name)
+	}
+	groups := []SiteGroup{}
+	for _, members := range groupBy(rows, key) {
+		g := SiteGroup{Name: key(members[0]), Sites: len(members), Statuses: map[spool.Status]int{}}
+		for _, r := range members {
+			g.Files += r.Files
+			g.Statuses[r.Status]++
+		}
+		groups = append(groups, g)
+	}
+	slices.SortStableFunc(groups, func(a, b SiteGroup) int { return cmp.Compare(b.Sites, a.Sites) })
+	groups = groups[:min(len(groups), maxSiteGroups)]
+	slices.SortFunc(groups, func(a, b SiteGroup) int { return httpapi.CompareNames(a.Name, b.Name) })
+	if group != "" {
+		rows = slices.DeleteFunc(slices.Clone(rows), func(r SiteRow) bool { return key(r) != group })
+	}
+	return SiteList{Groups: groups, List: paginate(rows, from)}
+}
+
+func (s *survey) siteProblems() (all []Problem) {
+	for _, site := range s.sites {
+		p := Problem{ID: "site " + site.ID, Site: &site, subject: site.Name}
+		switch {
+		case isTroubled(site.Status):
+			p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
+			p.Condition, p.Files, p.OldestS = site.Condition, site.Files, site.OldestS
+		case site.TokenSoon:
+			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
+			p.Condition = Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
+		default:
+			continue
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+// addSite adds the site to each cluster that it sends to.
+func (p laneParts) addSite(site SiteRow) {
+	for _, q := range site.sends {
+		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: q.Queued}
+		if q.Queued > 0 {
+			end.OldestS = site.OldestS
+		}
+		end.worsen(spool.Condition(site.Condition))
+		p.senders[q.Cluster] = append(p.senders[q.Cluster], end)
+	}
+}

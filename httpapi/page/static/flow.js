@@ -1,0 +1,96 @@
+// The diagram of the network. Each lane shows a cluster between its senders and its inboxes. All rows of a lane have
+// the same height, so the edges are drawn without measuring the page.
+
+import { el, setChildren, setText, svg, syncList } from './dom.js';
+import { count, duration, join, localize, number, rate, size } from './format.js';
+
+const NOUNS = { outbox: ['outbox', 'outboxes'], inbox: ['inbox', 'inboxes'], site: ['site', 'sites'], '': ['sender', 'senders'] };
+const STOPPED = ['stuck', 'down', 'silent'];
+
+// drawFlow draws or updates the diagram in parent. If select is set, boxes are buttons that call select(tab, name).
+// empty is the text for a diagram without lanes.
+export function drawFlow(parent, flow, { select, empty = '' } = {}) {
+  if (!parent.querySelector('.lanes')) {
+    parent.classList.add('flow');
+    parent.replaceChildren(el('div', { className: 'lane titles', 'aria-hidden': 'true' }, ...['Outboxes', 'Clusters', 'Inboxes'].map((title) => el('span', {}, title))),
+      el('div', { className: 'lanes' }), el('p', { className: 'empty' }));
+  }
+  const [titles, lanes, note] = parent.children;
+  const makeBox = () => el(select ? 'button' : 'div', { className: 'box' });
+  const makeSide = (side) => el('div', { className: `side ${side}` }, svg('svg', { preserveAspectRatio: 'none', 'aria-hidden': 'true' }), el('div', { className: 'ends' }));
+  syncList(lanes, flow.lanes, (lane) => lane.name, () => el('div', { className: 'lane', role: 'group' }, makeSide('from'), makeBox(), makeSide('to')), (e, lane) => {
+    const [from, hub, to] = e.children;
+    e.ariaLabel = `Cluster ${lane.name}`;
+    drawHub(hub, lane, select);
+    drawSide(from, lane.from, lane, makeBox, select);
+    drawSide(to, lane.to, lane, makeBox, select);
+  });
+  titles.hidden = !flow.lanes.length;
+  setText(note, flow.hidden ? `${count(flow.hidden, 'more cluster is', 'more clusters are')} not drawn. Use the filter to select clusters.` : flow.lanes.length ? '' : empty);
+  note.hidden = !note.textContent;
+}
+
+// colour returns the status that colours a box. A group is red only if all of its members have a problem.
+const colour = (item, members) => (item.troubled && item.troubled < members ? 'waiting' : item.status);
+
+function drawHub(box, lane, select) {
+  box.className = `box hub ${colour(lane, lane.clusters)}`;
+  box.onclick = select && (() => select('clusters', lane.name));
+  setChildren(box, el('b', {}, lane.name),
+    el('small', {}, join(lane.clusters > 1 ? count(lane.clusters, 'cluster') : lane.mode ? `mode ${lane.mode}` : 'not in the table', lane.files_per_s && rate(lane.files_per_s))),
+    el('small', { className: lane.reachable < lane.collectors || !lane.collectors ? 'alert' : '' }, lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no collectors'),
+    lane.pool && el('small', { className: 'pool' }, `${number(lane.pool)} in the pool`));
+}
+
+function drawSide(side, ends, lane, makeBox, select) {
+  const [edges, rows] = side.children;
+  const id = (end) => JSON.stringify([end.kind, end.name, end.node]);
+  const isFrom = side.classList.contains('from');
+  side.dataset.empty = ends.length ? '' : isFrom ? 'no known senders' : 'no inboxes';
+  syncList(rows, ends, id, () => el('div', {}, makeBox(), el('span', { className: 'label' })), (e, end) => {
+    e.className = `end ${edgeState(end)}`;
+    e.dataset.node = end.node || '';
+    e.dataset.status = end.status;
+    drawBox(e.firstChild, end, ends.length > 1, lane, select);
+    drawLabel(e.lastChild, end);
+  });
+  // The x axis runs from 0 to 100 in the direction of the files. Each row is 10 units high.
+  edges.setAttribute('viewBox', `0 0 100 ${10 * Math.max(1, ends.length)}`);
+  const order = [...rows.children].map((e) => e.dataset.id);
+  syncList(edges, ends, id, () => svg('g', {}, svg('path', { class: 'track' }), svg('path', { class: 'files' })), (g, end) => {
+    const y = 10 * order.indexOf(id(end)) + 5, middle = 5 * ends.length;
+    const d = isFrom ? `M0 ${y}H62C84 ${y} 78 ${middle} 100 ${middle}` : `M0 ${middle}C22 ${middle} 16 ${y} 38 ${y}H100`;
+    g.setAttribute('class', `edge ${edgeState(end)} ${end.files_per_s >= 10 ? 'heavy' : end.files_per_s < 0.2 ? 'light' : ''}`);
+    for (const path of g.children) path.setAttribute('d', d);
+  });
+}
+
+function edgeState(end) {
+  const status = colour(end, end.count);
+  if (STOPPED.includes(status)) return 'stopped';
+  if (end.files_per_s > 0) return 'moving';
+  return status === 'waiting' && end.files ? 'held' : 'idle';
+}
+
+function drawBox(box, end, hasSiblings, lane, select) {
+  const [one, many] = NOUNS[end.kind];
+  const isGroup = end.count > 1;
+  const title = end.name || `${number(end.count)} ${hasSiblings ? 'more ' : ''}${many}`;
+  const place = isGroup ? end.name && count(end.count, one, many) : end.node ? `on ${end.node}` : one;
+  const trouble = end.troubled && (isGroup ? count(end.troubled, 'problem') : end.status);
+  box.className = `box ${colour(end, end.count)}`;
+  box.title = [join(title, place), localize(end.reason || '')].filter(Boolean).join('\n');
+  setChildren(box, el('b', {}, title), el('small', {}, join(place, end.unread && `${number(end.unread)} unread`), trouble && el('span', { className: 'alert' }, trouble)));
+  if (!select) return;
+  box.onclick = () => {
+    if (end.kind === 'inbox') select('clusters', lane.name);
+    else select(end.kind === 'site' ? 'sites' : 'nodes', end.node || end.name);
+  };
+}
+
+// drawLabel writes the rate above the edge and the backlog below it.
+function drawLabel(label, end) {
+  const speed = end.files_per_s ? join(`${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}`, end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`) : end.measured && !end.files && end.status !== 'down' && 'idle';
+  setChildren(label, el('span', { className: 'rate' }, speed),
+    el('span', { className: 'backlog' }, end.files && join(`${number(end.files)} queued`, end.oldest_s >= 5 && duration(end.oldest_s))));
+}

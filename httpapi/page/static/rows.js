@@ -1,0 +1,92 @@
+// The lists of clusters and nodes, with their queues, outboxes and inboxes.
+
+import { queueButtons, pause, resume, setMode } from './actions.js';
+import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
+import { backlog, count, duration, files, join, number, size } from './format.js';
+import { PagedList, cells, expandable, heading } from './list.js';
+import { state } from './state.js';
+
+export function clusterList() {
+  return new PagedList({
+    query: () => ({ list: 'clusters', filter: state.filter }),
+    id: (c) => c.name,
+    make: () => expandable(clusterBody),
+    update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', `${number(c.reachable)} of ${number(c.collectors)} reachable`,
+      backlog(c.files, c.oldest_s), c.pool ? `${files(c.pool)} for any collector` : '')),
+    heading: heading('Cluster', 'Mode', 'Collectors', 'Backlog', 'Pool'),
+    empty: 'No clusters yet. A cluster is created when its first collector registers.',
+  });
+}
+
+function clusterBody(row) {
+  const buttons = el('p', { className: 'buttons' });
+  const queues = new PagedList({
+    query: () => ({ list: 'queues', of: row.item.name, filter: state.filter }), id: (q) => q.queue, make: makeRow, update: updateQueue, empty: 'The cluster has no collectors.',
+  });
+  return {
+    element: el('div', {}, buttons, queues.element),
+    load() {
+      setButtons(buttons, [state.view.operate && !state.view.static && row.item.mode && ['Set mode …', () => setMode(row.item)]]);
+      queues.load();
+    },
+  };
+}
+
+const makeRow = () => el('div', { className: 'row' }, el('div', { className: 'description' }), el('p', { className: 'buttons' }));
+
+// describe draws a queue, an outbox or an inbox with its status, reason and remedy.
+function describe(row, item, name, ...details) {
+  setChildren(row.firstChild, badge(item.status), el('b', {}, name), ...details.filter(Boolean).map((detail) => el('span', { className: 'soft' }, ...[detail].flat())),
+    message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy));
+}
+
+const queueName = (q) => q.collector || `pool of ${q.cluster}`;
+
+function updateQueue(row, q) {
+  const place = q.collector ? (q.state ? `on ${q.node}` : 'no longer in the table') : 'for any collector';
+  const senders = q.in.length > 2 ? count(q.in.length, 'outbox', 'outboxes') : q.in.map((from) => `${from.spool} on ${from.node_name}`).join(' and ');
+  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders && `from ${senders}`));
+  setButtons(row.lastChild, queueButtons(q));
+}
+
+export function nodeList() {
+  return new PagedList({
+    query: () => ({ list: 'nodes', filter: state.filter }),
+    id: (n) => n.id,
+    make: () => expandable(nodeBody),
+    update: (e, n) => e.show(n, ...cells(n, n.role, n.version, backlog(n.files, n.oldest_s), n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '')),
+    heading: heading('Node', 'Role', 'Version', 'Backlog', 'Disk'),
+  });
+}
+
+function nodeBody(row) {
+  const notes = el('div', { className: 'notes' });
+  const spools = spoolList(() => row.item.id, () => state.view.operate);
+  return {
+    element: el('div', {}, notes, spools.element),
+    load() {
+      setChildren(notes, ...(row.item.warnings || []).map((text) => message('reason', `Warning: ${text}`)));
+      spools.load();
+    },
+  };
+}
+
+// spoolList lists the outboxes and inboxes of a node or site. nodeID and mayOperate are functions.
+export function spoolList(nodeID, mayOperate) {
+  const update = (e, s) => {
+    const [row, queues] = e.children;
+    const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
+    describe(row, s, `${s.kind} ${s.name}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+      s.last_file && ['last file ', when(s.last_file)]);
+    const target = { kind: 'outbox', name: s.name, nodes: [nodeID()] };
+    setButtons(row.lastChild, [mayOperate() && s.kind === 'outbox' && (s.paused ? ['Resume', () => resume(target)] : ['Pause …', () => pause(target, s.files)])]);
+    syncList(queues, s.queues, (q) => q.queue, makeRow, (queue, q) => {
+      describe(queue, q, queueName(q), backlog(q.files, q.oldest_s));
+      setButtons(queue.lastChild, mayOperate() ? queueButtons(q) : []);
+    });
+  };
+  return new PagedList({
+    query: () => ({ list: 'spools', of: nodeID() }), id: (s) => s.id, make: () => el('div', {}, makeRow(), el('div', { className: 'inner' })), update,
+    empty: 'No outboxes or inboxes are known.',
+  });
+}

@@ -1,0 +1,158 @@
+package page
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Network is the interface that the page needs from its node. Its methods must be safe for
+// concurrent use.
+type Network interface {
+	// Survey returns the state of at least one node, starting with this node. It queries no sites,
+	// and may take a few seconds.
+	Survey(ctx context.Context) []NodeReport
+	// Clusters returns the table. The page calls it after Survey.
+	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	// Sites returns the sites' last reports, without querying them.
+	Sites() []httpapi.Site
+	// QuerySite returns the current state of the site with the given node id.
+	QuerySite(ctx context.Context, id string) (NodeReport, error)
+}
+
+// NodeReport is the state that one node reports.
+type NodeReport struct {
+	Name, NodeID string
+	Error        string // why the node did not respond; empty on success
+	NotQueryable bool   // the node cannot be queried, which is not a fault
+	Stopped      bool   // the node has announced that it stops
+	Status       httpapi.Status
+	Spools       []httpapi.Spool
+	Queues       []httpapi.Queue
+	Activity     httpapi.Activity // empty for an older node
+}
+
+// Query returns a node's report without its activity.
+func Query(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
+	var status httpapi.Status
+	var spools httpapi.Spools
+	var queues httpapi.QueueList
+	var statusErr, spoolsErr, queuesErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { status, statusErr = c.Status(ctx) })
+	wg.Go(func() { spools, spoolsErr = c.Spools(ctx) })
+	wg.Go(func() { queues, queuesErr = c.Queues(ctx) })
+	wg.Wait()
+	report := NodeReport{Name: status.Name, NodeID: status.NodeID, Status: status, Spools: spools.Spools, Queues: queues.Queues}
+	return report, cmp.Or(statusErr, spoolsErr, queuesErr)
+}
+
+// QueryWithActivity is like [Query], and adds the activity if the node reports it.
+func QueryWithActivity(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
+	var activity httpapi.Activity
+	var wg sync.WaitGroup
+	wg.Go(func() { activity, _ = c.Activity(ctx) }) // an older node lacks the route; Query reports other failures
+	report, err := Query(ctx, c)
+	wg.Wait()
+	report.Activity = activity
+	return report, err
+}
+
+// id identifies the node in requests, even if it has never responded.
+func (n NodeReport) id() string { return cmp.Or(n.NodeID, n.Name) }
+
+// isDown reports whether the node was queried and did not respond.
+func (n NodeReport) isDown() bool { return n.Error != "" && !n.NotQueryable }
+
+// survey is the state of the network at one moment, with the rows that are derived from it. It does
+// not change after takeSurvey has returned.
+type survey struct {
+	at       time.Time
+	nodes    []NodeReport
+	clusters httpapi.Clusters
+	sites    []SiteRow
+
+	// lastSeen holds the last response of each node, by id. The diagram and the chart use it for a
+	// node that is down.
+	lastSeen map[string]seenReport
+
+	queues        map[string][]QueueRow // by cluster
+	clusterRows   []ClusterRow
+	nodeRows      []NodeRow
+	deadRows      []DeadRow
+	problems      []Problem
+	problemGroups map[string][]Problem // the members of each group in problems, by the group's id
+	lanes         []Lane               // one for each cluster, without grouping
+	chart         Chart
+}
+
+// seenReport is a node's response and the time of its survey.
+type seenReport struct {
+	NodeReport
+	at time.Time
+}
+
+// takeSurvey queries the network. previous is the last survey, or an empty one.
+func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey, error) {
+	nodes := network.Survey(ctx)
+	table, err := network.Clusters(ctx, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	s := &survey{nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
+	if ctx.Err() != nil {
+		return nil, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
+	}
+	s.at = time.Now()
+	s.sites = newSiteRows(network.Sites(), s.at)
+	for i, n := range s.nodes {
+		if n.Error == "" {
+			s.lastSeen[n.id()] = seenReport{n, s.at}
+			continue
+		}
+		s.nodes[i].Spools, s.nodes[i].Queues = nil, nil // the response may be incomplete
+		if seen, ok := previous.lastSeen[n.id()]; ok {
+			s.lastSeen[n.id()] = seen
+		}
+	}
+	s.queues = s.queueRows()
+	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
+	s.problems, s.problemGroups = groupProblems(s.findProblems())
+	s.lanes, s.chart = s.newLanes(), s.newChart()
+	return s, nil
+}
+
+// node returns the report of the node with the given id, or an empty report.
+func (s *survey) node(id string) NodeReport {
+	for _, n := range s.nodes {
+		if n.id() == id {
+			return n
+		}
+	}
+	return NodeReport{}
+}
+
+// spoolRows returns the outboxes and inboxes of the node or site with the given id.
+func (s *survey) spoolRows(id string) []SpoolRow {
+	for _, site := range s.sites {
+		if site.ID == id {
+			return NodeReport{Spools: site.spools}.spoolRows()
+		}
+	}
+	return s.node(id).spoolRows()
+}
+
+// nodeNames returns the names of the nodes and sites by id.
+func (s *survey) nodeNames() map[string]string {
+	names := map[string]string{}
+	for _, site := range s.sites {
+		names[site.ID] = site.Name
+	}
+	for _, n := range s.nodes {
+		names[n.id()] = n.Name
+	}
+	return names
+}

@@ -1,0 +1,51 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+// Survey implements page.Network. A client node reports itself and one of its servers.
+func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
+	all := []page.NodeReport{{
+		Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(),
+		Spools: o.cfg.Reporter.Spools().Spools, Queues: o.cfg.Reporter.Queues().Queues, Activity: o.cfg.Activity(),
+	}}
+	responses, _ := queryOthers(ctx, o.cfg.Network, page.QueryWithActivity)
+	for _, resp := range responses {
+		if resp.IsSite {
+			continue // the page lists it by its last report
+		}
+		report := resp.value
+		report.Name, report.NodeID = cmp.Or(report.Name, resp.Name), cmp.Or(resp.NodeID, report.NodeID)
+		report.Error, report.NotQueryable = resp.failure(), strings.HasPrefix(resp.Name, network.NodeOfPrefix)
+		report.Stopped = resp.Client == nil && !report.NotQueryable
+		all = append(all, report)
+	}
+	return all
+}
+
+// Sites implements page.Network.
+func (o *Overview) Sites() []httpapi.Site { return o.cfg.Network.Sites() }
+
+// QuerySite implements page.Network.
+func (o *Overview) QuerySite(ctx context.Context, id string) (page.NodeReport, error) {
+	c, err := o.At(ctx, id, false)
+	if err != nil {
+		return page.NodeReport{}, err
+	}
+	if c == nil {
+		return page.NodeReport{}, fmt.Errorf("%w: site %s", httpapi.ErrNotFound, id)
+	}
+	report, err := page.Query(ctx, c)
+	if err != nil {
+		return page.NodeReport{}, fmt.Errorf("%w: %s", httpapi.ErrUnavailable, response[page.NodeReport]{err: err}.failure())
+	}
+	return report, nil
+}
