@@ -44,6 +44,9 @@ Workloads:
             starts; compared with the rate of small, which is also measured
   backlog   like queue, with 1,000,000 files; measured only on request, and only
             in the last run
+  ordered, ordered-backlog
+            like small and backlog, from an outbox with 'ordered: true'; compared
+            with the rate of small, and measured only on request
 
 The default workloads take about ten minutes, or longer on a slow disk. The
 backlog takes about ten more. --quick takes a minute and gives rough figures.
@@ -60,6 +63,7 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
   bucket-relay bench --dir /srv/gateway --workload small,latency
   bucket-relay bench --workload small,large --key
   bucket-relay bench --workload backlog --runs 1
+  bucket-relay bench --workload ordered --runs 5
   sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
 	}
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
@@ -79,7 +83,7 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
 	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
-	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog"))
+	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog"))
 	noCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		all := bench.Standard()
@@ -138,7 +142,7 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	table := console.NewTable("WORKLOAD", ">FILES", ">LIMIT", ">RELAY", ">RATIO", ">RATE", ">FIRST", ">CPU", ">PEAK RSS")
 	m := r.Machine
 	notes := []string{
-		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (queue and backlog: relative to small)",
+		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (without a limit: relative to small)",
 		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: time until the first file is visible; CPU and peak RSS: uploader + collector",
 		fmt.Sprintf("machine: %s, %s, %s, %s, %s", console.Count(m.Cores, "core", "cores"), m.CPU, m.Kernel, m.Platform, m.Go),
 		"disk: " + m.FileSystem,

@@ -56,6 +56,8 @@ type Config struct {
 	Monitor *disk.Monitor
 	// Logger is nil for no logging.
 	Logger *slog.Logger
+	// OpenDir opens a directory. The default is disk.Open. Tests of other packages use it to inject disk faults.
+	OpenDir func(path string) (disk.Dir, error)
 
 	seams seams
 }
@@ -71,7 +73,7 @@ type Publication struct {
 
 // seams are the dependencies and thresholds that tests override.
 type seams struct {
-	openDir        func(path string) (disk.Dir, error) // nil: disk.Open
+	openDir        func(path string) (disk.Dir, error) // nil: Config.OpenDir
 	commit         func(write func() error) error      // around every ledger transaction; nil: write()
 	now            func() time.Time                    // nil: time.Now
 	retryAfter     time.Duration                       // interval between recovery attempts; 0: 1 s
@@ -99,8 +101,11 @@ func (c Config) withDefaults() Config {
 	if c.Published == nil {
 		c.Published = func([]Publication) {}
 	}
+	if c.OpenDir == nil {
+		c.OpenDir = disk.Open
+	}
 	if c.seams.openDir == nil {
-		c.seams.openDir = disk.Open
+		c.seams.openDir = c.OpenDir
 	}
 	if c.seams.commit == nil {
 		c.seams.commit = func(write func() error) error { return write() }

@@ -27,7 +27,7 @@
 //
 // [Queue] and [Backlog] measure how fast a backlog drains. The outbox is filled before the uploader
 // starts, and the clock starts with the uploader's process. Their rates are compared with the rate
-// of [Small] in the same run.
+// of [Small] in the same run. So are the rates of [Ordered] and [OrderedBacklog], whose outbox is ordered.
 //
 // # Platforms and cleanup
 //

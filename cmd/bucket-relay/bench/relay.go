@@ -16,14 +16,14 @@ import (
 )
 
 // nodeFiles are the configuration files of both nodes, with default settings. The format arguments are
-// relay.ports.
+// relay.ports and whether the outbox is ordered.
 var nodeFiles = map[string]string{
 	"uploader.yaml": `name: uploader
 data_dir: data-uploader
 http: 127.0.0.1:%[1]d
 log_level: warn
 network: { static: static.yaml }
-uploaders: [ { name: outbox, spool: outbox, nexthop: [ { match: '', cluster: inbox } ] } ]
+uploaders: [ { name: outbox, spool: outbox, ordered: %[4]t, nexthop: [ { match: '', cluster: inbox } ] } ]
 `,
 	"collector.yaml": `name: collector
 data_dir: data-collector
@@ -46,7 +46,7 @@ type relay struct {
 }
 
 // newRelay creates the directories in dir and writes the configuration of both nodes.
-func newRelay(dir string) (*relay, error) {
+func newRelay(dir string, ordered bool) (*relay, error) {
 	r := &relay{
 		dir: dir, source: filepath.Join(dir, "source"), outbox: filepath.Join(dir, "outbox"),
 		queue: filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"), inbox: filepath.Join(dir, "inbox"),
@@ -68,7 +68,7 @@ func newRelay(dir string) (*relay, error) {
 	}
 	defer func() { _ = d.Close() }()
 	for name, text := range nodeFiles {
-		if err := disk.ReplaceFile(d, name, fmt.Appendf(nil, text, r.ports...), 0o640); err != nil {
+		if err := disk.ReplaceFile(d, name, fmt.Appendf(nil, text, r.ports[0], r.ports[1], r.ports[2], ordered), 0o640); err != nil {
 			return nil, err
 		}
 	}
@@ -77,7 +77,7 @@ func newRelay(dir string) (*relay, error) {
 
 // relay sends the workload through two new nodes in dir and records the time taken.
 func (m measurement) relay(ctx context.Context, dir string) error {
-	r, err := newRelay(dir)
+	r, err := newRelay(dir, m.w.isOrdered())
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ type Row struct {
 	Workload
 	// Error, if not empty, is why the workload failed. Only Workload and Against are then set.
 	Error string `json:"error,omitempty"`
-	// Limit is the result of the fastest durable copy in one process. Queue and Backlog have none.
+	// Limit is the result of the fastest durable copy in one process. It is absent if Against is "small".
 	Limit Limit `json:"limit,omitzero"`
 	// Floor is the time in seconds of the same copy as Limit plus a relay's claims and digests,
 	// without the network and the ledger. Only Small and Medium have a floor.
@@ -35,14 +35,14 @@ type Row struct {
 	// result in the workload Small.
 	Against Name `json:"against"`
 	// Ratio is the relay's speed relative to the limit: 1 is equally fast, and 0.5 takes twice as long.
-	// For Latency it compares the median times of single files. For Queue and Backlog it compares the rate
+	// For Latency it compares the median times of single files. If Against is "small", it compares the rate
 	// with Small's rate in the same run, and is empty if Small failed.
 	Ratio Spread `json:"ratio"`
 }
 
 // newRow returns the row of a workload that is not measured yet.
 func newRow(w Workload) Row {
-	if w.prefilled() {
+	if w.againstSmall() {
 		return Row{Workload: w, Against: Small}
 	}
 	return Row{Workload: w, Against: "limit"}
@@ -97,7 +97,7 @@ type Usage struct {
 // compare adds the ratio of the run that was just measured.
 func (r *Row) compare(rows []Row) {
 	last := func(s Spread) float64 { return s[len(s)-1] }
-	if !r.prefilled() {
+	if !r.againstSmall() {
 		r.Ratio = append(r.Ratio, last(r.Limit.Seconds)/last(r.Relay.Seconds))
 		return
 	}

@@ -65,7 +65,7 @@ func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 			row := &report.Rows[i]
 			// Creating and removing a backlog's files takes minutes and can slow the disk for a while afterwards,
 			// so the backlog is measured only in the last run.
-			if row.Error != "" || w.Name == Backlog && run < cfg.Runs-1 {
+			if row.Error != "" || w.isBacklog() && run < cfg.Runs-1 {
 				continue
 			}
 			m := measurement{cfg: cfg, dir: dir, run: run, w: w, row: row, files: content{seed: cfg.Seed, files: w.Files, size: w.FileBytes}}
@@ -100,7 +100,7 @@ type measurement struct {
 // the relay. The floor comes last.
 func (m measurement) measure(ctx context.Context) error {
 	sides := []func(ctx context.Context, dir string) error{m.limit, m.relay}
-	if m.w.prefilled() {
+	if m.w.againstSmall() {
 		sides = sides[1:]
 	}
 	if m.run%2 == 1 {

@@ -13,12 +13,14 @@ type Name string
 
 // The workloads, in the order in which they are measured.
 const (
-	Small   Name = "small"   // many files of 1 KiB
-	Medium  Name = "medium"  // many files of 100 KiB
-	Large   Name = "large"   // one large file
-	Latency Name = "latency" // single files into an idle relay
-	Queue   Name = "queue"   // files that are in the outbox before the uploader starts
-	Backlog Name = "backlog" // like Queue, with many more files
+	Small          Name = "small"           // many files of 1 KiB
+	Ordered        Name = "ordered"         // like Small, from an ordered outbox
+	Medium         Name = "medium"          // many files of 100 KiB
+	Large          Name = "large"           // one large file
+	Latency        Name = "latency"         // single files into an idle relay
+	Queue          Name = "queue"           // files that are in the outbox before the uploader starts
+	Backlog        Name = "backlog"         // like Queue, with many more files
+	OrderedBacklog Name = "ordered-backlog" // like Backlog, in an ordered outbox
 )
 
 // Workload describes the number, size and timing of the files in one measurement.
@@ -36,11 +38,13 @@ const minLargeBytes = 16 << 20
 func Standard() []Workload {
 	return []Workload{
 		{Name: Small, Files: 10_000, FileBytes: 1 << 10},
+		{Name: Ordered, Files: 10_000, FileBytes: 1 << 10},
 		{Name: Medium, Files: 10_000, FileBytes: 100 << 10},
 		{Name: Large, Files: 1, FileBytes: 2 << 30},
 		{Name: Latency, Files: 400, FileBytes: 1 << 10, Every: 50 * time.Millisecond},
 		{Name: Queue, Files: 200_000, FileBytes: 1 << 10},
 		{Name: Backlog, Files: 1_000_000, FileBytes: 1 << 10},
+		{Name: OrderedBacklog, Files: 1_000_000, FileBytes: 1 << 10},
 	}
 }
 
@@ -48,17 +52,18 @@ func Standard() []Workload {
 func Quick() []Workload {
 	return []Workload{
 		{Name: Small, Files: 1_000, FileBytes: 1 << 10},
+		{Name: Ordered, Files: 1_000, FileBytes: 1 << 10},
 		{Name: Medium, Files: 300, FileBytes: 100 << 10},
 		{Name: Large, Files: 1, FileBytes: 256 << 20},
 		{Name: Latency, Files: 40, FileBytes: 1 << 10, Every: 50 * time.Millisecond},
 		{Name: Queue, Files: 5_000, FileBytes: 1 << 10},
 		{Name: Backlog, Files: 50_000, FileBytes: 1 << 10},
+		{Name: OrderedBacklog, Files: 50_000, FileBytes: 1 << 10},
 	}
 }
 
 // Pick selects the named workloads from all and scales them. A scale of 0.1 yields a tenth of the
-// files or, for Large, a tenth of the bytes. Queue and Backlog also select Small, which is their
-// baseline.
+// files or, for Large, a tenth of the bytes. A workload whose baseline is Small also selects Small.
 func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	if len(names) == 0 {
 		return nil, errors.New("no workload given")
@@ -70,10 +75,10 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	for _, name := range names {
 		at := slices.IndexFunc(all, func(w Workload) bool { return string(w.Name) == name })
 		if at < 0 {
-			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog", name)
+			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog, ordered, ordered-backlog", name)
 		}
 		wanted[all[at].Name] = true
-		wanted[Small] = wanted[Small] || all[at].prefilled()
+		wanted[Small] = wanted[Small] || all[at].againstSmall()
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return !wanted[w.Name] })
 	for i := range all {
@@ -86,6 +91,12 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	return all, nil
 }
 
-// prefilled reports whether the files are in the outbox before the uploader starts. Such a workload
-// has no Limit and is compared with Small instead.
-func (w Workload) prefilled() bool { return w.Name == Queue || w.Name == Backlog }
+// prefilled reports whether the files are in the outbox before the uploader starts.
+func (w Workload) prefilled() bool { return w.Name == Queue || w.isBacklog() }
+
+func (w Workload) isBacklog() bool { return w.Name == Backlog || w.Name == OrderedBacklog }
+
+func (w Workload) isOrdered() bool { return w.Name == Ordered || w.Name == OrderedBacklog }
+
+// againstSmall reports whether the workload has no Limit and is compared with Small instead.
+func (w Workload) againstSmall() bool { return w.prefilled() || w.isOrdered() }

@@ -168,7 +168,7 @@ func (f *Finder) endOrderedPass() {
 func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 	o := f.order
 	c := &o.front[0]
-	if f.trustsEvents() && o.events.has(c.name) || f.ignores(c.name, false) {
+	if f.trustsEvents() && o.events.replaces(c.name, c.kind) || f.ignores(c.name, false) {
 		return nil, 0 // a later event gives the file a later position
 	}
 	st, err := f.dir.Stat(c.name)
@@ -208,7 +208,7 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 }
 
 // checkHeadReady is the part of checkHead that applies the readiness rule. A file that is open leaves
-// the line. A file that cannot be read is ready: it then blocks its queue, where an operator can skip it.
+// the line, unless it has just been renamed in. A file that cannot be read is ready: it then blocks its queue, where an operator can skip it.
 func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (ready *File, wait time.Duration) {
 	o := f.order
 	c := o.front[0]
@@ -220,6 +220,12 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	}
 	file := o.head
 	file.To = to
+	if file.movedIn && f.cfg.Ready.ChecksWriters() && time.Since(c.since) < f.cfg.Grace {
+		if state, _ := f.writerOf(file); state == writing { // the claim reports any error
+			f.leaveInPlace(r, c.name, st, reason{text: HasWriter})
+			return nil, f.shortPause() // its writer may be about to close it
+		}
+	}
 	why, after := f.checkReady(file, st)
 	if why.text == "" || why.rejected {
 		f.observed.drop(c.name)

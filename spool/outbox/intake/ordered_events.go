@@ -18,22 +18,28 @@ const (
 
 // orderedEvent is the last event of a name.
 type orderedEvent struct {
-	name   string
-	kind   evidence
-	at     time.Time
+	name string
+	at   time.Time
+	eventMark
+}
+
+// eventMark identifies an event. The zero value is no event.
+type eventMark struct {
 	serial uint64
+	kind   evidence
 }
 
 // orderedEvents is a FIFO queue of events in which a later event of a name replaces an earlier one.
-// A file therefore has the position of the event that completed it.
+// A file therefore has the position of the event that completed it. As an exception, a close does not
+// replace a rename: a child process of the producer may hold the file open a moment longer.
 //
 // On overflow the queue keeps its events, which are the earliest, and ignores all further events
 // until reset is called. It is safe for concurrent use.
 type orderedEvents struct {
 	mu     sync.Mutex
-	max    int               // of names
-	fifo   []orderedEvent    // includes replaced events
-	latest map[string]uint64 // the serial of each name's last event
+	max    int                  // of names
+	fifo   []orderedEvent       // includes replaced events
+	latest map[string]eventMark // identifies each name's last event
 	serial uint64
 	lost   bool
 }
@@ -48,15 +54,18 @@ func (q *orderedEvents) add(name string, kind evidence) bool {
 	if q.lost = q.lost || len(q.latest) >= q.max; q.lost {
 		return true
 	}
+	if kind == writerDone && q.latest[name].kind == renamedIn {
+		return false
+	}
 	if len(q.fifo) >= 2*len(q.latest)+1024 {
-		q.fifo = slices.DeleteFunc(q.fifo, func(e orderedEvent) bool { return q.latest[e.name] != e.serial })
+		q.fifo = slices.DeleteFunc(q.fifo, func(e orderedEvent) bool { return q.latest[e.name] != e.eventMark })
 	}
 	if q.latest == nil {
-		q.latest = map[string]uint64{}
+		q.latest = map[string]eventMark{}
 	}
 	q.serial++
-	q.latest[name] = q.serial
-	q.fifo = append(q.fifo, orderedEvent{name, kind, time.Now(), q.serial})
+	q.latest[name] = eventMark{q.serial, kind}
+	q.fifo = append(q.fifo, orderedEvent{name, time.Now(), q.latest[name]})
 	return true
 }
 
@@ -74,7 +83,7 @@ func (q *orderedEvents) next() (orderedEvent, bool) {
 	defer q.mu.Unlock()
 	for len(q.fifo) > 0 {
 		e := q.fifo[0]
-		if q.fifo = q.fifo[1:]; q.latest[e.name] != e.serial {
+		if q.fifo = q.fifo[1:]; q.latest[e.name] != e.eventMark {
 			continue
 		}
 		if delete(q.latest, e.name); len(q.latest) == 0 {
@@ -95,11 +104,12 @@ func (q *orderedEvents) reset() {
 	q.fifo, q.latest, q.lost = nil, nil, false
 }
 
-// has reports whether a name has a queued event.
-func (q *orderedEvents) has(name string) bool {
+// replaces reports whether a name has a queued event that replaces earlier evidence of the given kind.
+func (q *orderedEvents) replaces(name string, kind evidence) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.latest[name] != 0
+	last, queued := q.latest[name]
+	return queued && (last.kind != writerDone || kind != renamedIn)
 }
 
 // state returns the number of queued names, and whether events have been lost.

@@ -85,7 +85,7 @@ func (f *Finder) readChunk(r *findState, p *orderedPass) error {
 		if isHidden(e.Name) || f.ignores(e.Name, e.Type.IsDir()) {
 			continue
 		}
-		if f.trustsEvents() && f.order.events.has(e.Name) {
+		if f.trustsEvents() && f.order.events.replaces(e.Name, listed) {
 			f.records.markSeen(e.Name)
 			continue
 		}
