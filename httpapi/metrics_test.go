@@ -169,6 +169,7 @@ func TestQueueMetrics(t *testing.T) {
 	want := []string{
 		`relay_queue_files{outbox="o1",queue="images@c1"} 3`, `relay_queue_files{outbox="o1",queue="images@"} 2`,
 		`relay_queue_oldest_seconds{outbox="o1",queue="images@c1"} 4.5`, `relay_queue_oldest_seconds{outbox="o1",queue="images@"} 60`,
+		`relay_queue_late_seconds{outbox="o1",queue="images@c1"} 4.5`, `relay_queue_late_seconds{outbox="o1",queue="images@"} 60`,
 		`relay_queue_stuck{outbox="o1",queue="images@c1"} 0`, `relay_queue_stuck{outbox="o1",queue="images@"} 1`,
 		`relay_status{kind="queue",name="o1/images@c1",status="ok"} 1`, `relay_status{kind="queue",name="o1/images@",status="stuck"} 1`,
 	}

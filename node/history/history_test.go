@@ -88,8 +88,8 @@ func TestSpecialCharactersInNamesAreEscaped(t *testing.T) {
 			t.Errorf("%q: %+v", name, got)
 		}
 	}
-	if lines := count(t, l); lines != len(names)+1 {
-		t.Errorf("%d lines for %d events", lines, len(names)+1)
+	if lines := count(t, l); lines != len(names)+2 { // with the two lines that start a segment
+		t.Errorf("%d lines for %d events", lines, len(names))
 	}
 }
 
@@ -215,7 +215,8 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "history")
 	l, logged := mustOpen(t, dir, 1<<20)
-	if err := os.Remove(dir); err != nil {
+	l.files.segmentLimit = 1 // the next write needs a new file
+	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.MustWrite(t, dir, "in the way")
@@ -232,6 +233,7 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
+	l.files.segmentLimit = 1 << 16
 	l.Add([]Event{event("c")})
 	for range 2 {
 		if got := mustFind(t, l, "c"); got.Missed != 6 || len(got.Events) != 1 || l.Fault() != "" {
