@@ -117,7 +117,11 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 		}
 	}
 	for _, q := range queues {
-		consider(q.OldestS, "the queue "+q.Queue+" of the outbox "+q.Spool, q.Condition())
+		lateS := q.OldestS // an older node reports nothing else
+		if q.LateS != nil {
+			lateS = *q.LateS
+		}
+		consider(lateS, "the queue "+q.Queue+" of the outbox "+q.Spool, q.Condition())
 	}
 	for _, s := range spools {
 		b.Dead += s.Dead
