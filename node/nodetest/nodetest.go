@@ -20,7 +20,7 @@ var (
 
 // FreePort returns an unused port that it has not returned before. The port is below the ephemeral
 // range, so the kernel does not assign it to another socket in the meantime.
-func FreePort(t *testing.T) int {
+func FreePort(t testing.TB) int {
 	t.Helper()
 	for range 1000 {
 		port := 4000 + (firstPort+int(portsUsed.Add(1)))%6000
