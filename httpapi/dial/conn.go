@@ -53,6 +53,7 @@ type Conn struct {
 
 	mu         sync.Mutex  // guards the fields below
 	near       bool        // once set, it stays set
+	queued     bool        // packets have had to wait for the link; once set, it stays set
 	state      socketState // the latest sample; without kernel support, an estimate from the handshake
 	progressAt time.Time   // when the peer last acknowledged data or completed MinProgress bytes
 	heardAt    time.Time   // when the peer last acknowledged or sent any data

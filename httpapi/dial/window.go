@@ -16,7 +16,9 @@ const (
 	// initialSegments is TCP's initial window (RFC 6928). It is the minimum until packets have to wait.
 	initialSegments = 10
 	// noticeableQueue is the queueing delay from which a low rate is the link's, and not the sender's.
-	noticeableQueue = 50 * time.Millisecond
+	noticeableQueue = 150 * time.Millisecond
+	// startGain multiplies the window until then, so that it does not slow down TCP's start.
+	startGain = 3
 	// maxUnheld is the size in bytes up to which a write never waits. Closing a TLS connection must
 	// not wait for the link.
 	maxUnheld = 256
@@ -26,13 +28,12 @@ const (
 
 // window returns how many bytes may be on their way: what the link delivers in a round trip plus
 // maxQueueTime. 0 means no limit. While the link has spare capacity, the rate and the window
-// grow with every round trip.
-func (s socketState) window() int {
-	segments := initialSegments
-	if s.smoothed-s.least >= noticeableQueue {
-		segments = minSegments
+// grow with every round trip. queued reports that packets of the connection have had to wait.
+func (s socketState) window(queued bool) int {
+	window, segments := float64(s.rate)*(s.least+maxQueueTime).Seconds(), minSegments
+	if !queued {
+		window, segments = startGain*window, initialSegments
 	}
-	window := float64(s.rate) * (s.least + maxQueueTime).Seconds()
 	if window >= maxWindow {
 		return 0
 	}
@@ -63,7 +64,8 @@ func (c *Conn) windowLocked() int {
 	if c.sampleLocked(); c.state.segment == 0 {
 		return 0
 	}
-	return c.state.window()
+	c.queued = c.queued || c.state.smoothed-c.state.least >= noticeableQueue
+	return c.state.window(c.queued)
 }
 
 // writeWithinWindow writes p as the window permits. The kernel cannot signal that, so it polls.
