@@ -3,7 +3,9 @@ package delivery
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -130,7 +132,7 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	c.failure = failure
 	c.schedule.Breaker.Fail(now, schedule.Failure{
 		Unreachable: failure.Code == link.CodeUnreachable, NotReady: failure.Unavailable(), RetryAfter: failure.RetryAfter,
-		Metered: c.metered(r.took), Progressed: progressed(failure, r.took),
+		Metered: c.metered(r.took), Progressed: progressed(failure, r.took), Cheap: failure.Code == link.CodeNoToken,
 	})
 }
 
@@ -158,7 +160,15 @@ func connected(e *link.Error) bool {
 		error
 		Connected() bool
 	}](e.Err)
-	return e.Code != link.CodeUnreachable || ok && via.Connected()
+	return e.Code != link.CodeUnreachable || ok && via.Connected() || e.Err != nil && !isNetworkError(e.Err)
+}
+
+// isNetworkError reports whether err may come from a link that is down. A failed TLS handshake does not.
+func isNetworkError(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op != "remote error" // how crypto/tls reports an alert
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF)
 }
 
 // recordProbe updates the collector's health from the result of a probe.
@@ -170,7 +180,7 @@ func (c *collector) recordProbe(generation int, err error, began, now time.Time)
 	case c.schedule.Breaker.Open():
 		c.failure = link.ErrorOf(err)
 		c.schedule.Breaker.Fail(now, schedule.Failure{
-			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: connected(c.failure),
+			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: connected(c.failure), Cheap: c.failure.Code == link.CodeNoToken,
 		})
 	}
 }

@@ -21,10 +21,13 @@ const (
 	// prolongs an outage by 5 % at most.
 	outageShare = 20
 
-	// These limits apply where traffic may cost money. Each keeps it below about 0.7 MB a day: a failed
-	// connection costs up to 300 bytes, and a rejected request with its TLS handshake about 7 KB.
-	maxMeteredPoll  = time.Minute
+	// These limits apply where traffic may cost money. A failed connect costs up to 540 bytes, and a TLS
+	// handshake about 7 KB. A client node also ends the delay when it reaches its server again.
+	maxMeteredPoll  = 5 * time.Minute
 	maxMeteredRetry = 15 * time.Minute
+	// maxMeteredReuse is shorter than the time for which an idle connection stays open, so the next
+	// attempt needs no handshake.
+	maxMeteredReuse = 9 * time.Minute
 )
 
 // Backoff returns the delay after the n-th consecutive failure. Its upper bound doubles from 250 ms
@@ -57,6 +60,8 @@ type Failure struct {
 	Metered bool
 	// Connected reports that a probe failed only after it had opened a connection.
 	Connected bool
+	// Cheap reports that the connection stays open, and that the next attempt carries no file.
+	Cheap bool
 	// Progressed reports that the link worked for a while before it broke. The breaker then resets its
 	// failure count and the start time of the outage.
 	Progressed bool
@@ -103,7 +108,10 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 	}
 	if f.Metered && share > maxPoll {
 		limit := maxMeteredRetry
-		if f.Unreachable && !f.Connected {
+		switch {
+		case f.Cheap:
+			limit = maxMeteredReuse
+		case f.Unreachable && !f.Connected:
 			limit = maxMeteredPoll
 		}
 		delay = max(delay, b.jitter(min(share, limit)))

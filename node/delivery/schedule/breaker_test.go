@@ -80,7 +80,7 @@ func TestAttemptsDuringALongOutage(t *testing.T) {
 	}{
 		{"LAN", Failure{Unreachable: true}, 24 * time.Hour, 150_000, maxPoll},
 		{"short silence", Failure{Unreachable: true, Metered: true}, 20 * time.Second, 100, time.Second},
-		{"no connection", Failure{Unreachable: true, Metered: true}, 24 * time.Hour, 2000, time.Minute},
+		{"no connection", Failure{Unreachable: true, Metered: true}, 24 * time.Hour, 600, 5 * time.Minute},
 		{"failed handshake", Failure{Unreachable: true, Connected: true, Metered: true}, 24 * time.Hour, 350, 15 * time.Minute},
 		{"rejected requests", Failure{Metered: true}, 24 * time.Hour, 250, 15 * time.Minute},
 		{"progress between cuts", Failure{Metered: true, Progressed: true}, time.Hour, 30_000, minBackoff},

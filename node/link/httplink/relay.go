@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -24,6 +25,8 @@ type relayLink struct {
 	client *transfer.Client
 	to     link.Endpoint
 
+	tokenRejected atomic.Bool // by the last response to files
+
 	mu            sync.Mutex // guards the fields below
 	caps          link.Capabilities
 	identifiedAt  time.Time // when the name fields of caps were fetched; zero if they are stale
@@ -37,8 +40,8 @@ func (l *relayLink) Capabilities() link.Capabilities {
 	return l.caps
 }
 
-// Send implements link.Link.
-func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+// send chooses the requests for the offers.
+func (l *relayLink) send(ctx context.Context, offers []link.Offer) []spool.Result {
 	if len(offers) > 0 && offers[0].InOrder {
 		return l.sendInOrder(ctx, offers)
 	}

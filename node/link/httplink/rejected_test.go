@@ -1,0 +1,28 @@
+package httplink
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/link"
+)
+
+func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {
+	t.Parallel()
+	s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, httpapi.ErrNoToken) })
+	s.Collector = "c"
+	pool := NewPool(Config{})
+	defer pool.Close()
+	l := pool.Open(s.Endpoint)
+	for range 3 {
+		wantCodes(t, l, []string{"a"}, link.CodeNoToken)
+	}
+	s.wantRequests(t, "PUT /a", "GET /", "GET /")
+
+	accept, _ := relayHandler(t, false)
+	s.set(accept)
+	wantCodes(t, l, []string{"a"}, "")
+	wantCodes(t, l, []string{"b"}, "")
+	s.wantRequests(t, "GET /", "PUT /a", "PUT /b")
+}
