@@ -115,9 +115,12 @@ func describeNetwork(ctx context.Context, c *call, inv *setup.Invitation) ([]htt
 	case slices.ContainsFunc(alive, func(m httpapi.Member) bool { return m.Name == inv.Name }):
 		return nil, fmt.Errorf("a running member is already named %s; choose another name, or stop that member to replace it", inv.Name)
 	}
-	table, _ := c.node.Clusters(ctx, 0, 0) // on failure, the notes are omitted
+	table, err := c.node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return nil, err
+	}
 	for _, cluster := range inv.Send {
-		if _, known := table.Clusters[cluster]; !known && table.Index > 0 && !slices.Contains(inv.Collect, cluster) {
+		if _, known := table.Clusters[cluster]; !known && !slices.Contains(inv.Collect, cluster) {
 			fmt.Fprintf(c.stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
 		}
 	}
@@ -128,6 +131,10 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 	if len(inv.Servers) == 0 {
 		inv.Servers = chooseServers(members, inv.Name, siteServers)
 		warnAboutLoopback(c, members)
+	}
+	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
+	if slices.ContainsFunc(sites.Sites, func(s httpapi.Site) bool { return s.Name == inv.Name }) {
+		fmt.Fprintf(c.stderr, "note: a site named %s exists; use 'join --renew' there, or choose another name for a new site\n", inv.Name)
 	}
 	token, err := c.node.NewToken(ctx, req)
 	if err != nil {

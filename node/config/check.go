@@ -45,6 +45,7 @@ func (c Config) FindWarnings() Problems {
 	c.networkWarnings(ps)
 	c.tokenWarnings(ps)
 	c.certificateWarnings(ps)
+	c.webhookWarnings(ps)
 	c.ruleWarnings(ps)
 	*ps = append(*ps, c.source.warnings...)
 	return ps.sorted(c.File)

@@ -3,7 +3,9 @@ package config
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -103,6 +105,18 @@ func (c *Config) loadWebhookURL(w *Webhook, k checker) (key string, ok bool) {
 	*k.ps = append(*k.ps, ps...)
 	w.URL = Secret(strings.TrimSpace(string(text)))
 	return "url_file", len(ps) == 0
+}
+
+// webhookWarnings warns if every user of the machine can read a webhook's URL in the configuration.
+func (c Config) webhookWarnings(ps *Problems) {
+	i := slices.IndexFunc(c.Notify, func(w Webhook) bool { return w.URLFile == "" })
+	if i < 0 {
+		return
+	}
+	if info, err := os.Stat(c.File); err == nil && info.Mode().Perm()&0o004 != 0 && !hasPrivateMode(c.File, info) {
+		c.checker(ps, WebhookName(i)).problem("url", "give the file mode 0640 and the node's group, or move the URL to a url_file",
+			"all users of this machine can read the URL of %s in this file", WebhookName(i))
+	}
 }
 
 // urlFlaw says what is wrong with a webhook's URL, without quoting it. It returns "" for a valid URL.

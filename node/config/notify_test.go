@@ -69,3 +69,18 @@ func TestWebhookErrorsNameTheCauseButNotTheURL(t *testing.T) {
 		}
 	}
 }
+
+func TestPublicWebhookURLCausesAWarning(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("file modes do not apply")
+	}
+	c := mustLoad(t, configDir(t), "notify: [{url: 'http://127.0.0.1/SECRET'}]")
+	for mode, want := range map[os.FileMode]bool{0o644: true, 0o640: false} {
+		if err := os.Chmod(c.File, mode); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.FindWarnings().Error(); strings.Contains(got, "can read the URL of notify[0]") != want || strings.Contains(got, "SECRET") {
+			t.Errorf("mode %v: got %s", mode, got)
+		}
+	}
+}
