@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -215,8 +216,7 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "history")
 	l, logged := mustOpen(t, dir, 1<<20)
-	l.files.segmentLimit = 1 // the next write needs a new file
-	if err := os.RemoveAll(dir); err != nil {
+	if err := errors.Join(l.files.close(), l.files.trim(0, 0), os.Remove(dir)); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.MustWrite(t, dir, "in the way")
@@ -233,7 +233,6 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
-	l.files.segmentLimit = 1 << 16
 	l.Add([]Event{event("c")})
 	for range 2 {
 		if got := mustFind(t, l, "c"); got.Missed != 6 || len(got.Events) != 1 || l.Fault() != "" {

@@ -70,6 +70,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.restoreCopies, // recoverDoneRecords needs these claims
 		func() error { return o.recoverDoneRecords(ctx) },
 		o.continueAboveWaitingIDs, // needs the restored copies
+		o.removeResendCopies,
 		o.countShared,
 		o.countDeadLetters,
 		o.checkMarkers, // needs all queues and dead letters
