@@ -13,7 +13,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -38,13 +41,34 @@ func access() (httpapi.Access, error) {
 // accessToCollectors is like access, for sending files. The command does not show its token to a
 // collector on a client node, because that node could then impersonate the token's holder. It
 // presents a certificate instead, which a member issues for the token.
-func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster string) (httpapi.Access, error) {
+// If alwaysTunnel is set, all connections pass through a gateway.
+func accessToCollectors(ctx context.Context, c *call, cluster string, alwaysTunnel bool) (httpapi.Access, error) {
+	member := c.node
 	text, identity, err := findIdentity()
-	if err != nil || text == "" {
+	if err != nil {
 		return httpapi.Access{}, err
 	}
+	via, err := findGateways(ctx, member, alwaysTunnel)
+	if err != nil {
+		return httpapi.Access{}, err
+	}
+	var toMembers httpapi.Access
+	if text != "" {
+		toMembers = tokenAccess(text, identity, nil, nil)
+	}
+	if toMembers.Route, err = proxyRoute(c.cmd); err != nil {
+		return httpapi.Access{}, err
+	}
+	route := (&tunnel.Dialer{Servers: via.servers, Access: toMembers, Always: via.always}).Dial
+	if text == "" && via.always {
+		return httpapi.Access{}, fmt.Errorf("the node sends through a tunnel, which needs a token; set %s to its network.token_file and add --addr %s", tokenVar, member.Addr())
+	} else if text == "" {
+		return httpapi.Access{Route: route}, nil
+	}
 	key, got := keyring.NewClientKey(), keyring.Credentials{}
-	certErr := member.Certificate(ctx, key.Public(), &got)
+	certErr := via.certify(ctx, member, toMembers, func(ctx context.Context, member *httpapi.Client) error {
+		return member.Certificate(ctx, key.Public(), &got)
+	})
 	if certErr == nil {
 		_, certErr = identity.UseToken(text, key, got)
 	}
@@ -52,7 +76,9 @@ func accessToCollectors(ctx context.Context, member *httpapi.Client, cluster str
 		table, _ := member.Clusters(ctx, 0, 0) // an unreachable member must not prevent sending
 		return slices.Contains(table.Revoked, token)
 	}
-	return onlyCollectorsOf(cluster, tokenAccess(text, identity, certErr, revoked)), nil
+	a := onlyCollectorsOf(cluster, tokenAccess(text, identity, certErr, revoked))
+	a.Route = route
+	return a, nil
 }
 
 // onlyCollectorsOf rejects connections to client nodes whose token does not include the cluster.
@@ -150,8 +176,11 @@ func findToken() (text, path string, err error) {
 }
 
 // connect returns a client for the node at addr.
-func connect(addr string) (*httpapi.Client, error) {
+func connect(cmd *cobra.Command, addr string) (*httpapi.Client, error) {
 	a, err := access()
+	if err == nil {
+		a.Route, err = proxyRoute(cmd)
+	}
 	if err != nil {
 		return nil, err
 	}

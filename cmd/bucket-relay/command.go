@@ -61,12 +61,13 @@ func localCommand(cmd *cobra.Command, run func(context.Context, *call) error) *c
 	return cmd
 }
 
-// nodeCommand sets up a command that queries a running node, and adds --addr and --json.
+// nodeCommand sets up a command that queries a running node, and adds --addr, --proxy and --json.
 func nodeCommand(cmd *cobra.Command, run func(context.Context, *call) error) *cobra.Command {
 	addr := cmd.Flags().String("addr", cmp.Or(os.Getenv(addrVar), addrDefault), "address of the node: host, host:port or URL ($"+addrVar+")")
 	noCompletion(cmd, "addr")
+	addProxyFlag(cmd)
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
-		if c.node, err = connect(*addr); err != nil {
+		if c.node, err = connect(cmd, *addr); err != nil {
 			return usageError{err}
 		}
 		defer c.node.Close()

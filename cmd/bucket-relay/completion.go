@@ -13,7 +13,7 @@ import (
 // because a shell is waiting.
 func completeFromNode(query func(context.Context, *httpapi.Client) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		client, err := connect(cmd.Flag("addr").Value.String())
+		client, err := connect(cmd, cmd.Flag("addr").Value.String())
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}

@@ -37,10 +37,16 @@ of JSON for each file.
 Retries do not create duplicates at a collector, but a second run sends the
 files again. If delivery must survive a crash of this machine, use an outbox.
 
+A collector behind a tunnel is reached through the member in --addr. With
+--tunnel, all collectors are, which suits a firewall or proxy that allows only
+that member's port. On a node with network.tunnel, the command uses the node's
+servers in the same way.
+
 On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
 token file, and give --addr with http://, as in the last example.`,
 		Example: `  bucket-relay send --to images photo.jpg
   bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
+  bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz
   BUCKET_RELAY_TOKEN_FILE=/etc/bucket-relay/token \
     bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
 		Args: cobra.MinimumNArgs(1),
@@ -49,6 +55,7 @@ token file, and give --addr with http://, as in the last example.`,
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
 	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
 	modeName := cmd.Flags().String("compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
+	alwaysTunnel := cmd.Flags().Bool("tunnel", false, "connect only to the member in --addr, which relays to all collectors")
 	completeFlag(cmd, "compress", oneOf("auto", "never", "always"))
 	completeFlag(cmd, "to", completeFromNode(clusterNames))
 	noCompletion(cmd, "timeout", "parallel")
@@ -65,7 +72,7 @@ token file, and give --addr with http://, as in the last example.`,
 		if err != nil {
 			return usageError{fmt.Errorf("--compress: %w", err)}
 		}
-		credentials, err := accessToCollectors(ctx, c.node, *to)
+		credentials, err := accessToCollectors(ctx, c, *to, *alwaysTunnel)
 		if err != nil {
 			return err
 		}

@@ -125,7 +125,7 @@ func (c *Conn) writeRelayed(p []byte) (sent int, err error) {
 	c.mu.Unlock()
 	for sent < len(p) && err == nil {
 		var n int
-		n, err = c.Conn.Write(p[sent:min(sent+size, len(p))])
+		n, err = c.writeWithinWindow(p[sent:min(sent+size, len(p))])
 		if sent += n; !c.relay.Reports {
 			c.recordBuffered(n)
 		}

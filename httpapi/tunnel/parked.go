@@ -223,7 +223,8 @@ func (l *lot) take(ctx context.Context, node string) (p *parked, waiting int, ex
 		return nil, 0, nil, errors.Join(ctx.Err(), errNotParked)
 	}
 	last := len(b.conns) - 1
-	p, b.conns = b.conns[last], slices.Delete(b.conns, last, last+1)
+	p = b.conns[last]
+	b.conns = slices.Delete(b.conns, last, last+1)
 	b.stopExpecting()
 	b.expected = time.AfterFunc(2*p.patience(), func() {
 		l.mu.Lock()

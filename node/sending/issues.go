@@ -121,6 +121,10 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
+	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
+		if fault, found := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); found {
+			c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
+		}
 	}
 	return c
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,18 +26,22 @@ type hosts struct {
 	names []string // of the namespaces
 }
 
+// hostSets counts the calls of newHosts, so that parallel tests get different namespaces.
+var hostSets atomic.Int32
+
 // newHosts creates n hosts that are removed at the end of the test.
 func newHosts(t testing.TB, n int) *hosts {
 	t.Helper()
 	needRoot(t)
 	h := &hosts{t: t}
 	// The process ID in the namespace names separates concurrent test runs.
-	sw := fmt.Sprintf("brsw%d", os.Getpid())
+	id := fmt.Sprintf("%d-%d", os.Getpid(), hostSets.Add(1))
+	sw := "brsw" + id
 	h.add(sw)
 	h.in(sw, "ip", "link", "add", "br0", "type", "bridge")
 	h.in(sw, "ip", "link", "set", "br0", "up")
 	for i := 1; i <= n; i++ {
-		name := fmt.Sprintf("brh%d-%d", os.Getpid(), i)
+		name := fmt.Sprintf("brh%s-%d", id, i)
 		h.add(name)
 		h.names = append(h.names, name)
 		port := fmt.Sprintf("p%d", i)

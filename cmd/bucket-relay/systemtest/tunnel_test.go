@@ -1,0 +1,119 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// site adds a client node with a tunnel.
+func (w *world) site(name, token string, servers []*node, spools ...any) *node {
+	w.t.Helper()
+	n := w.closedClient(name, token, servers, spools...)
+	n.net.options = append(n.net.options, "tunnel: true")
+	return n
+}
+
+// recordedToken creates a token that can be revoked, and returns its id and the path of its file.
+func (n *node) recordedToken(args ...string) (id, path string) {
+	n.w.t.Helper()
+	id, text := n.newToken(args...)
+	path = filepath.Join(n.w.dir, id)
+	n.w.writeFile(path, text)
+	return id, path
+}
+
+// awaitOutput waits until the output of a command at the node contains all parts.
+func (n *node) awaitOutput(args []string, parts ...string) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q in %q at %s", parts, args, n.name), func() (bool, string) {
+		out, _ := n.cli(args...)
+		return hasAll(out, parts), out
+	})
+}
+
+// awaitBody waits until the response to a GET request contains all parts.
+func (n *node) awaitBody(path string, parts ...string) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q in %s of %s", parts, path, n.name), func() (bool, string) {
+		_, body := n.httpGet(path)
+		return hasAll(body, parts), body
+	})
+}
+
+func hasAll(text string, parts []string) bool {
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			return false
+		}
+	}
+	return true
+}
+
+// The two sites have different servers, and neither is a server of the member that sends. Every file
+// therefore passes between members.
+func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, members, out, ins := startClosedTrio(w)
+	inA, inB := w.netInbox("site-a", "c"), w.netInbox("site-b", "c")
+	a := w.site("a", w.token(key, "send:c", "collect:c"), members[1:2], inA, w.outbox("a", "c"))
+	b := w.site("b", w.token(key, "collect:c"), members[2:], inB)
+	startAll(a, b)
+	members[0].awaitListed("c1", "c2", "site-a", "site-b")
+	a.awaitCollectors("c1", "c2", "site-a", "site-b")
+	ins = append(ins, inA, inB)
+	mustRelay(t, out, ins, 50)
+	mustRelay(t, a.outboxes[0], ins, 50)
+
+	file := filepath.Join(w.dir, "by-hand.txt")
+	w.writeFile(file, "text")
+	members[0].mustChange("send", "--to", "c", file)
+	if _, err := os.Stat(filepath.Join(inB.dir, "by-hand.txt")); err != nil {
+		t.Error(err)
+	}
+
+	b.stop()
+	newProducer(t, out.dir, newSamples(3)).drop(1)
+	members[0].awaitOutput([]string{"spools"}, "waiting", "the site has no open tunnel")
+	b.startReady()
+	out.awaitEmpty(waitLimit)
+}
+
+func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	down, in := w.outbox("down", "down"), w.netInbox("far", "down")
+	hub := w.member("hub", down)
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	id, token := hub.recordedToken("--collect", "down")
+	far := w.site("far", token, []*node{hub}, in)
+	far.net.heartbeat = "5m" // only the gateway can end the tunnel
+	far.startReady()
+	hub.awaitListed("far")
+	mustRelay(t, down, []*inbox{in}, 5)
+
+	hub.mustChange("token", "revoke", id)
+	took := nodetest.Within(t, waitLimit, "the tunnel to close", func() (bool, string) {
+		_, body := far.httpGet("/v1/status")
+		return strings.Contains(body, `"connected":false`), body
+	})
+	t.Logf("the tunnel was closed after %v", took)
+	if isFull() && took > time.Second {
+		t.Errorf("the tunnel was open for %v after the revocation", took)
+	}
+	far.awaitBody("/v1/status", `"status":"stuck"`, "the token was revoked")
+	newProducer(t, down.dir, newSamples(5)).drop(1)
+	hub.awaitOutput([]string{"spools"}, "stuck", "token was revoked")
+
+	_, renewed := hub.newToken("--collect", "down")
+	w.writeFile(token, renewed)
+	far.mustRequest("POST", "/v1/reload", "")
+	down.awaitEmpty(waitLimit)
+}
