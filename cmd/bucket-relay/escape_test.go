@@ -31,6 +31,7 @@ func hostileLines(cmd *cobra.Command) (lines [][]string) {
 	// These flags keep a command from running for long, or let it get as far as its result.
 	path = append(path, map[string][]string{
 		"start": {"--config", escapes}, "bench": {"--workload", escapes}, "cluster set": {"--mode", "all"}, "send": {"--to", "c"},
+		"init": {"--http", escapes, "--dir", "relay", "--data-dir", "data"}, // fails, so it leaves no file that start could run
 	}[strings.Join(path, " ")]...)
 	if cmd.Flags().Lookup("yes") != nil {
 		path = append(path, "--yes")
@@ -66,6 +67,7 @@ func TestNoCommandEchoesTerminalEscapes(t *testing.T) {
 			defer server.Close()
 			t.Setenv(addrVar, server.URL)
 			t.Chdir(t.TempDir())
+			t.Setenv("BUCKET_RELAY_CONFIG", "relay.yaml") // keeps commands away from this machine's own configuration
 			for _, args := range append(hostileLines(newRoot()), []string{"help", escapes}, []string{"completion", escapes}) {
 				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond) // ends commands that wait for a change
 				var out, errs strings.Builder
