@@ -43,7 +43,7 @@ type Lane struct {
 // End is an outbox, a site or an inbox, or a group of them, with the edge to its cluster.
 type End struct {
 	Kind     httpapi.Kind `json:"kind"`           // empty for a group of outboxes and sites
-	Name     string       `json:"name"`           // empty for the group of all remaining ends
+	Name     string       `json:"name"`           // empty for a group without a common name
 	Node     string       `json:"node,omitempty"` // name; empty for a group and a site
 	Count    int          `json:"count"`
 	Status   spool.Status `json:"status"`   // the worst in a group
@@ -171,13 +171,18 @@ func fitSenders(ends []End) []End {
 	return fit(groups, maxEnds-1)
 }
 
-// fitInboxes draws only inboxes with a problem separately, if there are too many to draw.
+// fitInboxes draws only inboxes with a problem separately, if there are too many to draw. If many
+// have a problem, they form a second group.
 func fitInboxes(ends []End) []End {
-	troubled := 0
-	for _, e := range ends {
-		troubled += e.Troubled
+	troubled := slices.DeleteFunc(slices.Clone(ends), func(e End) bool { return e.Troubled == 0 })
+	if len(ends) <= maxEnds || len(troubled) <= maxSimilar {
+		return fit(ends, len(troubled))
 	}
-	return fit(ends, min(troubled, maxSimilar))
+	groups := []End{mergeEnds(troubled, "")}
+	if fine := slices.DeleteFunc(slices.Clone(ends), func(e End) bool { return e.Troubled > 0 }); len(fine) > 0 {
+		groups = append(groups, mergeEnds(fine, ""))
+	}
+	return groups
 }
 
 // fit returns the ends in the order of the diagram. If there are more than maxEnds, it keeps the

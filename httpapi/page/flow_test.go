@@ -46,8 +46,7 @@ func TestDiagramGroupsAndFiltersSites(t *testing.T) {
 	}
 	wantSketch(t, Flow{Lanes: all.Lanes[4:]},
 		"truck-*@×600:stuck 40.0/2748 > tracking:ok pool 0 > tracking_a@n1×1:ok 21.0/0, tracking_b@n2×1:ok 19.0/0",
-		"dispatch@n3×1:ok 5.0/0 > truck-*:down pool 0 > truck-74@truck-74×1:down 0.0/0, truck-111@truck-111×1:down 0.0/0, "+
-			"truck-185@truck-185×1:down 0.0/0, @×597:down 5.0/0")
+		"dispatch@n3×1:ok 5.0/0 > truck-*:down pool 0 > @×16:down 0.0/0, @×584:ok 4.9/0")
 	wantSketch(t, viewOf(t, s, "filter=truck-404").Flow,
 		"truck-404@×1:stuck 0.0/1212 > tracking:ok pool 0 > tracking_a@n1×1:ok 21.0/0, tracking_b@n2×1:ok 19.0/0",
 		"dispatch@n3×1:ok 0.0/0 > truck-404:ok pool 0 > truck-404@truck-404×1:ok 0.0/0")

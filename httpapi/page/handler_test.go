@@ -141,6 +141,7 @@ func TestSitesAreGroupedAndFiltered(t *testing.T) {
 		"by=status&group=silent":   "27 in ok:971 silent:27 stuck:2",
 		"by=version&filter=DEPOT":  "100 in v0.4.0:14 v0.5.0:86",
 		"filter=truck-?":           "5 in truck-*:5",
+		"filter=%22truck-1%22":     "1 in truck-*:1",
 		"filter=%5B":               "0 in",
 		"filter=stuck&by=anything": "2 in truck-*:2",
 	} {

@@ -118,14 +118,16 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		if !surveyed {
 			end = End{Kind: httpapi.KindInbox, Node: q.Node, Count: 1, Status: spool.StatusOK}
 		}
-		if !end.Measured && end.Status != statusDown {
+		if !end.Measured {
 			end.FilesPerS, end.Measured = p.sent[q.Queue.Queue], true
 		}
 		end.Name, end.Files, end.OldestS = q.Collector, q.Files, q.OldestS
 		if q.Unreachable != "" {
 			end.worsen(spool.Condition{Status: statusDown, Reason: cmp.Or(q.Reason, q.Unreachable)})
 		}
-		end.worsen(q.Condition())
+		if end.worsen(q.Condition()); end.Status == statusDown {
+			end.FilesPerS = 0 // the average still includes the time before the failure
+		}
 		lane.To, lane.FilesPerS = append(lane.To, end), lane.FilesPerS+end.FilesPerS
 	}
 	return lane

@@ -72,9 +72,13 @@ type filter string
 func newFilter(text string) filter { return filter(strings.ToLower(strings.TrimSpace(text))) }
 
 // matches reports whether one of the names contains the filter, or matches it as a shell pattern.
+// A filter in double quotes matches only that name.
 func (f filter) matches(names ...string) bool {
 	return f == "" || slices.ContainsFunc(names, func(name string) bool {
 		name = strings.ToLower(name)
+		if n := len(f); n > 2 && f[0] == '"' && f[n-1] == '"' {
+			return name == string(f[1:n-1])
+		}
 		isMatch, _ := path.Match(string(f), name) // a malformed pattern is plain text
 		return isMatch || strings.Contains(name, string(f))
 	})

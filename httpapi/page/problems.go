@@ -32,6 +32,7 @@ type Problem struct {
 	Site    *SiteRow  `json:"site,omitempty"`
 
 	subject string // short name, for the description of a group
+	advice  string // remedy of a group whose members have different remedies
 	similar string // title of a group, without the leading number
 }
 
@@ -67,7 +68,7 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 			subjects = append(subjects, p.subject)
 			group.Files, group.OldestS = group.Files+p.Files, max(group.OldestS, p.OldestS)
 			if p.Remedy != first.Remedy {
-				group.Remedy = ""
+				group.Remedy = cmp.Or(first.advice, "list them to see the remedy for each")
 			}
 		}
 		group.Reason = firstFew(subjects, 4, ", ")

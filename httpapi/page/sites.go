@@ -118,6 +118,9 @@ func (s *survey) siteProblems() (all []Problem) {
 		case isTroubled(site.Status):
 			p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
 			p.Condition, p.Files, p.OldestS = site.Condition, site.Files, site.OldestS
+			if site.Status == statusSilent {
+				p.advice = "check the power and the link of these sites, and remove those that are retired"
+			}
 		case site.TokenSoon:
 			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
 			p.Condition = Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -43,10 +44,7 @@ func (s *survey) view(f filter) View {
 }
 
 func (s *survey) isStatic() bool {
-	for _, seen := range s.lastSeen {
-		return seen.Status.Role == httpapi.RoleStatic
-	}
-	return false
+	return slices.ContainsFunc(s.nodes, func(n NodeReport) bool { return n.Status.Role == httpapi.RoleStatic })
 }
 
 func (s *survey) summary() Summary {

@@ -44,14 +44,14 @@ function drawHub(box, lane, select) {
 
 function drawSide(side, ends, lane, makeBox, select) {
   const [edges, rows] = side.children;
-  const id = (end) => JSON.stringify([end.kind, end.name, end.node]);
+  const id = (end) => JSON.stringify([end.kind, end.name, end.node, !end.name && end.troubled > 0]);
   const isFrom = side.classList.contains('from');
   side.dataset.empty = ends.length ? '' : isFrom ? 'no known senders' : 'no inboxes';
   syncList(rows, ends, id, () => el('div', {}, makeBox(), el('span', { className: 'label' })), (e, end) => {
-    e.className = `end ${edgeState(end)}`;
+    e.className = `end ${edgeState(end)} ${colour(end, end.count)}`;
     e.dataset.node = end.node || '';
     e.dataset.status = end.status;
-    drawBox(e.firstChild, end, ends.length > 1, lane, select);
+    drawBox(e.firstChild, end, lane, select);
     drawLabel(e.lastChild, end);
   });
   // The x axis runs from 0 to 100 in the direction of the files. Each row is 10 units high.
@@ -67,20 +67,21 @@ function drawSide(side, ends, lane, makeBox, select) {
 
 function edgeState(end) {
   const status = colour(end, end.count);
-  if (STOPPED.includes(status)) return 'stopped';
   if (end.files_per_s > 0) return 'moving';
+  if (STOPPED.includes(status)) return 'stopped';
   return status === 'waiting' && end.files ? 'held' : 'idle';
 }
 
-function drawBox(box, end, hasSiblings, lane, select) {
+function drawBox(box, end, lane, select) {
   const [one, many] = NOUNS[end.kind];
   const isGroup = end.count > 1;
-  const title = end.name || `${number(end.count)} ${hasSiblings ? 'more ' : ''}${many}`;
-  const place = isGroup ? end.name && count(end.count, one, many) : end.node ? `on ${end.node}` : one;
-  const trouble = end.troubled && (isGroup ? count(end.troubled, 'problem') : end.status);
+  const title = end.name || count(end.count, one, many);
+  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name ? `on ${end.node}` : one;
+  const trouble = end.troubled && (isGroup ? `${number(end.troubled)} not ok` : end.status);
+  const details = join(place, end.unread && `${number(end.unread)} unread`);
   box.className = `box ${colour(end, end.count)}`;
   box.title = [join(title, place), localize(end.reason || '')].filter(Boolean).join('\n');
-  setChildren(box, el('b', {}, title), el('small', {}, join(place, end.unread && `${number(end.unread)} unread`), trouble && el('span', { className: 'alert' }, trouble)));
+  setChildren(box, el('b', {}, title), el('small', {}, details && `${details} `, trouble && el('span', { className: 'alert' }, trouble)));
   if (!select) return;
   box.onclick = () => {
     if (end.kind === 'inbox') select('clusters', lane.name);
@@ -90,7 +91,9 @@ function drawBox(box, end, hasSiblings, lane, select) {
 
 // drawLabel writes the rate above the edge and the backlog below it.
 function drawLabel(label, end) {
-  const speed = end.files_per_s ? join(`${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}`, end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`) : end.measured && !end.files && end.status !== 'down' && 'idle';
-  setChildren(label, el('span', { className: 'rate' }, speed),
-    el('span', { className: 'backlog' }, end.files && join(`${number(end.files)} queued`, end.oldest_s >= 5 && duration(end.oldest_s))));
+  const extra = (text) => text && el('span', { className: 'extra' }, ` · ${text}`);
+  const isIdle = end.measured && !end.files && end.status !== 'down';
+  const speed = end.files_per_s ? `${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}` : isIdle && 'idle';
+  setChildren(label, el('span', { className: 'rate' }, speed, extra(end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`)),
+    el('span', { className: 'backlog' }, end.files && `${number(end.files)} queued`, extra(end.files && end.oldest_s >= 5 && duration(end.oldest_s))));
 }

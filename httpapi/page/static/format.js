@@ -38,7 +38,7 @@ export function timestamp(time) {
 
 // localize replaces the UTC times in a node's message with local times. Quoted commands remain as they are.
 export function localize(text) {
-  return text.replace(/`[^`]*`|\b(\d{4}-\d\d-\d\d) (\d\d:\d\d(?::\d\d)?) UTC/g, (all, day, clock) => {
+  return text.replace(/`[^`]*`|\b(?:[A-Z][a-z]{2} )?(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d(?::\d\d)?)(?: UTC|Z)/g, (all, day, clock) => {
     const time = Date.parse(`${day}T${clock}Z`);
     return Number.isNaN(time) ? all : timestamp(time);
   });

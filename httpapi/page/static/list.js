@@ -2,7 +2,6 @@
 
 import { call } from './api.js';
 import { badge, el, message, pager, setChildren, setText, syncList } from './dom.js';
-import { state } from './state.js';
 
 export class PagedList {
   // query returns the parameters of the request. id, make and update are the arguments of syncList. empty is the
@@ -35,7 +34,7 @@ export class PagedList {
     }
     if (sequence < this.shown) return; // the response to a newer request has arrived
     this.shown = sequence;
-    this.show(list, parameters.filter ? `Nothing matches “${state.filter}”.` : this.empty);
+    this.show(list, parameters.filter ? 'Nothing matches the filter.' : this.empty);
   }
 
   show(list, empty = this.empty) {
@@ -81,5 +80,5 @@ export const heading = (...titles) => el('div', { className: 'cells titles', 'ar
 // cells returns a row's status, name, columns and reason. A column is a text or an array of nodes.
 export function cells(item, ...columns) {
   return [el('span', {}, badge(item.status)), el('b', {}, item.name),
-    ...columns.map((column) => el('span', {}, ...[column].flat())), item.status !== 'ok' && message('reason', item.reason)];
+    ...columns.map((column) => el('span', {}, ...[column].flat())), !['ok', 'silent'].includes(item.status) && message('reason', item.reason)];
 }

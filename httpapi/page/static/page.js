@@ -120,7 +120,7 @@ for (const input of document.querySelectorAll('input.names')) input.addEventList
 document.addEventListener('changed', refresh);
 document.addEventListener('show', async ({ detail }) => {
   selectTab(detail.tab);
-  setFilter(detail.name);
+  setFilter(!detail.name || detail.name.endsWith('*') ? detail.name : `"${detail.name}"`);
   await tabs[tab].load();
   const row = [...$(tab).querySelectorAll('details')].find((e) => e.dataset.name === detail.name);
   if (row) row.open = true;

@@ -82,7 +82,7 @@ function siteBody(row) {
     element: el('div', {}, notes, buttons, status, spools.element, dead),
     load() {
       const site = row.item;
-      setChildren(notes, message('remedy', site.remedy), message('reason', join(
+      setChildren(notes, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', join(
         site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`, `node id ${site.id}`)));
       setButtons(buttons, [['Query the site', query], state.view.operate && site.silent && ['Remove …', () => removeSite(site), 'danger']]);
       if (!queriedAt) spools.load();

@@ -2,7 +2,7 @@
 
 import { call } from './api.js';
 import { el, message, when } from './dom.js';
-import { count, timestamp } from './format.js';
+import { count, localize, timestamp } from './format.js';
 
 const box = document.querySelector('#trace');
 
@@ -57,7 +57,7 @@ function stepLine(s, name) {
   const text = (stepTexts[s.step] || (() => s.step))(s);
   return el('li', { className: s.now ? 'now' : '' },
     el('span', { className: 'soft' }, s.at && `${timestamp(s.at)} · `, s.at && when(s.at)), el('span', { className: 'soft' }, s.node),
-    el('span', {}, s.name !== name && el('b', {}, `${s.name} `), `${text}${s.published_as ? ` as ${s.published_as}` : ''}${s.reason ? `: ${s.reason}` : ''}`,
+    el('span', {}, s.name !== name && el('b', {}, `${s.name} `), `${text}${s.published_as ? ` as ${s.published_as}` : ''}${s.reason ? `: ${localize(s.reason)}` : ''}`,
       message('remedy', s.remedy)));
 }
 
@@ -81,7 +81,9 @@ document.querySelector('#trace-close').addEventListener('click', () => {
 // recentList lists the latest events of all files. It queries all nodes, so it refreshes only on request.
 export function recentList() {
   const list = el('ol', { className: 'steps', id: 'last-steps' });
+  const download = el('a', { download: 'deliveries.csv' }, 'Download the deliveries of the last 24 hours (CSV)');
   async function refresh() {
+    download.href = `v1/history?format=csv&since=${new Date(Date.now() - 86400e3).toISOString()}`;
     list.replaceChildren(el('li', {}, 'Loading …'));
     try {
       const { steps } = await call('v1/trace', { latest: true });
@@ -91,7 +93,7 @@ export function recentList() {
     }
   }
   return {
-    element: el('div', {}, el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: refresh }, 'Refresh')), list),
+    element: el('div', {}, el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: refresh }, 'Refresh'), download), list),
     load: () => list.firstChild || refresh(),
     reset() {},
   };

@@ -105,7 +105,7 @@ function showState(feed) {
 }
 
 const chart = new Chart($('chart'), {
-  series: [{ name: '1 min', area: true }, { name: '5 min' }, { name: '15 min' }],
+  series: [{ name: 'over 1 min', area: true }, { name: 'over 5 min' }, { name: 'over 15 min' }],
   format: (load) => load.toFixed(2),
   leastTop: 1,
   hint: 'Waiting for the first report …',
@@ -133,6 +133,7 @@ function showNodeLinks(nodes) {
 poll(async () => {
   try {
     const { flow, summary } = await call('relay/page/network.json');
+    flow.lanes.sort((a, b) => (b.name === 'visualize') - (a.name === 'visualize')); // in the order of a report's route
     drawFlow($('relay'), flow, { empty: 'No collector has registered yet.' });
     const leader = summary.no_leader ? ', no leader' : summary.leader && `, ${summary.leader} is the leader`;
     showRelayStatus(summary.no_leader || summary.up < summary.nodes ? 'waiting' : 'ok', `${summary.up} of ${summary.nodes} nodes up${leader}`);
