@@ -49,6 +49,9 @@ func (s *fakeNetwork) QuerySite(_ context.Context, id string) (NodeReport, error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queried = append(s.queried, id)
+	if id == "behind NAT" {
+		return NodeReport{}, fmt.Errorf("%w: the site has no tunnel", httpapi.ErrUnavailable)
+	}
 	return NodeReport{
 		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77}},
 		Queues: []httpapi.Queue{{Spool: "positions", Queue: "tracking@", Cluster: "tracking", Files: 77, Status: httpapi.StatusOK}},

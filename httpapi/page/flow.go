@@ -27,7 +27,7 @@ type Flow struct {
 // Lane is one row of the diagram: a cluster, or a family of clusters, between its senders and its
 // inboxes. An outbox that sends to several clusters appears in each lane, so edges never cross.
 type Lane struct {
-	Name       string       `json:"name"`
+	Name       string       `json:"name"` // empty for the lane of outboxes that have no cluster
 	Clusters   int          `json:"clusters"`
 	Mode       fsm.Mode     `json:"mode"`
 	Status     spool.Status `json:"status"`

@@ -37,6 +37,13 @@ func TestEdgesHaveRatesAndBacklogs(t *testing.T) {
 		"checkout@n3×1:waiting 0.0/38 > orders:down pool 38 > erp@n2×1:down 0.0/0")
 }
 
+func TestOutboxWithoutAClusterIsDrawn(t *testing.T) {
+	t.Parallel()
+	s := newHealthyNetwork()
+	s.nodes[0].Spools = append(s.nodes[0].Spools, httpapi.Spool{Name: "lost", Kind: httpapi.KindOutbox, Queued: 4, Status: httpapi.StatusStuck, Reason: "cluster typo is unknown"})
+	wantSketch(t, viewOf(t, s, "filter=lost").Flow, "lost@n1×1:stuck 0.0/4 > :stuck pool 0 > ")
+}
+
 func TestDiagramGroupsAndFiltersSites(t *testing.T) {
 	t.Parallel()
 	s := newFleetNetwork(1000)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -136,7 +137,11 @@ func (h *handler) sites(r *http.Request) (SiteList, error) {
 func (h *handler) site(r *http.Request) (List[SpoolRow], error) {
 	report, err := h.cfg.Network.QuerySite(r.Context(), r.FormValue("of"))
 	if err != nil {
-		return List[SpoolRow]{}, err
+		p := httpapi.ProblemOf(err)
+		if errors.Is(err, httpapi.ErrUnavailable) { // such a problem has no detail by default
+			p.Detail = strings.TrimPrefix(err.Error(), httpapi.ErrUnavailable.Error()+": ")
+		}
+		return List[SpoolRow]{}, p
 	}
 	rows := report.spoolRows()
 	return List[SpoolRow]{Rows: append([]SpoolRow{}, rows...), Total: len(rows), Size: len(rows)}, nil

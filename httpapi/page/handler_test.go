@@ -118,6 +118,14 @@ func TestResponsesStaySmallWithManySites(t *testing.T) {
 	}
 }
 
+func TestFailedSiteQueryNamesTheCause(t *testing.T) {
+	t.Parallel()
+	var problem struct{ Detail string }
+	if r := get(t, New(Config{Network: newHealthyNetwork()}), "/page/site.json?of=behind+NAT", &problem); r.StatusCode != 503 || problem.Detail != "the site has no tunnel" {
+		t.Errorf("%d %+v", r.StatusCode, problem)
+	}
+}
+
 // BenchmarkSurvey measures the work of a node for one refresh of the page.
 func BenchmarkSurvey(b *testing.B) {
 	for _, sites := range []int{1000, 10000} {

@@ -29,7 +29,8 @@ type laneParts struct {
 	sent    map[string]float64 // files per second that the outboxes deliver, by queue name
 }
 
-// newLanes returns a lane for each cluster, with all of its ends.
+// newLanes returns a lane for each cluster, with all of its ends. Outboxes that have a problem and
+// no cluster get a lane without a name.
 func (s *survey) newLanes() []Lane {
 	parts := laneParts{senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}}
 	for _, n := range s.nodes {
@@ -44,6 +45,9 @@ func (s *survey) newLanes() []Lane {
 	var lanes []Lane
 	for _, c := range s.clusterRows {
 		lanes = append(lanes, parts.lane(c))
+	}
+	if unrouted := parts.senders[""]; len(unrouted) > 0 {
+		lanes = append(lanes, Lane{Status: mergeEnds(unrouted, "").Status, From: unrouted})
 	}
 	return lanes
 }
@@ -95,6 +99,9 @@ func (p laneParts) addOutbox(blank End, sp httpapi.Spool, rates map[route]httpap
 	for _, pool := range sp.Pools {
 		add(pool.Cluster, pool.Files, pool.OldestS, pool.Condition())
 	}
+	if len(ends) == 0 && blank.Troubled > 0 {
+		add("", sp.Queued, sp.OldestS, spool.Condition{Status: spool.StatusOK})
+	}
 	for cluster, e := range ends {
 		p.senders[cluster] = append(p.senders[cluster], *e)
 	}
@@ -125,7 +132,10 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		if q.Unreachable != "" {
 			end.worsen(spool.Condition{Status: statusDown, Reason: cmp.Or(q.Reason, q.Unreachable)})
 		}
-		if end.worsen(q.Condition()); end.Status == statusDown {
+		if q.Status == httpapi.StatusStuck { // a queue also waits for reasons of its outbox, such as a pause
+			end.worsen(q.Condition())
+		}
+		if end.Status == statusDown {
 			end.FilesPerS = 0 // the average still includes the time before the failure
 		}
 		lane.To, lane.FilesPerS = append(lane.To, end), lane.FilesPerS+end.FilesPerS

@@ -175,11 +175,14 @@ func queueProblem(q QueueRow) Problem {
 func (s *survey) spoolProblems() (all []Problem) {
 	for _, n := range s.nodes {
 		for _, sp := range n.Spools {
-			subject := sp.Name + " on " + n.Name
+			subject, files, oldestS := sp.Name+" on "+n.Name, 0, 0.0
+			if sp.Kind == httpapi.KindOutbox {
+				files, oldestS = sp.Queued, sp.OldestS
+			}
 			for i, c := range n.ownConditions(sp) {
 				kind := map[httpapi.Kind]string{httpapi.KindOutbox: "Outbox", httpapi.KindInbox: "Inbox"}[sp.Kind]
 				all = append(all, Problem{
-					ID: fmt.Sprint("spool ", n.id(), " ", sp.Kind, " ", sp.Name, " ", i), Node: n.Name, Condition: conditionOf(c),
+					ID: fmt.Sprint("spool ", n.id(), " ", sp.Kind, " ", sp.Name, " ", i), Node: n.Name, Condition: conditionOf(c), Files: files, OldestS: oldestS,
 					Title: fmt.Sprintf("%s %s is %s", kind, subject, c.Status), subject: subject, similar: fmt.Sprintf("%ses are %s", sp.Kind, c.Status),
 				})
 			}

@@ -20,7 +20,7 @@ export function drawFlow(parent, flow, { select, empty = '' } = {}) {
   const makeSide = (side) => el('div', { className: `side ${side}` }, svg('svg', { preserveAspectRatio: 'none', 'aria-hidden': 'true' }), el('div', { className: 'ends' }));
   syncList(lanes, flow.lanes, (lane) => lane.name, () => el('div', { className: 'lane', role: 'group' }, makeSide('from'), makeBox(), makeSide('to')), (e, lane) => {
     const [from, hub, to] = e.children;
-    e.ariaLabel = `Cluster ${lane.name}`;
+    e.ariaLabel = lane.name ? `Cluster ${lane.name}` : 'Outboxes without a cluster';
     drawHub(hub, lane, select);
     drawSide(from, lane.from, lane, makeBox, select);
     drawSide(to, lane.to, lane, makeBox, select);
@@ -36,6 +36,10 @@ const colour = (item, members) => (item.troubled && item.troubled < members ? 'w
 function drawHub(box, lane, select) {
   box.className = `box hub ${colour(lane, lane.clusters)}`;
   box.onclick = select && (() => select('clusters', lane.name));
+  if (!lane.name) {
+    setChildren(box, el('b', {}, 'no cluster'));
+    return;
+  }
   setChildren(box, el('b', {}, lane.name),
     el('small', {}, join(lane.clusters > 1 ? count(lane.clusters, 'cluster') : lane.mode ? `mode ${lane.mode}` : 'not in the table', lane.files_per_s && rate(lane.files_per_s))),
     el('small', { className: lane.reachable < lane.collectors || !lane.collectors ? 'alert' : '' }, lane.collectors ? `${number(lane.reachable)} of ${number(lane.collectors)} reachable` : 'no collectors'),

@@ -29,6 +29,12 @@ export const rate = (perSecond) => `${number(Math.round(60 * perSecond))}/min`;
 // backlog describes queued files, or returns '' if there are none.
 export const backlog = (n, oldest) => (n ? `${files(n)} queued${oldest >= 1 ? `, oldest ${duration(oldest)}` : ''}` : '');
 
+// senders names the outboxes that have files in a queue.
+export function senders({ in: queues }) {
+  if (queues.length > 2) return `from ${count(queues.length, 'outbox', 'outboxes')}`;
+  return queues.length ? `from ${queues.map((q) => `${q.spool} on ${q.node_name}`).join(' and ')}` : '';
+}
+
 // timestamp formats a time in the local time zone. It includes the date unless that is today.
 export function timestamp(time) {
   const t = new Date(time);

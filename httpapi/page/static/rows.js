@@ -2,7 +2,7 @@
 
 import { queueButtons, pause, resume, setMode } from './actions.js';
 import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
-import { backlog, count, duration, files, join, number, size } from './format.js';
+import { backlog, count, duration, files, join, number, senders, size } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { state } from './state.js';
 
@@ -44,8 +44,7 @@ const queueName = (q) => q.collector || `pool of ${q.cluster}`;
 
 function updateQueue(row, q) {
   const place = q.collector ? (q.state ? `on ${q.node}` : 'no longer in the table') : 'for any collector';
-  const senders = q.in.length > 2 ? count(q.in.length, 'outbox', 'outboxes') : q.in.map((from) => `${from.spool} on ${from.node_name}`).join(' and ');
-  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders && `from ${senders}`));
+  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q)));
   setButtons(row.lastChild, queueButtons(q));
 }
 
