@@ -1,0 +1,161 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// tokenWarning is how long before its expiry a site's token counts as a problem.
+const tokenWarning = 14 * 24 * time.Hour
+
+func newSites() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sites",
+		Short: "List the sites (client nodes), or remove one",
+		Long: `List the sites, which are the client nodes of the network. Any member can list
+them. The figures come from each site's last report, so the command causes no
+traffic on the links to the sites.
+
+CONTACT is the time since the site's last heartbeat. BACKLOG counts the files in
+its outboxes, and OLDEST is the age of the oldest one. TOKEN is the time until
+its token expires. STATUS is ok, waiting (recovers by itself) or stuck (an
+operator must act). A site that has missed three heartbeats is silent.
+
+A name with a ~ belongs to a site that claims the name of another node. A site
+of an older version sends no reports, and is listed under its node id.`,
+		Example: `  bucket-relay sites
+  bucket-relay sites --problems
+  bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'
+  bucket-relay sites rm truck-17`,
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{hasOwnAction: "yes"},
+	}
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, or whose token expires within 14 days")
+	cmd.AddCommand(newSitesRemove())
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		list, err := fetchSites(ctx, c.node)
+		empty := "there are no sites"
+		if *problems {
+			list.Sites, empty = slices.DeleteFunc(list.Sites, isUntroubled), "no site has a problem"
+		}
+		return show(c, list, err, func(w io.Writer, list httpapi.SiteList) { printOr(w, sitesTable(list.Sites), empty) })
+	})
+}
+
+func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error) {
+	list, err := c.Sites(ctx)
+	if errors.Is(err, httpapi.ErrNotFound) {
+		err = errors.New("the node runs an older version that does not track sites; use --addr to query a newer member")
+	}
+	return list, err
+}
+
+func isUntroubled(s httpapi.Site) bool {
+	return s.Condition().OK() && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
+}
+
+func sitesTable(sites []httpapi.Site) *console.Table {
+	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD",
+		console.Right+"TOKEN", "STATUS")
+	for _, s := range sites {
+		backlog, dead, age := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead), "-"
+		if s.Version == "" {
+			backlog, dead = "-", "-"
+		}
+		if s.Oldest != nil {
+			age = console.Age(max(0, time.Since(*s.Oldest)))
+		}
+		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, age, dead, tokenLeft(s), conditionText(s.Condition()))
+		addRemedy(t, s.Remedy)
+	}
+	return t
+}
+
+func sinceContact(s httpapi.Site) string { return console.Age(max(0, time.Since(s.LastContact))) }
+
+// tokenLeft returns the time until a site's token expires.
+func tokenLeft(s httpapi.Site) string {
+	switch {
+	case s.TokenExpires == nil:
+		return "-"
+	case time.Until(*s.TokenExpires) <= 0:
+		return "expired"
+	}
+	return console.Age(time.Until(*s.TokenExpires))
+}
+
+// describeSite summarizes a site in one line, for the commands that list more than sites.
+func describeSite(s httpapi.Site) string {
+	text := fmt.Sprintf("site, version %s, last contact %s ago", cmp.Or(s.Version, "unknown"), sinceContact(s))
+	if s.TokenExpires != nil && time.Until(*s.TokenExpires) > 0 {
+		text += ", token expires in " + tokenLeft(s)
+	}
+	return text + "; " + conditionText(s.Condition())
+}
+
+func siteNames(ctx context.Context, c *httpapi.Client) ([]string, error) {
+	list, err := c.Sites(ctx)
+	var found []string
+	for _, s := range list.Sites {
+		found = append(found, cobra.CompletionWithDesc(s.Name, s.Status))
+	}
+	return found, err
+}
+
+func newSitesRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "rm SITE",
+		Aliases: []string{"remove"},
+		Short:   "Remove a retired site",
+		Long: `Remove a site that will not return from the list, the metrics and the alerts, and
+remove its collectors from the table. SITE is a name or a node id.
+
+The site must be silent, or its token revoked. To remove a site that you have
+just stopped, add --force. A site that still runs is listed again with its next
+heartbeat, and files bypass its collectors until then.
+
+The command does not revoke the site's token, because other sites may use it
+too. The files that are queued for the site's collectors are not lost; see
+'bucket-relay collectors rm --help'.`,
+		Example:           `  bucket-relay sites rm truck-17`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: firstArgOnly(completeFromNode(siteNames)),
+	}
+	force := cmd.Flags().Bool("force", false, "remove the site although it is not silent yet")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		name := c.args[0]
+		before, err := fetchSites(ctx, c.node)
+		if err == nil {
+			err = c.node.RemoveSite(ctx, name, *force)
+		}
+		if err != nil {
+			return err
+		}
+		return c.done("removed", name, "site %s is removed"+revokeHint(before.Sites, name))
+	})
+}
+
+// revokeHint says how to revoke the token of a removed site, unless the token has expired or another site
+// uses it.
+func revokeHint(sites []httpapi.Site, name string) string {
+	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
+	if i < 0 || sites[i].TokenExpires == nil || time.Until(*sites[i].TokenExpires) <= 0 {
+		return ""
+	}
+	if slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == sites[i].Token && s.NodeID != sites[i].NodeID }) {
+		return "; other sites use its token, so the site could still connect"
+	}
+	return fmt.Sprintf("; unless you have done so, revoke its token with 'bucket-relay token revoke %s'", sites[i].Token)
+}

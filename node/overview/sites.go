@@ -1,0 +1,50 @@
+package overview
+
+import (
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// fewSites is the number of sites up to which a trace without steps names those that it could not query.
+const fewSites = 10
+
+// withSiteSpools adds the spools of all sites, as of their last reports, so that no request crosses a
+// metered link. A site replaces the entry that its collectors have caused.
+func withSiteSpools(all []httpapi.NodeSpools, sites []httpapi.Site) []httpapi.NodeSpools {
+	isSite := make(map[string]bool, len(sites))
+	for _, s := range sites {
+		isSite[s.NodeID] = true
+	}
+	all = slices.DeleteFunc(all, func(n httpapi.NodeSpools) bool { return isSite[n.NodeID] && n.Error != "" })
+	for _, s := range sites {
+		n := httpapi.NodeSpools{Name: s.Name, NodeID: s.NodeID, Spools: s.Spools, Site: &s}
+		if s.Spools = nil; s.Version == "" {
+			n.Error = "runs an older version that sends no reports; run the command on its host"
+		}
+		all = append(all, n)
+	}
+	return all
+}
+
+// withInvolvedSites returns the nodes of a trace. Of the sites that were not queried, the result has
+// those that a step mentions, because the trace may lack their steps.
+func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site) []httpapi.TracedNode {
+	mentioned, listed, unrelated := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	for _, step := range t.Steps {
+		_, collector, _ := httpapi.CutQueueName(step.Queue)
+		mentioned["node "+step.Peer], mentioned["collector "+collector] = true, true
+	}
+	for _, n := range t.Nodes {
+		listed[n.NodeID] = true
+	}
+	nodes := t.Nodes
+	for _, s := range sites {
+		involved := mentioned["node "+s.Name] || mentioned["node "+s.NodeID] || len(t.Steps) == 0 && len(sites) <= fewSites ||
+			slices.ContainsFunc(s.Collectors, func(id string) bool { return mentioned["collector "+id] })
+		if unrelated[s.NodeID] = !involved; involved && !listed[s.NodeID] {
+			nodes = append(nodes, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: "the node cannot be queried from here; run the command on its host"})
+		}
+	}
+	return slices.DeleteFunc(nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" })
+}
