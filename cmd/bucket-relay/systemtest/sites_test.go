@@ -1,0 +1,226 @@
+package systemtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// awaitSite waits until a member lists a site in a state that ok accepts.
+func (n *node) awaitSite(name, state string, ok func(httpapi.Site) bool) (site httpapi.Site) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%s to list %s as %s", n.name, name, state), func() (bool, string) {
+		sites, text := n.sites()
+		i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.Name == name })
+		if i >= 0 {
+			site = sites[i]
+		}
+		return i >= 0 && ok(site), text
+	})
+	return site
+}
+
+func isOK(s httpapi.Site) bool     { return s.Status == httpapi.StatusOK }
+func isSilent(s httpapi.Site) bool { return s.Silent }
+
+// sites returns a member's sites, or nil if the member does not respond, and the command's output.
+func (n *node) sites() ([]httpapi.Site, string) {
+	text, _ := n.cli("sites", "--json")
+	var list httpapi.SiteList
+	_ = json.Unmarshal([]byte(text), &list) // the text is then an error message
+	return list.Sites, text
+}
+
+// awaitOutput waits until the output of a command matches all patterns.
+func (n *node) awaitOutput(command string, patterns ...string) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q at %s to match %q", command, n.name, patterns), func() (bool, string) {
+		text, _ := n.cli(strings.Fields(command)...)
+		return !slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(text) }), text
+	})
+}
+
+// siteToken signs a token that names a site, and returns the path of the token file.
+func (w *world) siteToken(key, site string, scopes ...string) (path string) {
+	w.t.Helper()
+	text, err := os.ReadFile(key)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	ring, err := keyring.ParseRing(string(text))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	path = filepath.Join(w.dir, "token-"+site)
+	w.writeFile(path, ring.Sign(&keyring.Token{Holder: site, Scopes: scopes, Made: time.Now(), Expires: time.Now().Add(48 * time.Hour)}, keyring.KeyID{}))
+	return path
+}
+
+// The sites use only n1, and the test queries the other members.
+func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	key, nodes, _, ins := startClosedTrio(w)
+	good, bad := w.outbox("good", "c"), w.outbox("bad", "forbidden")
+	van := w.closedClient("raspberrypi", w.siteToken(key, "van", "send:c"), nodes[:1], good, bad)
+	shop := w.closedClient("shop", w.siteToken(key, "shop", "collect:shop"), nodes[:1], w.netInbox("till", "shop"))
+	impostor := w.closedClient("van", w.token(key, "send:c"), nodes[:1])
+	startAll(van, shop, impostor)
+	van.awaitCollectors("c1", "c2")
+	w.writeFile(filepath.Join(good.dir, "route.json"), "{}")
+	w.writeFile(filepath.Join(bad.dir, "lost.json"), "{}")
+	nodetest.Within(t, waitLimit, "the file", func() (bool, string) { return len(listFiles(t, ins[0].dir)) > 0, van.tail() })
+
+	site := nodes[1].awaitSite("van", "stuck with one file", func(s httpapi.Site) bool { return s.Status == httpapi.StatusStuck && s.Backlog == 1 })
+	if site.NodeID != van.status().NodeID || !site.Verified || site.Version == "" || site.Oldest == nil || site.TokenExpires == nil ||
+		site.Server != "n1" || !strings.Contains(site.Reason, "forbidden") || site.Remedy == "" {
+		t.Errorf("the site is %+v", site)
+	}
+	nodes[1].awaitOutput("members", `(?m)^van +\S+ +\S+ +1 +\S+ +0 +\S+ +stuck: `, `(?m)^shop .* ok$`, `(?m)^van~[0-9a-f]{8} `)
+	nodes[2].awaitOutput("collectors", `(?m)^till +shop +\S+ +shop +active`)
+	nodes[2].awaitOutput("spools --all", `node van +site, version .*; stuck`, `outbox bad +1 `, `node shop +site`)
+	nodes[2].awaitOutput("trace route.json", `, from van\n`)
+	if text, err := nodes[1].cli("sites", "rm", "nobody"); err == nil || !strings.Contains(text, `no site "nobody"`) {
+		t.Errorf("removing an unknown site: %v\n%s", err, text)
+	}
+
+	impostor.mustChange("leave")
+	shop.kill()
+	nodes[2].awaitOutput("collectors", `till .* absent for`)
+	for _, n := range nodes {
+		n.awaitSite("shop", "silent", isSilent)
+	}
+	for _, n := range nodes {
+		n.stop()
+	}
+	startAll(nodes...)
+	restarted := time.Now()
+	nodes[1].awaitSite("shop", "silent", isSilent)
+	nodes[1].awaitSite("van", "back", func(s httpapi.Site) bool { return s.LastContact.After(restarted) })
+	nodes[1].awaitOutput("collectors", `till .* absent for`)
+
+	if text, _ := nodes[1].mustChange("sites", "rm", "shop"); !strings.Contains(text, "token revoke") {
+		t.Errorf("the removal does not mention the token: %s", text)
+	}
+	nodetest.Within(t, waitLimit, "only the van to remain", func() (bool, string) {
+		sites, text := nodes[2].sites()
+		collectors, _ := nodes[2].cli("collectors")
+		return len(sites) == 1 && sites[0].Name == "van" && !strings.Contains(collectors, "till"), text + collectors
+	})
+}
+
+// raftWrites returns the index of the last command that a member of an open network has applied.
+func (n *node) raftWrites() string {
+	_, metrics := n.httpGet("/metrics")
+	return regexp.MustCompile(`\nrelay_network_raft_applied_index \S+`).FindString(metrics)
+}
+
+// awaitHeartbeats waits until a member has learned of count further contacts of a site.
+func (n *node) awaitHeartbeats(site string, count int) {
+	n.w.t.Helper()
+	var last time.Time
+	for range count + 1 {
+		last = n.awaitSite(site, "in contact again", func(s httpapi.Site) bool { return s.LastContact.Sub(last) > 500*time.Millisecond }).LastContact
+	}
+}
+
+// awaitHeartbeatsWithoutRaft waits for a period, longer than three heartbeats, in which raft applies
+// nothing and the site's collector is present at its end. An election may spoil some periods.
+func (n *node) awaitHeartbeatsWithoutRaft(site, collector string) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, "heartbeats without a raft write", func() (bool, string) {
+		before := n.raftWrites()
+		n.awaitHeartbeats(site, 4)
+		c, listed := n.collector(collector)
+		after := n.raftWrites()
+		return before != "" && after == before && listed && c.Absent == "", fmt.Sprintf("%s, then %s; %+v", before, after, c)
+	})
+}
+
+func (n *node) awaitAbsent(collector string, absent bool) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%s to see %s with absent=%v", n.name, collector, absent), func() (bool, string) {
+		c, listed := n.collector(collector)
+		return listed && (c.Absent != "") == absent, fmt.Sprintf("%+v", c)
+	})
+}
+
+func TestHeartbeatsOfSitesCauseNoRaftWrites(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	nodes, _, _ := newTrio(w)
+	startAll(nodes...)
+	leader := awaitLeader(t, nodes...)
+	others := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == leader })
+	shop := w.client("shop", others[:1], w.netInbox("till", "shop"))
+	shop.startReady()
+	others[1].awaitHeartbeatsWithoutRaft("shop", "till")
+
+	leader.kill()
+	awaitLeader(t, others...)
+	shop.kill()
+	others[1].awaitAbsent("till", true)
+	shop.startReady()
+	others[1].awaitAbsent("till", false)
+}
+
+func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	home := w.member("home")
+	bootstrapTogether(home)
+	home.startReady()
+	van := w.client("van", []*node{home})
+	van.net.heartbeat = "5m"
+	van.startReady()
+	home.awaitSite("van", "ok", isOK)
+	van.kill()
+	if text, err := home.cli("sites", "rm", "van"); err == nil || !strings.Contains(text, "would return") {
+		t.Errorf("removing a site that is not silent: %v\n%s", err, text)
+	}
+	home.awaitOutput("sites --problems", "no site has a problem")
+	home.mustChange("sites", "rm", "--force", "van")
+	home.awaitOutput("sites", "there are no sites")
+}
+
+// An older member learns of heartbeats only from raft. After its upgrade, not even the heartbeats of an
+// older client node go through raft.
+func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, r release) {
+		w := newWorld(t)
+		nodes, _, _ := newTrio(w)
+		old := nodes[2]
+		old.bin = r.binary(t)
+		startAll(nodes...)
+		current := w.client("current", nodes[:1], w.netInbox("current", "shop"))
+		older := w.client("older", nodes[:1], w.netInbox("older", "shop"))
+		older.bin = r.binary(t)
+		startAll(current, older)
+		nodetest.Within(t, waitLimit, "the older member to see both collectors after several heartbeats", func() (bool, string) {
+			nodes[1].awaitHeartbeats("current", 4)
+			a, hasCurrent := old.collector("current")
+			b, hasOlder := old.collector("older")
+			return hasCurrent && hasOlder && a.Absent == "" && b.Absent == "", fmt.Sprintf("%+v %+v", a, b)
+		})
+		current.kill()
+		old.awaitAbsent("current", true)
+
+		old.stop()
+		old.bin = ""
+		old.startReady()
+		old.awaitSite("current", "silent", isSilent)
+		old.awaitHeartbeatsWithoutRaft(older.status().NodeID, "older")
+		older.kill()
+		old.awaitAbsent("older", true)
+	})
+}
