@@ -84,3 +84,28 @@ groups:
         annotations:
           summary: The HTTPS certificate at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           manual: deploy/manual/metrics.md#relaycertificateends
+
+      # Every member exports all sites. The aggregation gives one alert for each site.
+      - alert: RelaySiteSilent
+        expr: min by (job, site) (relay_site_silent) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The site {{ $labels.site }} has no contact with the network.
+          manual: deploy/manual/metrics.md#relaysitesilent
+
+      - alert: RelaySiteStuck
+        expr: max by (job, site) (relay_site_status{status="stuck"}) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The site {{ $labels.site }} is stuck and needs an operator.
+          manual: deploy/manual/metrics.md#relaysitestuck
+
+      - alert: RelaySiteTokenExpires
+        expr: max by (job, site) (relay_site_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The token of site {{ $labels.site }} has expired or expires within 14 days.
+          manual: deploy/manual/metrics.md#relaysitetokenexpires

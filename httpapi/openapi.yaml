@@ -1296,6 +1296,7 @@ components:
         node_id: { type: string }
         error: { type: string, description: 'why the spools are unknown; empty on success' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' } }
+        site: { $ref: '#/components/schemas/Site' }
     OriginalAddress:
       description: 'A collector''s address in the format of bucket-relay for Node.js.'
       type: object

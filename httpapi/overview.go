@@ -12,6 +12,8 @@ type NodeSpools struct {
 	NodeID string  `json:"node_id,omitempty"`
 	Error  string  `json:"error,omitempty"` // why the spools are unknown; empty on success
 	Spools []Spool `json:"spools"`
+	// Site is set for a client node. Spools then comes from its last report, and has no targets.
+	Site *Site `json:"site,omitempty"`
 }
 
 // Overview queries all nodes of a network. Its methods return within a few seconds, even if some

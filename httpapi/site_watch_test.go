@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
@@ -222,12 +223,13 @@ func TestThreatSiteActsOnlyAsItsOwnNode(t *testing.T) {
 func TestSiteMetrics(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
-	node := newFakeNode()
-	node.numbers = &NetworkNumbers{Sites: []Site{
+	node := withNumbers(NetworkNumbers{Sites: []Site{
 		{Name: "van", Version: "1.0", Status: StatusWaiting, Silent: true, LastContact: at, Backlog: 3, Oldest: &at, Dead: 2, TokenExpires: &at},
 		{Name: "old", Status: StatusOK, LastContact: at},
-	}}
-	got := scrapeOf(t, node)
+	}})
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(NewMetrics(node))
+	got := mustRead(t, request(NewAdmin(AdminConfig{Node: node, Registry: registry}), "GET", "/metrics", "localhost", nil))
 	for _, line := range []string{
 		`info{site="van",version="1.0"} 1`, `status{site="van",status="waiting"} 1`, `silent{site="van"} 1`, `silent{site="old"} 0`,
 		`last_contact_timestamp_seconds{site="van"} 1000`, `backlog_files{site="van"} 3`, `oldest_timestamp_seconds{site="van"} 1000`,

@@ -59,6 +59,9 @@ which uploaders reach it, the node that runs it, and its state:
 func nodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
 	names := map[string]string{}
 	members, _ := c.Members(ctx)
+	for _, s := range members.Sites {
+		names[s.NodeID] = s.Name
+	}
 	for _, m := range members.Members {
 		names[m.NodeID] = m.Name
 	}

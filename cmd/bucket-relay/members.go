@@ -17,7 +17,7 @@ import (
 func newMembers() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "members",
-		Short: "List the members of the network",
+		Short: "List the members and the sites of the network",
 		Long: `List the members of the network, as the queried node sees them through gossip.
 
 STATE is alive, suspect (not responding at the moment), failed or left.
@@ -27,6 +27,9 @@ ROLE is one of:
   voter      votes on changes to the table
   nonvoter   is about to become a voter
   follower   keeps a copy of the table without voting
+
+The sites, which are the client nodes of the network, follow in a second table.
+'bucket-relay sites --help' explains its columns.
 
 If the queried node has not joined a network or is not ready, the reason appears
 below the list. So do the nodes that were refused membership, with the reasons.`,
@@ -85,6 +88,10 @@ func printMembers(w io.Writer, seen membersReport) {
 		}
 		fmt.Fprintf(w, "refused: %s, %s ago: %s\n", console.Printable(who), console.Age(time.Since(r.At)), console.Printable(r.Reason))
 	}
+	if len(seen.Sites) > 0 {
+		fmt.Fprintln(w)
+		sitesTable(seen.Sites).Print(w)
+	}
 }
 
 func yesOrDash(is bool) string {
@@ -109,7 +116,8 @@ func newRemove() *cobra.Command {
 		Short: "Remove a failed node from the network",
 		Long: `Remove a node that will not return, and its collectors, from the network. NODE
 is a name or a node id. To remove a running node, use
-'bucket-relay leave --addr ADDRESS' instead.
+'bucket-relay leave --addr ADDRESS' instead. To remove a client node, use
+'bucket-relay sites rm'.
 
 The files that are queued for the node's collectors are not lost. They go to
 other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'

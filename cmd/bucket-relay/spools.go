@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -26,7 +27,9 @@ rules can select or that has undelivered files, and for each cluster with files
 that wait for any of its collectors.
 
 A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
-with a reason and a remedy. To find a single file, use 'bucket-relay trace'.`,
+with a reason and a remedy. To find a single file, use 'bucket-relay trace'.
+
+With --all, the spools of a site (a client node) come from its last report.`,
 		Example: `  bucket-relay spools
   bucket-relay spools --all
   bucket-relay spools --watch
@@ -111,10 +114,15 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 		switch {
 		case n.Error != "":
 			state = "unknown: " + n.Error
+		case n.Site != nil:
+			state = describeSite(*n.Site)
 		case len(n.Spools) == 0:
 			state = "no outbox and no inbox"
 		}
 		t.Add("node "+n.Name, "", "", "", "", state)
+		if n.Site != nil && !slices.ContainsFunc(n.Spools, func(s httpapi.Spool) bool { return s.Remedy == n.Site.Remedy }) {
+			addRemedy(t, n.Site.Remedy)
+		}
 		for _, s := range n.Spools {
 			addSpool(t, s)
 		}

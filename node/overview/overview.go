@@ -71,7 +71,7 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 		}
 		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
 	}
-	return sortByName(all, func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
+	return sortByName(withSiteSpools(all, o.cfg.Network.Sites()), func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
 }
 
 // At implements httpapi.Overview.

@@ -29,6 +29,7 @@ func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.T
 			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure()})
 		}
 	}
+	out.Nodes = withInvolvedSites(out, o.cfg.Network.Sites())
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	out.Nodes = involvedNodes(out)
 	namePeers(out)
