@@ -59,7 +59,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 	if err != nil {
 		return Watched{}, err
 	}
-	out := Watched{Table: &change.Clusters, Tag: resp.Header.Get(headerTag), WantsReport: resp.Header.Get(headerReport) != ""}
+	out := Watched{Table: &change.changedTable, Tag: resp.Header.Get(headerTag), WantsReport: resp.Header.Get(headerReport) != ""}
 	switch {
 	case resp.StatusCode == http.StatusNoContent:
 		out.Table, out.Tag = nil, w.Tag

@@ -1697,10 +1697,11 @@ components:
     TableChange:
       description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.'
       type: object
-      required: [index]
+      required: [index, clusters]
       properties:
         index: { type: integer, format: int64, description: 'Repeated in the Relay-Index header. A caller passes it to wait for the next change.' }
         network_id: { type: string, description: 'Identifies the network, because a different node may now respond at the same address. It is empty in a static network and for a node that is in no network.' }
+        clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
         revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
         keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }

@@ -9,7 +9,7 @@ import (
 // TableChange is the response to POST /v1/watch. Without Base, it is a complete table. With Base, it
 // has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.
 type TableChange struct {
-	Clusters
+	changedTable
 	// Base is the tag of the table that the change applies to. It is set only for a request with ?site.
 	Base            string   `json:"base,omitempty"`
 	RemovedClusters []string `json:"removed_clusters,omitempty"`
@@ -18,11 +18,14 @@ type TableChange struct {
 	RemovedRevoked    []string            `json:"removed_revoked,omitempty"` // ids that are no longer listed as revoked
 }
 
+// changedTable lets TableChange embed Clusters without hiding the field of the same name.
+type changedTable = Clusters
+
 // changeFrom returns what has changed since base. It reports false if the complete view is shorter.
 func (v view) changeFrom(base view) (change TableChange, worthwhile bool) {
-	change = TableChange{Clusters: v.table, Base: base.tag, RemovedCollectors: map[string][]string{}}
+	change = TableChange{changedTable: v.table, Base: base.tag, RemovedCollectors: map[string][]string{}}
 	change.Revoked, change.RemovedRevoked = without(v.table.Revoked, base.table.Revoked), without(base.table.Revoked, v.table.Revoked)
-	change.Clusters.Clusters = map[string]Cluster{}
+	change.Clusters = map[string]Cluster{}
 	listed, removed := 0, 0
 	for name, cluster := range v.table.Clusters {
 		if listed += len(cluster.Collectors); base.digests[name] == v.digests[name] {
@@ -32,7 +35,7 @@ func (v view) changeFrom(base view) (change TableChange, worthwhile bool) {
 		if cluster.Collectors, lost = v.changedCollectors(base, name); len(lost) > 0 {
 			change.RemovedCollectors[name], removed = lost, removed+len(lost)
 		}
-		change.Clusters.Clusters[name] = cluster
+		change.Clusters[name] = cluster
 	}
 	for name := range base.table.Clusters {
 		if _, kept := v.table.Clusters[name]; !kept {
@@ -66,14 +69,14 @@ func (v view) changedCollectors(base view, cluster string) (changed []ClusterCol
 
 // applyTo returns the table that results from the change. It does not modify base.
 func (c TableChange) applyTo(base Clusters) Clusters {
-	out := c.Clusters
+	out := c.changedTable
 	out.Revoked = slices.Sorted(slices.Values(append(without(base.Revoked, c.RemovedRevoked), c.Revoked...)))
 	out.Clusters = make(map[string]Cluster, len(base.Clusters))
 	maps.Copy(out.Clusters, base.Clusters)
 	for _, name := range c.RemovedClusters {
 		delete(out.Clusters, name)
 	}
-	for name, cluster := range c.Clusters.Clusters {
+	for name, cluster := range c.Clusters {
 		byID := map[string]ClusterCollector{}
 		for _, one := range slices.Concat(base.Clusters[name].Collectors, cluster.Collectors) {
 			byID[one.ID] = one
