@@ -48,7 +48,7 @@ func newClient(s deps) *client {
 	c.follower = newFollower(s, c.servers, c.checkNetwork)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, c.setNative
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
-	c.follower.watcher = &watcher{beats: s.beats, site: s.id.Get().NodeID, reports: s.reports, unproved: func() error { return s.host.Unproved() }}
+	c.follower.watcher = &watcher{beats: s.beats, site: s.id.Get().NodeID, reports: s.reports, guard: s.guard}
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 const (
@@ -27,11 +28,11 @@ type watcher struct {
 	tag   string                   // of the last table; "" if the next poll must work with any server
 	keys  atomic.Pointer[[]string] // the server's network keys, from the last table
 
-	site     string            // the node's id
-	base     *httpapi.Clusters // the table that tag identifies
-	reports  *fleet.Reporter   // nil if the node sends no reports
-	unproved func() error      // see Host.Unproved; required with reports
-	hasLeft  atomic.Bool       // the node has left, and a report would list it again
+	site    string            // the node's id
+	base    *httpapi.Clusters // the table that tag identifies
+	reports *fleet.Reporter   // nil if the node sends no reports
+	guard   *keyring.Guard    // nil in an open network
+	hasLeft atomic.Bool       // the node has left, and a report would list it again
 
 	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
 	cuts       int           // consecutive polls that broke after more than followWait
@@ -80,7 +81,7 @@ func (w *watcher) attachReport(req *httpapi.Watch) {
 	case w.reports == nil:
 	case req.Tag == "":
 		w.reports.Connected()
-	case req.AcceptsReports() && w.unproved() == nil && !w.hasLeft.Load():
+	case req.AcceptsReports() && (w.guard == nil || w.guard.HasCertificate(w.guard.Now())) && !w.hasLeft.Load():
 		w.reports.Attach(req)
 		req.Every = w.beats.announced()
 	}
