@@ -33,6 +33,8 @@ type watcher struct {
 	reports *fleet.Reporter   // nil if the node sends no reports
 	guard   *keyring.Guard    // nil in an open network
 	hasLeft atomic.Bool       // the node has left, and a report would list it again
+	// reconnected is set while a rejected report is repeated on a new connection.
+	reconnected bool
 
 	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
 	cuts       int           // consecutive polls that broke after more than followWait
@@ -63,6 +65,7 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 	if err != nil {
 		return nil, w.recordFailure(c, req, err)
 	}
+	w.reconnected = false
 	w.beats.recordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
 	if w.tag = got.Tag; got.Table != nil {
 		w.base = got.Table
@@ -98,6 +101,10 @@ func (w *watcher) recordFailure(c *httpapi.Client, req httpapi.Watch, err error)
 	w.beats.failed(req, rejected)
 	if !rejected || req.Tag == "" {
 		return err
+	}
+	if errors.Is(err, httpapi.ErrForbidden) && req.Serial != "" && !w.reconnected {
+		w.reconnected = true // a poll without a tag would delay the node's first report for its whole duration
+		return nil
 	}
 	w.tag = ""
 	return nil
