@@ -41,8 +41,8 @@ func (n *node) sites() ([]httpapi.Site, string) {
 	return list.Sites, text
 }
 
-// awaitOutput waits until the output of a command matches all patterns.
-func (n *node) awaitOutput(command string, patterns ...string) {
+// awaitMatch waits until the output of a command matches all patterns.
+func (n *node) awaitMatch(command string, patterns ...string) {
 	n.w.t.Helper()
 	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q at %s to match %q", command, n.name, patterns), func() (bool, string) {
 		text, _ := n.cli(strings.Fields(command)...)
@@ -86,17 +86,17 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 		site.Server != "n1" || !strings.Contains(site.Reason, "forbidden") || site.Remedy == "" {
 		t.Errorf("the site is %+v", site)
 	}
-	nodes[1].awaitOutput("members", `(?m)^van +\S+ +\S+ +1 +\S+ +0 +\S+ +stuck: `, `(?m)^shop .* ok$`, `(?m)^van~[0-9a-f]{8} `)
-	nodes[2].awaitOutput("collectors", `(?m)^till +shop +\S+ +shop +active`)
-	nodes[2].awaitOutput("spools --all", `node van +site, version .*; stuck`, `outbox bad +1 `, `node shop +site`)
-	nodes[2].awaitOutput("trace route.json", `, from van\n`)
+	nodes[1].awaitMatch("members", `(?m)^van +\S+ +\S+ +1 +\S+ +0 +\S+ +stuck: `, `(?m)^shop .* ok$`, `(?m)^van~[0-9a-f]{8} `)
+	nodes[2].awaitMatch("collectors", `(?m)^till +shop +\S+ +shop +active`)
+	nodes[2].awaitMatch("spools --all", `node van +site, version .*; stuck`, `outbox bad +1 `, `node shop +site`)
+	nodes[2].awaitMatch("trace route.json", `, from van\n`)
 	if text, err := nodes[1].cli("sites", "rm", "nobody"); err == nil || !strings.Contains(text, `no site "nobody"`) {
 		t.Errorf("removing an unknown site: %v\n%s", err, text)
 	}
 
 	impostor.mustChange("leave")
 	shop.kill()
-	nodes[2].awaitOutput("collectors", `till .* absent for`)
+	nodes[2].awaitMatch("collectors", `till .* absent for`)
 	for _, n := range nodes {
 		n.awaitSite("shop", "silent", isSilent)
 	}
@@ -107,7 +107,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	restarted := time.Now()
 	nodes[1].awaitSite("shop", "silent", isSilent)
 	nodes[1].awaitSite("van", "back", func(s httpapi.Site) bool { return s.LastContact.After(restarted) })
-	nodes[1].awaitOutput("collectors", `till .* absent for`)
+	nodes[1].awaitMatch("collectors", `till .* absent for`)
 
 	if text, _ := nodes[1].mustChange("sites", "rm", "shop"); !strings.Contains(text, "token revoke") {
 		t.Errorf("the removal does not mention the token: %s", text)
@@ -188,9 +188,9 @@ func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
 	if text, err := home.cli("sites", "rm", "van"); err == nil || !strings.Contains(text, "would return") {
 		t.Errorf("removing a site that is not silent: %v\n%s", err, text)
 	}
-	home.awaitOutput("sites --problems", "no site has a problem")
+	home.awaitMatch("sites --problems", "no site has a problem")
 	home.mustChange("sites", "rm", "--force", "van")
-	home.awaitOutput("sites", "there are no sites")
+	home.awaitMatch("sites", "there are no sites")
 }
 
 // An older member learns of heartbeats only from raft. After its upgrade, not even the heartbeats of an
