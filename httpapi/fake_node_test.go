@@ -57,6 +57,10 @@ func (f *fakeNode) Queues(context.Context) (QueueList, error)    { return f.queu
 func (f *fakeNode) MoveQueue(context.Context, QueueChange) (QueueChanged, error) {
 	return QueueChanged{}, errors.New("unexpected call of MoveQueue")
 }
+func (f *fakeNode) SkipInQueue(_ context.Context, s QueueSkip) (QueueSkipped, error) {
+	return QueueSkipped{Name: s.Name, ID: "1"}, nil
+}
+
 func (f *fakeNode) DropQueue(context.Context, QueueChange) (QueueChanged, error) {
 	return QueueChanged{}, errors.New("unexpected call of DropQueue")
 }

@@ -45,7 +45,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	schemas, err := wiretest.GenerateSchemas(".", names,
 		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		History{}, HistoryPage{}, Resend{}, Resent{},
-		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{},
+		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, clusterBody{}, collectorBody{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
 		TokenList{}, TokenRequest{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},

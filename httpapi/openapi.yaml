@@ -332,6 +332,22 @@ paths:
           description: The number of files
           content: { application/json: { schema: { $ref: '#/components/schemas/QueueChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/queues/skip:
+    post:
+      operationId: skipInQueue
+      tags: [node]
+      x-right: operate
+      summary: Make the first file of an ordered queue a dead letter
+      parameters:
+        - { $ref: '#/components/parameters/Node' }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/QueueSkip' } } }
+      responses:
+        '200':
+          description: The skipped file
+          content: { application/json: { schema: { $ref: '#/components/schemas/QueueSkipped' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues/drop:
     post:
       operationId: dropQueue
@@ -1401,6 +1417,8 @@ components:
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        ordered: { type: boolean, description: 'the files are sent in order' }
+        blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
     QueueChange:
       description: 'A request to move or drop the files of one queue.'
       type: object
@@ -1426,6 +1444,23 @@ components:
       properties:
         queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later files.' }
+    QueueSkip:
+      description: 'A request to make the first file of an ordered queue a dead letter, so that the later files are sent without it.'
+      type: object
+      required: [queue]
+      properties:
+        spool: { type: string, description: 'the outbox; optional if the node has only one' }
+        queue: { type: string }
+        name: { type: string, description: 'The name that the first file must have. If it is empty, the first file is skipped only if it blocks the queue.' }
+        dry_run: { type: boolean, description: 'return the file without skipping it' }
+    QueueSkipped:
+      description: 'Describes the file that was skipped, or would be in a dry run.'
+      type: object
+      required: [name, id]
+      properties:
+        name: { type: string }
+        id: { type: string, description: 'the id of the dead letter' }
+        reason: { type: string, description: 'the file''s last failure' }
     Reach:
       description: 'The response to GET /v1/reach/{address}.'
       type: object
@@ -1729,6 +1764,8 @@ components:
         wire_bytes: { type: integer, format: int64, description: 'Counts the bytes that the outbox has exchanged with the collector''s current address, in both directions. It is measured after compression, and includes retries, HTTP and TLS, but not TCP and IP.' }
         limit: { type: integer, description: 'The number of requests that may be in flight to the collector. It adapts automatically between 1 and max_conn.' }
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
+        ordered: { type: boolean, description: 'the files are sent in order' }
+        blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
     Token:
       description: 'The record of a token.'
       type: object

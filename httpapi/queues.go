@@ -31,11 +31,15 @@ type Queue struct {
 	OldestS   float64 `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
 	// LateS is like OldestS, but counts only the time in which the file was allowed to go: inside send
 	// windows and since the last pause. It is 0 during a pause. Version 0.3.0 and older omit it.
-	LateS  *float64   `json:"late_s,omitempty"`
-	Status string     `json:"status" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do; for the status waiting, only if it persists
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	LateS   *float64   `json:"late_s,omitempty"`
+	Status  string     `json:"status" schema:"Condition"`
+	Reason  string     `json:"reason,omitempty"`  // why the status is not ok
+	Remedy  string     `json:"remedy,omitempty"`  // what an operator can do; for the status waiting, only if it persists
+	Since   *time.Time `json:"since,omitempty"`   // when the status became waiting or stuck, in UTC
+	Ordered bool       `json:"ordered,omitempty"` // the files are sent in order
+	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
+	// the node cannot read it.
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 // QueueList is the response to GET /v1/queues.
@@ -88,6 +92,8 @@ type Queues interface {
 	Queues(ctx context.Context) (QueueList, error)
 	MoveQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
 	DropQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
+	// SkipInQueue returns ErrConflict if the queue is not ordered or has another file in front.
+	SkipInQueue(ctx context.Context, s QueueSkip) (QueueSkipped, error)
 }
 
 // check validates a change without consulting the node's state.

@@ -61,6 +61,7 @@ func (a *admin) routes() []route {
 		{"GET", "/v1/queues?node", RightRead, a.proxyByNode(a.queues)},
 		{"POST", "/v1/queues/move?node", RightOperate, a.proxyByNode(a.moveQueue)},
 		{"POST", "/v1/queues/drop?node", RightOperate, a.proxyByNode(a.dropQueue)},
+		{"POST", "/v1/queues/skip?node", RightOperate, a.proxyByNode(a.skipInQueue)},
 
 		{"GET", "/v1/clusters?index&wait&consistent&site", RightFollow, a.clusters},
 		{"POST", pathWatch + "?index&tag&wait&alive&every&site&report", RightFollow, a.withNetwork(a.watch)},

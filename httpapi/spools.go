@@ -91,6 +91,10 @@ type Target struct {
 	// AtLeastOnce is set for a Node.js collector. That collector ignores ids, so it may publish a
 	// file twice if a response is lost.
 	AtLeastOnce bool `json:"at_least_once,omitempty"`
+	Ordered     bool `json:"ordered,omitempty"` // the files are sent in order
+	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
+	// the node cannot read it.
+	BlockedBy string `json:"blocked_by,omitempty"`
 }
 
 // Waiting counts the files that remain in an outbox for the same reason. Files that the filter

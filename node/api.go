@@ -34,6 +34,11 @@ func (n *Node) MoveQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.Qu
 	return n.outboxes.MoveQueue(ctx, c)
 }
 
+// SkipInQueue implements httpapi.Queues.
+func (n *Node) SkipInQueue(ctx context.Context, s httpapi.QueueSkip) (httpapi.QueueSkipped, error) {
+	return n.outboxes.SkipInQueue(ctx, s)
+}
+
 // DropQueue implements httpapi.Queues.
 func (n *Node) DropQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
 	return n.outboxes.DropQueue(ctx, c)

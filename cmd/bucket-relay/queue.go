@@ -19,7 +19,7 @@ import (
 func newQueue() *cobra.Command {
 	return parentCommand(&cobra.Command{
 		Use:   "queue",
-		Short: "List, move or drop queued files",
+		Short: "List, move, drop or skip queued files",
 		Long: `An outbox has one queue for each collector with undelivered files. Each queue is
 a directory under .relay/queues/ in the outbox, named after its destination:
 
@@ -29,7 +29,7 @@ a directory under .relay/queues/ in the outbox, named after its destination:
 A queue is kept when its collector is removed, and is delivered if a collector
 with the same id returns. If the collector will not return, redirect the files
 with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.`,
-	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueUnpack())
+	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueSkip(), newQueueUnpack())
 }
 
 func newQueueList() *cobra.Command {

@@ -116,6 +116,9 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	if found.Files > 0 && queue.OldestS > 0 {
 		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
 	}
+	if queue.Ordered && q.verb == "move" && found.Files > 0 {
+		fmt.Fprintln(c.stderr, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
+	}
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)

@@ -68,6 +68,7 @@ func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
 		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
+	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
 	t.SetCondition(q.Condition)
 	switch wait := time.Until(q.NextAttempt); {
 	case q.State == delivery.StateBackoff && wait >= time.Second:
@@ -88,6 +89,7 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
 			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest), LateS: new(q.Late.Seconds()),
 		}
+		out.Ordered, out.BlockedBy = q.Ordered, q.BlockedBy
 		out.SetCondition(q.Condition)
 		queues = append(queues, out)
 	}

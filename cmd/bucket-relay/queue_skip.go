@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func newQueueSkip() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "skip QUEUE [FILE]",
+		Short: "Give up on the file that blocks an ordered queue",
+		Long: `Make the first file of an ordered queue a dead letter, so that the files behind
+it are sent without it. This gives up the order for that file. It is not
+deleted: 'bucket-relay dead retry' sends it later, after the other files.
+
+Without FILE, the command skips the first file only if that file blocks the
+queue, because the collector rejects it or it cannot be read. With FILE, it
+skips the first file for any reason, but only if the file has that name.
+
+QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
+enough if it matches only one queue.`,
+		Example: `  bucket-relay queue skip orders_1 --dry-run
+  bucket-relay queue skip orders@orders_1 order-17.json`,
+		Args:              cobra.RangeArgs(1, 2),
+		ValidArgsFunction: firstArgOnly(completeFromNode(queueNames)),
+	}
+	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show which file would be skipped, and change nothing")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
+		list, err := queuesOf(ctx, c.node, *outbox)
+		if err != nil {
+			return err
+		}
+		queue, err := pickQueue(list.Queues, c.args[0])
+		if err != nil {
+			return err
+		}
+		if !queue.Ordered {
+			return fmt.Errorf("queue %s is not ordered, so no file holds back others", console.Printable(queue.Queue))
+		}
+		skip := httpapi.QueueSkip{Spool: queue.Spool, Queue: queue.Queue, DryRun: *dryRun}
+		if len(c.args) > 1 {
+			skip.Name = c.args[1]
+		}
+		skipped, err := c.node.SkipInQueue(ctx, skip)
+		return show(c, skipped, err, func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, skip) })
+	})
+}
+
+func printSkipped(w io.Writer, s httpapi.QueueSkipped, request httpapi.QueueSkip) {
+	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(request.Queue))
+	if s.Reason != "" {
+		file += "; its last error: " + console.Printable(s.Reason)
+	}
+	if request.DryRun {
+		fmt.Fprintf(w, "this would skip %s\n", file)
+		return
+	}
+	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see 'bucket-relay dead ls'\n", file)
+}
