@@ -21,9 +21,10 @@ import (
 
 func newEach() *cobra.Command {
 	var cfg each.Config
+	var to destinationFlags
 	cmd := &cobra.Command{
-		Use:   "each INBOX [--out OUTBOX] [flags] -- COMMAND [ARG…]",
-		Short: "Run a command for each file that arrives in an inbox",
+		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
+		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
 		Long: `Run a command for each file that arrives in an inbox, until a signal stops it.
 No running node is required.
 
@@ -70,32 +71,48 @@ Without --key, all files have one key and run one at a time. A failing file hold
 back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
 RELAY_NAME and the output use the name without its number.
 
+` + eachToHelp + `
+
 After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
 signal terminates them. An attempt that is terminated this way does not count.`,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
-  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}`,
+  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}
+  bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
+  bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if to.url != "" && len(args) == 1 {
+				return nil
+			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
-				return usageError{errors.New("give the inbox, then -- and the command, for example: bucket-relay each /srv/in -- import-order {}")}
+				return usageError{errors.New("give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order {}")}
 			}
 			return nil
 		},
 		ValidArgsFunction: firstArgOnly(directories),
 	}
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
-	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands that run at a time")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cmd.Flags().DurationVar(&cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
 	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories; $RELAY_NAME is then a relative path")
 	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
 	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
+	to.register(cmd)
 	completeFlag(cmd, "out", directories)
 	noCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		cfg.Inbox, cfg.Command = c.args[0], c.args[1:]
+		server, err := to.open()
+		if err != nil {
+			return usageError{err}
+		}
+		if server != nil {
+			defer func() { _ = server.Close() }() // all uploads have ended
+			cfg.To = server
+		}
 		if err := cfg.Validate(); err != nil {
 			return usageError{err}
 		}
@@ -124,7 +141,7 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 	}()
 	t := &eachReporter{call: c, line: console.NewLine(c.stderr), started: time.Now(), counts: map[each.Outcome]int{}}
 	_, terminal := console.Width(c.stderr)
-	t.progress = terminal && cfg.Out != "" // without --out, commands write to the terminal
+	t.progress = terminal && (cfg.Out != "" || cfg.To != nil) // otherwise commands write to the terminal
 	cfg.Report, cfg.OnError = t.report, errorPrinter(c.stderr, "each")
 	cfg.Stdout, cfg.Stderr = &passthroughWriter{w: console.Raw(c.stdout)}, &passthroughWriter{w: console.Raw(c.stderr), line: t.line}
 	cfg.SyncStdout = syncIfFile(c.stdout)
@@ -201,7 +218,7 @@ func resultText(r each.Result) string {
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}
 	if _, bare, _ := spool.SplitNumberedName(r.Name); r.PublishedAs != "" && r.PublishedAs != r.Name && r.PublishedAs != bare {
-		return text + "the output was published as " + console.Printable(r.PublishedAs) + " because the name was in use"
+		return text + "published as " + console.Printable(r.PublishedAs) + " because the name was in use"
 	}
 	return ""
 }

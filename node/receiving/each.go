@@ -41,8 +41,12 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	if s.Err != nil {
 		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node")
 	}
-	if s.Blocker.Reason != "" {
-		add("each-blocked", 0, "`bucket-relay each` cannot process files: "+s.Blocker.Reason, s.Blocker.Remedy)
+	if b := s.Blocker; b.Reason != "" {
+		condition := spool.Stuck
+		if b.Cause.IsTransient() {
+			condition = spool.Waiting
+		}
+		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition("`bucket-relay each` cannot process files: "+b.Reason, b.Remedy)))
 	}
 	if s.Waiting > 0 {
 		add("each-left", s.Waiting, "files are waiting for `bucket-relay each`, which is not running",

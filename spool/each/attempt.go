@@ -30,11 +30,12 @@ type Result struct {
 	Why string `json:"why,omitempty"`
 	// NextS is the backoff before the next attempt, in seconds.
 	NextS float64 `json:"next_s,omitempty"`
-	// PublishedAs is the name of the output, or "" if there is none.
+	// PublishedAs is the name of the output or of the uploaded file, or "" if there is none.
 	PublishedAs string `json:"published_as,omitempty"`
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 
+	isCheck  bool    // the result of Destination.Check, not of an attempt
 	blockErr error   // a cause that blocks all files, or nil
 	blocker  Blocker // describes blockErr without the command's output
 }
@@ -72,11 +73,17 @@ func classify(e commandResult) decision {
 // ended does not count as an attempt, because the shutdown may have caused it.
 func (r *runner) attempt(t *input) Result {
 	defer r.store.release(t)
-	defer time.AfterFunc(slowCommandTime, func() {
-		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, slowCommandTime))
-	}).Stop()
 	res, began, log := Result{Name: t.path, Attempt: t.try}, time.Now(), &outputLog{}
-	v, e := r.runFor(t, log, &res)
+	var v decision
+	var e commandResult
+	var settled bool
+	if r.cfg.To == nil {
+		v, e = r.runFor(t, log, &res)
+	} else {
+		var fingerprint string
+		v, e, fingerprint = r.send(t, &res)
+		defer func() { r.finishSending(fingerprint, settled, res.Outcome, e.cause) }()
+	}
 	if res.TookS = time.Since(began).Seconds(); e.err != nil {
 		res.Why = e.err.Error()
 		if last := log.lastLine(); last != "" {
@@ -96,12 +103,15 @@ func (r *runner) attempt(t *input) Result {
 		res.Outcome = PutBack // the file stays in try/, and the next start waits for the process
 		return res
 	}
-	r.settle(t, v, e, log, &res)
+	settled = r.settle(t, v, e, log, &res)
 	return res
 }
 
 // runFor runs the command for a file and publishes what it writes.
 func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, commandResult) {
+	defer time.AfterFunc(slowCommandTime, func() {
+		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", t.path, slowCommandTime))
+	}).Stop()
 	out, err := r.begin(t)
 	if err != nil {
 		return isBlocked, commandResult{err: err}
@@ -176,8 +186,9 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 	return as, nil
 }
 
-// settle moves or removes the input according to the decision, and clears the work directory.
-func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, res *Result) {
+// settle moves or removes the input according to the decision, and clears the work directory. It
+// returns false if the input is still there.
+func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, res *Result) bool {
 	var move func() error
 	switch {
 	case res.Outcome == PutBack:
@@ -193,11 +204,11 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 		res.Outcome, move = Retry, func() error { return r.store.later.put(t, to) }
 	}
 	remove := t.removeInput
-	if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
+	if r.cfg.Ordered || r.cfg.To != nil { // otherwise a power cut could repeat the file after its successors, or without its record
 		remove = t.removeInputDurably
 	}
 	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
-		return // the next start recovers the work directory
+		return false // the next start recovers the work directory
 	}
 	if v == isBlocked && res.Outcome == Retry {
 		res.blockErr, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
@@ -212,6 +223,7 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 		res.Leftovers = cmp.Or(kept, res.Leftovers)
 		return err
 	})
+	return true
 }
 
 // moveInput calls the function move until it succeeds. If the command has removed its input, the
@@ -265,6 +277,8 @@ func codeOf(e commandResult) string {
 	switch {
 	case e.timeout:
 		return "timeout"
+	case e.cause != "":
+		return string(e.cause)
 	case errors.Is(e.err, errOutputLeftOpen):
 		return "output-open"
 	case e.code < 0:

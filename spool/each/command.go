@@ -29,13 +29,14 @@ const (
 // open. The output may be incomplete.
 var errOutputLeftOpen = errors.New("the command exited, but a process that it started kept its output open")
 
-// commandResult describes how a command ended.
+// commandResult describes how a command or an upload ended.
 type commandResult struct {
 	code         int   // the exit code, or -1 after a signal
 	ran          bool  // the command was started
 	outputFailed bool  // its output could not be written
 	err          error // the cause of a failure; nil for exit code 0
 	timeout      bool
+	cause        Cause // of the failure of a Destination
 
 	startFailed bool // the program could not be executed
 }

@@ -34,6 +34,8 @@ type Config struct {
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
 	// there is no {}, the file is the standard input.
 	Command []string
+	// To is the alternative to Command. It receives each file.
+	To Destination
 	// Ordered starts a file only after the earlier files with its ordering key are done. The inbox
 	// must be numbered. $RELAY_NAME and the output have the name without its number.
 	Ordered bool
@@ -88,7 +90,10 @@ func (c Config) Validate() error {
 	if c.Inbox == "" {
 		problem("no inbox: specify the directory whose files to process")
 	}
-	if len(c.Command) == 0 || c.Command[0] == "" {
+	if c.To != nil && (len(c.Command) > 0 || c.Out != "") {
+		problem("--to cannot be combined with a command or with --out")
+	}
+	if c.To == nil && (len(c.Command) == 0 || c.Command[0] == "") {
 		problem("no command: put it after --, as in: each INBOX -- import-order {}")
 	}
 	for _, arg := range c.Command {
@@ -123,8 +128,10 @@ func (c Config) resolve() (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	if _, err := exec.LookPath(c.Command[0]); err != nil { // checked only at startup; the program may disappear later
-		return c, err
+	if c.To == nil {
+		if _, err := exec.LookPath(c.Command[0]); err != nil { // checked only at startup; the program may disappear later
+			return c, err
+		}
 	}
 	if c.Inbox, err = filepath.Abs(c.Inbox); err != nil {
 		return c, err

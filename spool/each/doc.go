@@ -10,7 +10,10 @@
 // after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
 // and blocked.go reports the ones that wait.
 //
-// The package does not use a node or the network, and does not interpret file contents.
+// A [Destination] takes the place of the command. deliver.go calls it, and sent.go stores its progress.
+// The subpackages s3 and sftp implement it, and remote opens their connections.
+//
+// The package itself does not use a node or the network, and does not interpret file contents.
 //
 // The runner is the process that calls Run, and the journal is its directory .relay/each. An input
 // is a file that the runner has taken from the inbox. Leftovers are files that a command has
@@ -22,7 +25,7 @@
 //	  id                          "bucket-relay each 2 <uuid>\n": the format version and the ID
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
-//	  status                      its [Blocker]: a reason line and a remedy line, padded with newlines
+//	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines
 //	  ordered                     exists if that process is ordered: a version line and [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
@@ -30,6 +33,7 @@
 //	  dead/<id>.<name>            a dead letter
 //	  dead/<id>-why.<name>        the reason, as JSON
 //	  dead/<id>-out.<name>        the command's output, if it was long
+//	  sent/<fingerprint>          the [Progress] of an unfinished delivery, as JSON with a version
 //	  leftovers/<time>/           files that a command left beside its input
 //
 //	<outbox>/.each/<uuid>/

@@ -23,6 +23,15 @@ func (r *runner) recover() error {
 	if err := s.recordOrder(r.cfg); err != nil {
 		return err
 	}
+	if r.cfg.To != nil {
+		var err error
+		if s.sent.dir, err = s.each.Sub(sentDir, true); err != nil {
+			return err
+		}
+		if err := s.each.Sync(); err != nil {
+			return err
+		}
+	}
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}

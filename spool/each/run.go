@@ -51,6 +51,7 @@ type runner struct {
 	lastCause    string        // the last cause that was reported
 	blocker      Blocker       // the cause of the pause, as the node sees it
 	reported     map[string]bool
+	check        checkState
 
 	ordered   *orderedInbox // nil unless cfg.Ordered
 	published *OrderStatus  // the content of the file blocked; nil until it is written
@@ -58,7 +59,8 @@ type runner struct {
 	mu sync.Mutex // held while OnError runs
 }
 
-// Run runs the command for each file of the inbox until ctx ends. It then takes no more files and
+// Run runs the command for each file of the inbox, or delivers the file to cfg.To, until ctx ends.
+// It then takes no more files and
 // waits for the running commands. It terminates them after cfg.Grace, or earlier if the context
 // kill ends. An attempt that fails after ctx has ended does not count. As process 1, Run also reaps
 // orphaned processes.
@@ -107,6 +109,9 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.reset()
+	if cfg.To != nil {
+		r.check = neverChecked
+	}
 	if cfg.Ordered {
 		err = checkNumbered(s.root)
 	}
@@ -197,13 +202,21 @@ func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.cl
 // record reports a finished attempt, and pauses all files if its cause affects them all.
 func (r *runner) record(res Result) {
 	r.running--
+	if res.isCheck {
+		r.recordCheck(res)
+		return
+	}
 	if r.ordered != nil {
 		r.ordered.record(res)
 	}
 	r.cfg.Report(res)
 	if res.blockErr != nil {
 		r.pauseAll(res.blockErr, res.blocker)
+		if r.cfg.To != nil {
+			r.check = checkNeeded
+		}
 	} else if res.Outcome != PutBack {
+		r.check = checked
 		r.pause = 0
 		r.status.set(&r.blocker, Blocker{})
 	}
@@ -217,8 +230,10 @@ func (r *runner) pauseAll(why error, b Blocker) {
 	if r.pause == 0 {
 		r.lastCause = ""
 	}
-	r.pause = min(max(2*r.pause, r.cfg.seams.firstPause), maxPause)
-	r.pausedUntil = time.Now().Add(r.pause)
+	if r.pause == 0 || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
+		r.pause = min(max(2*r.pause, r.cfg.seams.firstPause), maxPause)
+		r.pausedUntil = time.Now().Add(r.pause)
+	}
 	if r.lastCause != why.Error() {
 		r.lastCause = why.Error()
 		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, maxPause))
@@ -235,7 +250,7 @@ func (r *runner) reportError(err error) {
 func (r *runner) startAttempts() {
 	for r.ctx.Err() == nil {
 		limit := r.cfg.Parallel
-		if r.pause > 0 {
+		if r.pause > 0 || r.check != checked {
 			limit = 1 // a single attempt tests whether the cause is gone
 		}
 		if r.running >= limit {
@@ -243,6 +258,11 @@ func (r *runner) startAttempts() {
 		}
 		if r.pause > 0 && time.Now().Before(r.pausedUntil) {
 			r.finder.ScheduleWake(r.pausedUntil)
+			return
+		}
+		if first := r.check == neverChecked; r.check != checked {
+			r.running++
+			go func() { r.results <- r.checkDestination(first) }() // drain waits for it
 			return
 		}
 		t, err := r.next()

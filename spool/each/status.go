@@ -16,8 +16,8 @@ import (
 const (
 	// statusBytes is the size of the status file. It never changes, so an update needs no free space.
 	statusBytes = 4096
-	// maxLineBytes bounds the reason and the remedy, so that both fit.
-	maxLineBytes = statusBytes/2 - 1
+	// maxLineBytes bounds the reason and the remedy, so that both fit with the cause.
+	maxLineBytes = statusBytes/2 - 32
 )
 
 // Blocker is a cause that keeps a running process from making progress. The zero value means none.
@@ -25,24 +25,27 @@ const (
 type Blocker struct {
 	Reason string
 	Remedy string
+	Cause  Cause // empty unless a Destination has failed
 }
 
 // diskBlocker describes a failed operation on the inbox, the journal or the outbox.
 func diskBlocker(err error) Blocker {
-	return Blocker{err.Error(), "free up space on that disk, or repair the directory or its permissions"}
+	return Blocker{Reason: err.Error(), Remedy: "free up space on that disk, or repair the directory or its permissions"}
 }
 
 // attemptBlocker describes an attempt whose decision is isBlocked.
 func (r *runner) attemptBlocker(e commandResult) Blocker {
 	switch {
+	case r.cfg.To != nil:
+		return failureBlocker(e.err)
 	case e.outputFailed && r.cfg.Out == "":
-		return Blocker{e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one"}
+		return Blocker{Reason: e.err.Error(), Remedy: "free up space where the standard output of `each` goes, or restart `each` with a writable one"}
 	case e.code == exitNotFound:
-		return Blocker{"the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program"}
+		return Blocker{Reason: "the command exits with 127 (not found)", Remedy: "install the missing program or correct PATH; the standard error of `each` names the program"}
 	case e.code == exitNotExecutable:
-		return Blocker{"the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program"}
+		return Blocker{Reason: "the command exits with 126 (not executable)", Remedy: "make the program executable for the user of `each`; the standard error of `each` names the program"}
 	case e.startFailed:
-		return Blocker{"cannot start the command: " + e.err.Error(), "install the program and make it executable for the user of `each`"}
+		return Blocker{Reason: "cannot start the command: " + e.err.Error(), Remedy: "install the program and make it executable for the user of `each`"}
 	}
 	return diskBlocker(e.err)
 }
@@ -86,7 +89,7 @@ func (s *status) set(current *Blocker, b Blocker) {
 func (s *status) writeLocked() error {
 	text := bytes.Repeat([]byte("\n"), statusBytes)
 	if len(s.active) > 0 {
-		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy))
+		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy)+"\n"+string(s.active[0].Cause))
 	}
 	return overwrite(s.dir, statusFile, text)
 }
@@ -124,5 +127,6 @@ func readBlocker(each disk.Dir) (Blocker, error) {
 	if running, err := isRunning(each); !running {
 		return Blocker{}, err
 	}
-	return Blocker{reason, remedy}, nil
+	remedy, cause, _ := strings.Cut(remedy, "\n")
+	return Blocker{reason, remedy, Cause(cause)}, nil
 }

@@ -30,6 +30,7 @@ const (
 	tryDir       = "try"
 	laterDir     = "later"
 	deadDir      = "dead"
+	sentDir      = "sent"
 	leftoversDir = "leftovers"
 )
 
@@ -51,6 +52,7 @@ type store struct {
 	lock    *os.File
 	id      spool.SpoolID
 	later   backoffQueue
+	sent    sentRecords
 
 	mu    sync.Mutex         // guards what follows
 	tries map[int]*disk.Tree // try/<n> by n, opened once
@@ -185,7 +187,7 @@ func claimID(each disk.Dir) (spool.SpoolID, error) {
 
 // close closes all directories and releases the lock.
 func (s *store) close() error {
-	dirs := []disk.Dir{s.dead, s.later.dir, s.try, s.each}
+	dirs := []disk.Dir{s.sent.dir, s.dead, s.later.dir, s.try, s.each}
 	if s.root != nil {
 		dirs = append(dirs, s.root)
 	}
@@ -260,6 +262,9 @@ func (s *store) release(t *input) {
 func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 	err := errors.Join(disk.CheckAtPath(open, s.root, s.wasLink), disk.CheckPathLeadsTo(open, s.each.Path(), s.each),
 		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead))
+	if s.sent.dir != nil {
+		err = errors.Join(err, disk.Within(s.each, sentDir, s.sent.dir))
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, d := range s.tries {

@@ -1,0 +1,180 @@
+package each
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// minPartBytes and maxParts determine File.PartBytes, within the limits of S3. They are part of the
+	// fingerprint, so they must never change.
+	minPartBytes = 8 << 20
+	maxParts     = 10_000
+	// quickTries is how often one attempt calls the destination after transient failures. It hides a
+	// connection that broke while it was idle.
+	quickTries = 3
+)
+
+// send is the attempt of a runner that has a destination. It returns the fingerprint of the file,
+// which stays locked until finishSending.
+func (r *runner) send(t *input, res *Result) (v decision, e commandResult, fingerprint string) {
+	ctx := r.kill
+	if r.cfg.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.cfg.Timeout)
+		defer cancel()
+	}
+	fingerprint, err := r.deliverFile(ctx, t, res)
+	e = commandResult{err: err, cause: CauseOf(err)}
+	switch {
+	case err == nil:
+		return isDone, e, fingerprint
+	case ctx.Err() != nil && r.kill.Err() == nil:
+		return hasFailed, commandResult{err: fmt.Errorf("the upload did not finish within --timeout %s", r.cfg.Timeout), timeout: true}, fingerprint
+	case e.cause == Rejected || e.cause == InDoubt:
+		return isRejected, e, fingerprint
+	case e.cause == Conflict || e.cause == Damaged || e.cause == unreadable:
+		return hasFailed, e, fingerprint
+	}
+	return isBlocked, e, fingerprint
+}
+
+// unreadable is the cause for an input that cannot be read. It uses up an attempt.
+const unreadable Cause = "unreadable"
+
+func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (fingerprint string, err error) {
+	if err := t.dir.Sync(); err != nil {
+		return "", err
+	}
+	in, err := t.dir.Open(t.name)
+	var f *File
+	if err == nil {
+		defer func() { _ = in.Close() }() // opened for reading
+		f, err = describe(ctx, t.path, in)
+	}
+	if err != nil {
+		return "", &Failure{unreadable, "cannot read the file: " + disk.RootCauseText(err), "check its permissions and the disk of the inbox"}
+	}
+	f.Name = publicName(t.path, r.cfg.Ordered)
+	r.store.sent.lock(f.Fingerprint)
+	if f.Progress, err = r.store.sent.load(f.Fingerprint); err != nil {
+		return f.Fingerprint, err
+	}
+	f.save = func(p Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
+	for try := 1; ; try++ {
+		res.PublishedAs, err = r.cfg.To.Deliver(ctx, f)
+		if !CauseOf(err).IsTransient() || try == quickTries || ctx.Err() != nil || r.ctx.Err() != nil {
+			return f.Fingerprint, err
+		}
+		sleep(ctx, time.Duration(try-1)*r.cfg.seams.firstPause/2)
+	}
+}
+
+// finishSending removes the record of a file that needs it no longer, and unlocks its fingerprint.
+// The record of a dead letter stays, so that `dead retry` does not duplicate the file. A file in doubt
+// is the exception, because the operator retries it in order to send it again.
+func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome, cause Cause) {
+	if fingerprint == "" {
+		return
+	}
+	defer r.store.sent.unlock(fingerprint)
+	if settled && (outcome == Done || outcome == DeadLettered && cause == InDoubt) {
+		r.retryUntilDone(func() error { return r.store.sent.remove(fingerprint) })
+	}
+}
+
+var hashBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}
+
+// describe reads a file once to compute its digests and its fingerprint.
+func describe(ctx context.Context, path string, in disk.File) (*File, error) {
+	st := in.Opened()
+	f := &File{Size: st.Size, Content: in, PartBytes: minPartBytes}
+	for f.PartBytes*maxParts < f.Size {
+		f.PartBytes *= 2
+	}
+	f.Digests = make([][32]byte, max(1, (f.Size+f.PartBytes-1)/f.PartBytes))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(min(4, runtime.GOMAXPROCS(0)))
+	for i := range f.Digests {
+		g.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			buf, h := hashBuffers.Get().(*[128 << 10]byte), sha256.New()
+			defer hashBuffers.Put(buf)
+			_, err := io.CopyBuffer(h, f.Part(i), buf[:])
+			h.Sum(f.Digests[i][:0])
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	text := fmt.Appendf(nil, "bucket-relay fingerprint 1\n%s\n%d\n", path, st.MTime.UnixNano())
+	for _, digest := range f.Digests {
+		text = append(text, digest[:]...)
+	}
+	sum := sha256.Sum256(text)
+	f.Fingerprint = hex.EncodeToString(sum[:])
+	return f, nil
+}
+
+// checkState says whether a runner may give files to its destination.
+type checkState int
+
+const (
+	checked      checkState = iota // also the state of a runner without a destination
+	neverChecked                   // no check has succeeded yet
+	checkNeeded                    // a delivery has blocked all files
+	checkFailed
+)
+
+// checkDestination checks the destination while no attempt runs. The first successful check also
+// removes the records whose files no longer exist.
+func (r *runner) checkDestination(first bool) Result {
+	err := r.cfg.To.Check(r.ctx)
+	if err == nil && first {
+		err = r.removeOrphanedRecords()
+	}
+	if err != nil {
+		return Result{isCheck: true, blockErr: err, blocker: failureBlocker(err)}
+	}
+	return Result{isCheck: true}
+}
+
+// recordCheck pauses all files after a failed check. A successful check ends the pause only if a check
+// has caused it, because a server with a full disk can pass the check.
+func (r *runner) recordCheck(res Result) {
+	switch {
+	case r.ctx.Err() != nil:
+	case res.blockErr != nil:
+		if r.check != neverChecked {
+			r.check = checkFailed
+		}
+		r.pauseAll(res.blockErr, res.blocker)
+	case r.check == checkNeeded:
+		r.check = checked
+	default:
+		r.check, r.pause = checked, 0
+		r.status.set(&r.blocker, Blocker{})
+	}
+}
+
+// failureBlocker describes an error of a destination.
+func failureBlocker(err error) Blocker {
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return Blocker{Reason: f.Reason, Remedy: f.Remedy, Cause: f.Cause}
+	}
+	return diskBlocker(err)
+}

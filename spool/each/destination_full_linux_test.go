@@ -1,0 +1,33 @@
+package each_test
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+)
+
+func TestDestinationHoldsFilesWhileItsDiskIsFull(t *testing.T) {
+	onSmallDisk := func(start startServer) startServer {
+		return func(t testing.TB, root string) *desttest.Server {
+			if os.Geteuid() != 0 || os.Getenv("BUCKET_RELAY_SSHD") == "" {
+				t.Skip("needs root and the real servers; run .ci/destinations")
+			}
+			must(t, syscall.Mount("tmpfs", root, "tmpfs", 0, "size=2m"))
+			t.Cleanup(func() { must(t, syscall.Unmount(root, syscall.MNT_DETACH)) })
+			return start(t, root)
+		}
+	}
+	onServers(t, func(t *testing.T, s *desttest.Server) {
+		holdsAllFiles(t, s, each.Full, "free up space", func() func() {
+			filler := filepath.Join(filepath.Dir(s.Root), "filler")
+			if os.WriteFile(filler, make([]byte, 3<<20), 0o600) == nil {
+				t.Fatal("the disk is not full")
+			}
+			return func() { must(t, os.Remove(filler)) }
+		})
+	}, map[string]startServer{"versitygw": onSmallDisk(desttest.VersityWithoutXattrs), "OpenSSH": onSmallDisk(desttest.OpenSSH)})
+}

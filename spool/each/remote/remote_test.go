@@ -1,0 +1,33 @@
+package remote
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestConnectionFailsOnlyWithoutTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, server) }()
+		conn, began := watchedConn{client}, time.Now()
+		go func() {
+			for range 20 {
+				time.Sleep(time.Minute)
+				_, _ = conn.Write([]byte("x")) // the read reports a failure
+			}
+		}()
+		_, err := conn.Read(make([]byte, 1))
+		if took := time.Since(began); !errors.Is(err, os.ErrDeadlineExceeded) || took != 20*time.Minute+stallTimeout {
+			t.Errorf("got %v after %s", err, took)
+		}
+		if got := Unreachable("host", err).Reason; got != "host is unreachable (no response)" {
+			t.Error(got)
+		}
+		_ = client.Close()
+	})
+}
