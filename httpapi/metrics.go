@@ -108,18 +108,20 @@ var (
 	metricDeliveredBytes = counter("queue_delivered_bytes_total", "Bytes of the files that the collector of a queue has acknowledged.", "outbox", "queue")
 	metricWireBytes      = counter("queue_wire_bytes_total", "Bytes exchanged with the collector of a queue in both directions, after compression and including TLS.", "outbox", "queue")
 
-	metricReceiving  = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
-	metricPartial    = gauge("inbox_partial_files", "Interrupted uploads to an inbox that can be resumed.", "inbox", "collector")
-	metricPublished  = counter("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
-	metricUnread     = gauge("inbox_files", "Files in an inbox that no consumer has taken yet. The count is a few seconds old, or up to a minute for 100,000 files or more.", "inbox", "collector")
-	metricUnreadTime = gauge("inbox_oldest_timestamp_seconds", "Arrival time of the oldest file in an inbox. An empty inbox has no series.", "inbox", "collector")
-	metricLast       = gauge("inbox_last_file_timestamp_seconds", "Arrival time of the latest file in an inbox or, if no file has arrived, the time at which the inbox was created.", "inbox", "collector")
-	metricDuplicates = counter("inbox_duplicate_files_total", "Repeated uploads to an inbox. The collector responded with the first receipt and did not publish the file again.", "inbox", "collector")
-	metricRenamed    = counter("inbox_renamed_files_total", "Files that were published under another name because of a name conflict.", "inbox", "collector")
-	metricSyncFails  = counter("inbox_sync_failures_total", "Failed syncs of an inbox. Senders retry the affected files.", "inbox", "collector")
-	metricInboxDead  = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' could not process.", "inbox", "collector")
-	metricLeftovers  = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
-	metricRefused    = counter("inbox_refused_connections_total", "Connections to an inbox that were rejected because of the connection limits.", "inbox", "collector")
+	metricReceiving   = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
+	metricPartial     = gauge("inbox_partial_files", "Interrupted uploads to an inbox that can be resumed.", "inbox", "collector")
+	metricPublished   = counter("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
+	metricUnread      = gauge("inbox_files", "Files in an inbox that no consumer has taken yet. The count is a few seconds old, or up to a minute for 100,000 files or more.", "inbox", "collector")
+	metricUnreadTime  = gauge("inbox_oldest_timestamp_seconds", "Arrival time of the oldest file in an inbox. An empty inbox has no series.", "inbox", "collector")
+	metricLast        = gauge("inbox_last_file_timestamp_seconds", "Arrival time of the latest file in an inbox or, if no file has arrived, the time at which the inbox was created.", "inbox", "collector")
+	metricDuplicates  = counter("inbox_duplicate_files_total", "Repeated uploads to an inbox. The collector responded with the first receipt and did not publish the file again.", "inbox", "collector")
+	metricRenamed     = counter("inbox_renamed_files_total", "Files that were published under another name because of a name conflict.", "inbox", "collector")
+	metricSyncFails   = counter("inbox_sync_failures_total", "Failed syncs of an inbox. Senders retry the affected files.", "inbox", "collector")
+	metricInboxDead   = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' could not process.", "inbox", "collector")
+	metricEachBlocked = gauge("inbox_each_blocked", "Always 1. There is a series while 'bucket-relay each' can process no file. The label cause is local, or a failure of the destination such as credentials, untrusted, missing, full or unreachable. `bucket-relay spools` shows the remedy.", "inbox", "collector", "cause")
+	metricHeldBack    = gauge("inbox_held_back_files", "Files that 'bucket-relay each --ordered' holds back behind a failed file.", "inbox", "collector")
+	metricLeftovers   = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
+	metricRefused     = counter("inbox_refused_connections_total", "Connections to an inbox that were rejected because of the connection limits.", "inbox", "collector")
 
 	metricPolls     = gauge("network_blocked_polls", "Long polls that are waiting for a change of the table.") // see registerPolls
 	metricMembers   = gauge("network_members", "Members by gossip state: alive, suspect, failed or left.", "state")
@@ -277,6 +279,10 @@ func (s scrape) inbox(sp Spool) {
 	if sp.Each != nil && sp.Each.Unreadable == "" {
 		s.emit(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)
 		s.emit(metricLeftovers, float64(sp.Each.Leftovers), sp.Name, c.Collector)
+		s.emit(metricHeldBack, float64(sp.Each.HeldBack), sp.Name, c.Collector)
+		if sp.Each.Blocked != "" {
+			s.emit(metricEachBlocked, 1, sp.Name, c.Collector, cmp.Or(sp.Each.Cause, "local"))
+		}
 	}
 }
 

@@ -1210,6 +1210,8 @@ components:
         leftovers: { type: integer, description: 'Counts the directories with files that commands left beside their input, up to 10,000.' }
         blocked: { type: string, description: 'Explains why the running ''each'' makes no progress. It is usually empty.' }
         remedy: { type: string, description: 'what an operator can do about `blocked`' }
+        cause: { type: string, description: 'Classifies `blocked` if the destination of ''each --to'' has failed, for example as credentials, missing, full or unreachable.' }
+        held_back: { type: integer, description: 'Counts the files that ''each --ordered'' leaves in the inbox behind a failed file.' }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
     Health:
       description: 'The response to GET /v1/health.'

@@ -156,6 +156,11 @@ type EachCounts struct {
 	// Blocked explains why the running 'each' makes no progress. It is usually empty.
 	Blocked string `json:"blocked,omitempty"`
 	Remedy  string `json:"remedy,omitempty"` // what an operator can do about Blocked
+	// Cause classifies Blocked if the destination of 'each --to' has failed, for example as credentials,
+	// missing, full or unreachable.
+	Cause string `json:"cause,omitempty"`
+	// HeldBack counts the files that 'each --ordered' leaves in the inbox behind a failed file.
+	HeldBack int `json:"held_back,omitempty"`
 	// Unreadable explains why the node cannot count or list these files. It is usually empty.
 	Unreadable string `json:"unreadable,omitempty"`
 }

@@ -78,6 +78,11 @@ var allowedImports = map[string][]string{
 	"spool/bucket":          {"=spool", "spool/disk"},
 	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake"},
 
+	"spool/each/remote":   {"=spool/each", "spool/disk"},
+	"spool/each/s3":       {"=spool/each", "spool/each/remote"},
+	"spool/each/sftp":     {"=spool/each", "spool/each/remote"},
+	"spool/each/desttest": {"spool/each", "node/nodetest"},
+
 	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
 	"httpapi/transfer": {"httpapi", "=node/link", "=spool", "fsm"}, // see node/link/DESIGN.md
@@ -93,9 +98,11 @@ var reserved = map[string][]string{
 	"github.com/expr-lang/expr":        {"node/routing"},
 	"github.com/goccy/go-yaml":         {"node/config", "httpapi/wiretest"},
 	"github.com/golang-jwt/jwt":        {"node/keyring"},
+	"github.com/minio":                 {"spool/each/s3", "spool/each/desttest"},
+	"github.com/pkg/sftp":              {"spool/each/sftp", "spool/each/desttest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
-	"net/http":                         {"httpapi", "node", "cmd"},
+	"net/http":                         {"httpapi", "node", "cmd", "spool/each/s3", "spool/each/desttest"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 

@@ -129,6 +129,7 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 		},
 		Each: &httpapi.EachCounts{
 			Dead: s.Each.Dead, Left: s.Each.Waiting, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
+			Cause: string(s.Each.Blocker.Cause), HeldBack: s.Each.Order.Dead.Files + s.Each.Order.Retrying.Files,
 		},
 	}
 	out.SetCondition(worst)
