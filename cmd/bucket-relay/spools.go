@@ -188,7 +188,7 @@ func worstStatus(s httpapi.Spool) string {
 // addTarget adds the row of a collector, and its remedy unless the outbox's row already shows it.
 func addTarget(t *console.Table, target httpapi.Target, shownRemedy string) {
 	c := target.Condition()
-	if c.Status != spool.StatusStuck {
+	if c.Status != spool.StatusStuck && (c.Status != spool.StatusWaiting || target.State != httpapi.TargetOK) {
 		c.Status = spool.Status(target.State) // more specific, such as "backoff" or "paused"
 	}
 	state := conditionText(c)

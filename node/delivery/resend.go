@@ -102,7 +102,7 @@ type ResendProgress interface {
 
 // Run queues the files in their order. It waits for free space while the outbox has files to deliver.
 //
-// Requests overtake each other, and a collector with on_conflict: replace keeps the last arrival. Run
+// Requests overtake each other, and a collector with on_conflict: replace rejects an overtaken version. Run
 // therefore lets one version of a name leave before it queues the next, unless the queue is held up.
 func (r *Resend) Run(ctx context.Context, files []outbox.Archived, progress ResendProgress) error {
 	ctx, cancel := context.WithCancel(ctx)
