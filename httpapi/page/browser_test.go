@@ -35,9 +35,11 @@ func press(b *pagetest.Browser, within, label string) {
 	b.Run(pagetest.Eval(find + `.click()`))
 }
 
-func wantChange(t *testing.T, s *fakeNetwork, change string) {
+// wantChange waits until the page has requested a change and closed its dialog.
+func wantChange(t *testing.T, b *pagetest.Browser, s *fakeNetwork, change string) {
 	t.Helper()
-	nodetest.Within(t, 10*time.Second, "the change "+change, func() (bool, string) { return s.hasChange(change), "not requested" })
+	nodetest.Eventually(t, "the change "+change, func() (bool, string) { return s.hasChange(change), "not requested" })
+	b.Want("a closed dialog", `!document.querySelector('#dialog').open`)
 }
 
 // A bookmarked URL may contain the token.
@@ -95,13 +97,16 @@ func TestPageWithAThousandSites(t *testing.T) {
 	b.Want("one site", `document.querySelectorAll('#sites details').length === 1 && document.querySelectorAll('.lanes > .lane').length === 2`)
 	b.Want("the local time as a tooltip", `document.querySelector('#sites time').title === new Date(document.querySelector('#sites time').dateTime).toLocaleString()`)
 	click(b, "#sites summary")
-	b.Want("the site's last report", text("#sites .inner", `Remedy|outbox positions`)+` && document.querySelector('#sites .row')`)
+	b.Want("the site's last report", text("#sites .inner", `free space on the disk.*outbox positions`))
 	if queried := s.queriedSites(); len(queried) > 0 {
 		t.Errorf("sites were queried without a request: %v", queried)
 	}
 	press(b, "#sites", "Query the site")
 	b.Want("the site's pool", text("#sites .inner", `pool of tracking.*77 files queued`))
 	b.Shot("fleet-site")
+	press(b, ".members", "Remove")
+	press(b, "#dialog", "Remove the site")
+	wantChange(t, b, s, "remove site259")
 	b.WantClean(addr)
 }
 
@@ -118,7 +123,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	press(b, stuckQueue, "Move")
 	b.Want("the destinations", text("#to", `any collector of archive.*images_a on n1`))
 	press(b, "#dialog", "Move 200 files")
-	wantChange(t, s, "move images@images_b to ")
+	wantChange(t, b, s, "move images@images_b to ")
 
 	press(b, stuckQueue, "Details")
 	b.Want("the worst queue is first", text("#clusters .row", `images_b.*243 files`))
@@ -126,18 +131,17 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	press(b, "#clusters .row", "Drain")
 	b.Want("the number of affected files", text("#dialog", `The 243 files already queued`))
 	press(b, "#dialog", "Drain")
-	wantChange(t, s, "drain images images_b true")
-	b.Want("a closed dialog", `!document.querySelector('#dialog').open`)
+	wantChange(t, b, s, "drain images images_b true")
 	press(b, "#clusters .row", "Pause")
 	press(b, "#dialog", "Pause")
-	wantChange(t, s, "pause queue images@images_b")
+	wantChange(t, b, s, "pause queue images@images_b")
 	b.Want("the pause", text("#problems", `queue images@images_b is paused on n3.*the web page on n1`))
 	press(b, "#problems", "Resume")
-	wantChange(t, s, "resume queue images@images_b")
+	wantChange(t, b, s, "resume queue images@images_b")
 	press(b, "#clusters .inner", "Set mode")
 	b.Run(pagetest.Eval(`document.querySelector('#mode').value = 'all'`))
 	press(b, "#dialog", "Set mode")
-	wantChange(t, s, "mode images all")
+	wantChange(t, b, s, "mode images all")
 
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'picture.jpg'; document.querySelector('#search button').click()`))
 	b.Want("the file's location", `/is queued in outbox camera for images_b: its node is unreachable/.test(document.querySelector('#steps .now').textContent)`)
@@ -161,7 +165,7 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Want("one page of dead letters", `document.querySelectorAll('.letters li').length === 100`)
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click()`))
 	press(b, "#dead", "Retry 1 file")
-	wantChange(t, s, "retry 1")
+	wantChange(t, b, s, "retry 1")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
 	b.Want("the matching dead letters", `document.querySelectorAll('.letters li').length === 9`)
 	s.mu.Lock() // while the unfiltered list is loading, the buttons must still apply to the nine files
@@ -169,7 +173,7 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Run(pagetest.Eval(`document.querySelector('.letters input').click(); document.querySelector('.letters input').click()`))
 	press(b, "#dead", "Retry 9 files")
 	s.mu.Unlock()
-	wantChange(t, s, "retry 9")
+	wantChange(t, b, s, "retry 9")
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = 'picture-00*'; document.querySelector('.filter button').click()`))
 	b.Want("an empty list", `/^No matching files/.test(document.querySelector('#dead [role=status]').textContent)`)
 	b.Run(pagetest.Eval(`document.querySelector('.filter input').value = ''; document.querySelector('.filter button').click()`))
@@ -183,7 +187,7 @@ func TestPageChangesDeadLetters(t *testing.T) {
 	b.Want("a button that is disabled until the number is typed", `document.querySelector('#dialog .danger').disabled`)
 	b.Shot("network-remove-light")
 	b.Run(chromedp.SendKeys("#typed", "240"+kb.Enter))
-	wantChange(t, s, "remove 240")
+	wantChange(t, b, s, "remove 240")
 	b.Want("the dead letter that was added later", `/^1 file as of/.test(document.querySelector('#dead [role=status]').textContent)`)
 	b.WantClean(addr)
 }

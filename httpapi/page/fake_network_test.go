@@ -166,6 +166,19 @@ func (s *fakeNetwork) PutCluster(_ context.Context, name string, spec httpapi.Cl
 	return nil
 }
 
+// fakeSites records the removal of a site.
+type fakeSites struct {
+	httpapi.Sites // nil; the page does not call the other methods
+	network       *fakeNetwork
+}
+
+func (f fakeSites) RemoveSite(_ context.Context, site string, _ bool) error {
+	f.network.mu.Lock()
+	defer f.network.mu.Unlock()
+	f.network.changes = append(f.network.changes, "remove "+site)
+	return nil
+}
+
 // hasChange reports whether a change was made.
 func (s *fakeNetwork) hasChange(change string) bool {
 	s.mu.Lock()
@@ -176,7 +189,7 @@ func (s *fakeNetwork) hasChange(change string) bool {
 // serve starts the admin API with the page and returns its URL.
 func (s *fakeNetwork) serve(t *testing.T, authorize httpapi.Authorize) string {
 	t.Helper()
-	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond}), Authorize: authorize}))
+	srv := httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: s, Network: s, Overview: s, Sites: fakeSites{network: s}, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond}), Authorize: authorize}))
 	t.Cleanup(func() {
 		srv.CloseClientConnections()
 		srv.Close()

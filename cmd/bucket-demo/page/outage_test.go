@@ -122,5 +122,5 @@ func TestPageDrawsReportsAsALine(t *testing.T) {
 		const nums = document.querySelector('#chart [data-series="1"]').getAttribute('d').match(/[ML][^ML]+/g).map((s) => s.slice(1).split(' ').map(Number));
 		return nums.length === 4 && nums.every((p, i) => i === 0 || (p[0] > nums[i - 1][0] && p[1] < nums[i - 1][1]));
 	})()`)
-	b.Want("an error about the missing diagram", `/No relay status/.test(document.querySelector('#relay-status').textContent)`)
+	b.Want("the number of nodes", `/0 of 1 nodes up/.test(document.querySelector('#relay-status').textContent)`)
 }

@@ -35,7 +35,7 @@ type Relay struct {
 
 	mu    sync.Mutex // guards the fields below, which hold the results of the last Survey
 	nodes []nodeAddress
-	table *httpapi.Clusters // nil if no node responded
+	table httpapi.Clusters // kept while no node responds
 	sites []httpapi.Site
 }
 
@@ -107,15 +107,15 @@ func (r *Relay) Survey(ctx context.Context) []nodepage.NodeReport {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.table = nil
+	hasTable := false
 	var reports []nodepage.NodeReport
 	for i, result := range results {
 		node := &r.nodes[i]
 		node.Name, node.id = cmp.Or(result.report.Name, node.Name), cmp.Or(result.report.NodeID, node.id)
 		result.report.Name, result.report.NodeID = node.Name, node.id
 		reports = append(reports, result.report)
-		if result.report.Error == "" && (r.table == nil || result.table.Index > r.table.Index) {
-			r.table, r.sites = &result.table, result.sites.Sites
+		if result.report.Error == "" && (!hasTable || result.table.Index > r.table.Index) {
+			r.table, r.sites, hasTable = result.table, result.sites.Sites, true
 		}
 	}
 	return reports
@@ -145,10 +145,7 @@ func query(ctx context.Context, c *httpapi.Client) (result queryResult) {
 func (r *Relay) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.table == nil {
-		return httpapi.Clusters{}, fmt.Errorf("%w: no node responds", httpapi.ErrUnavailable)
-	}
-	return *r.table, nil
+	return r.table, nil
 }
 
 // Sites implements [nodepage.Network].
