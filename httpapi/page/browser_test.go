@@ -113,6 +113,8 @@ func TestPageWithAThousandSites(t *testing.T) {
 // An operator acts on the problems, and inspects and changes a cluster.
 func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b, s := pagetest.Open(t), newStuckNetwork()
+	s.nodes[1].Queues[0].BlockedBy = "2026/a.jpg"
+	s.nodes[0].Queues[0].Reason += " since 2001-02-03T04:05:06Z"
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
@@ -120,6 +122,10 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.Want("the stuck queue", text(stuckQueue, `images_b are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
 	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 in the pool`))
 	b.Want("a rate in the diagram", text(`.lane[data-id="images"]`, `420\/min`))
+	b.Want("a local time in the reason", `document.querySelector('#problems').innerText.includes(new Date('2001-02-03T04:05:06Z').toLocaleTimeString('en-GB')) && !`+text("#problems", "06Z"))
+	press(b, stuckQueue, "Skip")
+	press(b, "#dialog", "Skip the file")
+	wantChange(t, b, s, "skip 2026/a.jpg in images@images_b of camera")
 	press(b, stuckQueue, "Move")
 	b.Want("the destinations", text("#to", `any collector of archive.*images_a on n1`))
 	press(b, "#dialog", "Move 200 files")

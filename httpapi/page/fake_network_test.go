@@ -136,6 +136,13 @@ func (s *fakeNetwork) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpa
 	return httpapi.QueueChanged{Files: 100}, nil
 }
 
+func (s *fakeNetwork) SkipInQueue(_ context.Context, skip httpapi.QueueSkip) (httpapi.QueueSkipped, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.changes = append(s.changes, fmt.Sprintf("skip %s in %s of %s", skip.Name, skip.Queue, skip.Spool))
+	return httpapi.QueueSkipped{Name: skip.Name}, nil
+}
+
 func (s *fakeNetwork) Pause(_ context.Context, p httpapi.Pause) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
