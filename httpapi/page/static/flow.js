@@ -81,7 +81,7 @@ function drawBox(box, end, lane, select) {
   const isGroup = end.count > 1;
   const title = end.name || count(end.count, one, many);
   const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name ? `on ${end.node}` : one;
-  const trouble = end.troubled && (isGroup ? `${number(end.troubled)} not ok` : end.status);
+  const trouble = end.troubled && (end.troubled < end.count ? `${number(end.troubled)} not ok` : end.status);
   const details = join(place, end.unread && `${number(end.unread)} unread`);
   box.className = `box ${colour(end, end.count)}`;
   box.title = [join(title, place), localize(end.reason || '')].filter(Boolean).join('\n');
@@ -96,8 +96,8 @@ function drawBox(box, end, lane, select) {
 // drawLabel writes the rate above the edge and the backlog below it.
 function drawLabel(label, end) {
   const extra = (text) => text && el('span', { className: 'extra' }, ` · ${text}`);
-  const isIdle = end.measured && !end.files && end.status !== 'down';
-  const speed = end.files_per_s ? `${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}` : isIdle && 'idle';
+  const stillness = end.measured ? !end.files && 'idle' : 'rate unknown';
+  const speed = end.files_per_s ? `${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}` : colour(end, end.count) !== 'down' && stillness;
   setChildren(label, el('span', { className: 'rate' }, speed, extra(end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`)),
     el('span', { className: 'backlog' }, end.files && `${number(end.files)} queued`, extra(end.files && end.oldest_s >= 5 && duration(end.oldest_s))));
 }

@@ -5,7 +5,7 @@ import { Chart } from './chart.js';
 import { deadList } from './dead.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
 import { drawFlow } from './flow.js';
-import { count, duration, number, rate, setNodeTime, size, timestamp } from './format.js';
+import { count, duration, number, rate, relative, setNodeTime, size, timestamp } from './format.js';
 import { drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
 import { siteList } from './sites.js';
@@ -57,6 +57,7 @@ function draw(view) {
   drawSummary(view.summary);
   drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first collector registers.' });
   drawCharts(view);
+  for (const time of document.querySelectorAll('time')) setText(time, relative(time.dateTime)); // also in lists that do not reload
   const totals = { clusters: view.summary.clusters, nodes: view.summary.nodes, sites: view.summary.sites, dead: view.summary.dead };
   for (const [name, total] of Object.entries(totals)) setText($(`tab-${name}`).lastChild, number(total));
   $('tab-sites').hidden = !totals.sites && tab !== 'sites';
