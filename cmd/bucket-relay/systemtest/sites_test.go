@@ -213,7 +213,9 @@ func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
 			return hasCurrent && hasOlder && a.Absent == "" && b.Absent == "", fmt.Sprintf("%+v %+v", a, b)
 		})
 		current.kill()
-		old.awaitAbsent("current", true)
+		if r != firstRelease { // 0.2.0 has no absent collectors
+			old.awaitAbsent("current", true)
+		}
 
 		old.stop()
 		old.bin = ""
