@@ -98,8 +98,15 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	case name == "" && !latest || len(name) > maxTracedName:
 		return badQuery("name: want a file name or id")
+	case q.Has("site") && (latest || local || a.cfg.TraceFrom == nil):
+		return badQuery("site needs name, and cannot be combined with local")
 	default:
-		found := a.cfg.Overview.Trace(r.Context(), name, local)
+		var found Trace
+		if !q.Has("site") {
+			found = a.cfg.Overview.Trace(r.Context(), name, local)
+		} else if found, err = a.cfg.TraceFrom(r.Context(), name, q.Get("site")); err != nil {
+			return err
+		}
 		if found.Steps == nil {
 			found.Steps = []Step{}
 		}
@@ -130,4 +137,10 @@ func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, err
 		}
 	}
 	return found, err
+}
+
+// TraceFrom is like Trace, and makes a member query a site although no event mentions it. site is the
+// site's name or node id.
+func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
+	return get[Trace](ctx, c, "/v1/trace?"+url.Values{"name": {name}, "site": {site}}.Encode())
 }

@@ -6,7 +6,9 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strconv"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
@@ -96,4 +98,12 @@ func Uncount(conn net.Conn) {
 	if c, ok := dial.Unwrap[*countedConn](conn); ok {
 		c.listener.release(c)
 	}
+}
+
+// Where returns the collector's host:port for display, or "tunnel" for a collector without a port.
+func (m ClusterCollector) Where() string {
+	if _, tunneled := fsm.TunnelNode(m.Address); tunneled {
+		return "tunnel"
+	}
+	return net.JoinHostPort(m.Address, strconv.Itoa(m.Port))
 }

@@ -99,7 +99,7 @@ func (n *Node) connectReporting() {
 	})
 	n.overview = overview.New(overview.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
-		AuthorizeForward: n.access.AuthorizeForward, Activity: n.activity.Activity,
+		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.tunnels.SiteClient, Activity: n.activity.Activity,
 	})
 }
 
@@ -120,7 +120,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
 		History: n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}), Resender: n.outboxes,
-		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
+		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(), TraceFrom: n.overview.TraceFrom,
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -84,7 +82,7 @@ func printCollectors(w io.Writer, table httpapi.Clusters, names map[string]strin
 			if m.External {
 				state += ", external"
 			}
-			out.Add(m.ID, name, net.JoinHostPort(m.Address, strconv.Itoa(m.Port)), nameOr(names, m.Node), state)
+			out.Add(m.ID, name, m.Where(), nameOr(names, m.Node), state)
 		}
 	}
 	printOr(w, out, "there are no collectors")

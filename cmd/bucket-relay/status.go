@@ -84,6 +84,13 @@ func printStatus(w io.Writer, s httpapi.Status) {
 	if s.HTTPS != nil {
 		fmt.Fprintf(w, "https    %s, until %s\n", console.Printable(strings.Join(s.HTTPS.Names, ", ")), s.HTTPS.Expires.Local().Format("2006-01-02 15:04"))
 	}
+	for _, t := range s.Tunnels {
+		state := "open"
+		if !t.Connected {
+			state = "closed: " + t.Error
+		}
+		fmt.Fprintf(w, "tunnel   %s\n", console.Printable(t.Server+" "+state))
+	}
 	for _, p := range s.PlainClients {
 		fmt.Fprintf(w, "in plain %s: %s, the last %s ago\n", console.Printable(p.Address),
 			console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last)))

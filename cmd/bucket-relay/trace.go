@@ -18,7 +18,7 @@ import (
 )
 
 func newTrace() *cobra.Command {
-	return nodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "trace NAME",
 		Short: "Show where a file is and how it got there",
 		Long: `Query all nodes for the history of a file: when it was queued, which collectors
@@ -34,6 +34,9 @@ each node's history, whose size is limited by the setting history_size, so old
 files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
+A site with a tunnel is queried only if an event names it. Use --site for a file
+that has not left a site, or that went from one site to another.
+
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. To see where a file would be sent, use
 'bucket-relay route'.`,
@@ -42,11 +45,20 @@ and 2 if the search failed. To see where a file would be sent, use
   bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-	}, func(ctx context.Context, c *call) error {
+	}
+	site := cmd.Flags().String("site", "", "also query this site through its tunnel")
+	noCompletion(cmd, "site")
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		if c.args[0] == "" { // probably an unset variable in a script
 			return usageError{errors.New("the file name is empty")}
 		}
-		found, err := c.node.Trace(ctx, c.args[0], false)
+		var found httpapi.Trace
+		var err error
+		if *site == "" {
+			found, err = c.node.Trace(ctx, c.args[0], false)
+		} else {
+			found, err = c.node.TraceFrom(ctx, c.args[0], *site)
+		}
 		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}

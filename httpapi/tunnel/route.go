@@ -108,7 +108,9 @@ func (g *Gateway) openSite(ctx context.Context, d dial.Dialer, to destination, l
 	if errors.Is(err, errNoEndpoint) {
 		return nil, unreachable("the site is connected, but %v", err)
 	}
-	err = unreachable("the site has no open tunnel")
+	if err = unreachable("the site has no open tunnel"); to.isAdmin() {
+		err = unreachable("the site has no open tunnel; if it does not set network.tunnel, run the command on its host")
+	}
 	if !local {
 		g.others.search(ctx, slices.Collect(maps.Values(g.cfg.Members())), to.site, func(member string) bool {
 			var failure error

@@ -280,7 +280,10 @@ func (p *parking) pingLoop(done <-chan struct{}, w *watchdog, cancel context.Can
 			cancel(nil)
 			return
 		}
-		w.start(p.conn)
+		if w.running() { // a proxy would acknowledge a further ping, which counts as progress
+			continue
+		}
+		w.restart(p.conn)
 		_, _ = p.conn.Write([]byte{msgPing}) // read sees a broken connection
 	}
 }

@@ -152,14 +152,10 @@ func (w *watchdog) restart(conn net.Conn) {
 	w.timer.Reset(responseTimeout)
 }
 
-// start is like restart, but does not prolong a running timeout.
-func (w *watchdog) start(conn net.Conn) {
+func (w *watchdog) running() bool {
 	w.mu.Lock()
-	running := !w.since.IsZero()
-	w.mu.Unlock()
-	if !running {
-		w.restart(conn)
-	}
+	defer w.mu.Unlock()
+	return !w.since.IsZero()
 }
 
 func (w *watchdog) stop() {

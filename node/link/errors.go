@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
 // Outcome is what is known after an attempt that yielded no receipt. It applies only to that
@@ -135,7 +137,7 @@ func (e *Error) Cause() string {
 		return strings.TrimSuffix(fmt.Sprintf("the response was HTTP %d: %s", e.Status, cmp.Or(detail, e.Code)), ": "+codeNoProblem)
 	case e.Status != 0:
 		return fmt.Sprintf("%s (%s)", detail, e.Code)
-	case e.Code == CodeUnreachable && e.Address != "":
+	case e.Code == CodeUnreachable && e.hasAddress():
 		return fmt.Sprintf("cannot connect to %s: %s", e.Address, cmp.Or(detail, e.Code))
 	case e.timedOut():
 		return "no response in time"
@@ -150,7 +152,7 @@ func (e *Error) Describe(collector string) string {
 	action, isAction := strings.CutPrefix(e.Detail, "the collector ")
 	switch {
 	case e.Status != 0:
-	case e.Code == CodeUnreachable && e.Address != "":
+	case e.Code == CodeUnreachable && e.hasAddress():
 		return fmt.Sprintf("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)
 	case e.Code == CodeUnreachable:
 		return fmt.Sprintf("%s is unreachable (%s)", collector, e.Detail)
@@ -162,6 +164,13 @@ func (e *Error) Describe(collector string) string {
 		return collector + " " + action
 	}
 	return fmt.Sprintf("delivery to %s failed: %s", collector, e.Cause())
+}
+
+// hasAddress reports whether the address helps an operator. The address of a tunnel does not.
+func (e *Error) hasAddress() bool {
+	host, _, _ := strings.Cut(e.Address, ":")
+	_, tunneled := fsm.TunnelNode(host)
+	return e.Address != "" && !tunneled
 }
 
 // timedOut reports whether the detail is only the standard library's text for an expired deadline.

@@ -3,6 +3,7 @@ package overview
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -38,6 +39,8 @@ type Config struct {
 	Reporter     Reporter
 	Tracer       Tracer
 	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
+	// SiteClient returns a client that reaches the site with a node id through its tunnel.
+	SiteClient func(nodeID string) (*httpapi.Client, error)
 	// AuthorizeForward returns an error if a request that changes something may not be forwarded to
 	// the named node. ctx is the context of that request.
 	AuthorizeForward func(ctx context.Context, node string) error
@@ -85,14 +88,15 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 		}
 	}
 	others, _ := o.cfg.Network.Others()
-	for _, other := range others {
-		if node != other.Name && node != other.NodeID {
-			continue
-		}
-		if other.Client == nil {
-			return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, other.Why)
-		}
-		return other.Client, nil
+	i := slices.IndexFunc(others, func(other network.Other) bool { return node == other.Name || node == other.NodeID })
+	if i >= 0 && others[i].Client != nil {
+		return others[i].Client, nil
+	}
+	if site, found := findSite(o.cfg.Network.Sites(), node); found && (i < 0 || others[i].NodeID == site.NodeID) {
+		return o.atSite(site)
+	}
+	if i >= 0 {
+		return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, others[i].Why)
 	}
 	return nil, fmt.Errorf("%w: node %s", httpapi.ErrNotFound, node)
 }

@@ -28,23 +28,31 @@ func withSiteSpools(all []httpapi.NodeSpools, sites []httpapi.Site) []httpapi.No
 }
 
 // withInvolvedSites returns the nodes of a trace. Of the sites that were not queried, the result has
-// those that a step mentions, because the trace may lack their steps.
-func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site) []httpapi.TracedNode {
-	mentioned, listed, unrelated := map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for _, step := range t.Steps {
-		_, collector, _ := httpapi.CutQueueName(step.Queue)
-		mentioned["node "+step.Peer], mentioned["collector "+collector] = true, true
-	}
+// those that a step mentions, because the trace may lack their steps, and the site with the node id
+// "named".
+func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []httpapi.TracedNode {
+	isMentioned, listed, unrelated := mentionsOf(t), map[string]bool{}, map[string]bool{}
 	for _, n := range t.Nodes {
 		listed[n.NodeID] = true
 	}
 	nodes := t.Nodes
 	for _, s := range sites {
-		involved := mentioned["node "+s.Name] || mentioned["node "+s.NodeID] || len(t.Steps) == 0 && len(sites) <= fewSites ||
-			slices.ContainsFunc(s.Collectors, func(id string) bool { return mentioned["collector "+id] })
+		involved := isMentioned(s) || s.NodeID == named || len(t.Steps) == 0 && len(sites) <= fewSites
 		if unrelated[s.NodeID] = !involved; involved && !listed[s.NodeID] {
 			nodes = append(nodes, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: "the node cannot be queried from here; run the command on its host"})
 		}
 	}
 	return slices.DeleteFunc(nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" })
+}
+
+// mentionsOf returns a function that reports whether a step of the trace mentions a site.
+func mentionsOf(t httpapi.Trace) func(httpapi.Site) bool {
+	peers, collectors := map[string]bool{}, map[string]bool{}
+	for _, step := range t.Steps {
+		_, collector, _ := httpapi.CutQueueName(step.Queue)
+		peers[step.Peer], collectors[collector] = true, true
+	}
+	return func(s httpapi.Site) bool {
+		return peers[s.Name] || peers[s.NodeID] || slices.ContainsFunc(s.Collectors, func(id string) bool { return collectors[id] })
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -13,11 +14,19 @@ import (
 
 // Trace implements httpapi.Overview.
 func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.Trace {
-	out := o.cfg.Tracer.Trace(ctx, name)
 	if local {
-		return out
+		return o.cfg.Tracer.Trace(ctx, name)
 	}
+	return o.traceAll(ctx, name, "")
+}
+
+// traceAll queries all members, the sites that their steps mention, and the site with the node id "site".
+func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trace {
+	out := o.cfg.Tracer.Trace(ctx, name)
 	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
+		if o.cfg.IsClient && name != "" { // the server may query sites
+			ctx = httpapi.WithResponseTime(ctx, queryTimeout+siteTimeout+time.Second)
+		}
 		return c.Trace(ctx, name, !o.cfg.IsClient)
 	})
 	for _, resp := range responses {
@@ -29,7 +38,11 @@ func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.T
 			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure()})
 		}
 	}
-	out.Nodes = withInvolvedSites(out, o.cfg.Network.Sites())
+	sites := o.cfg.Network.Sites()
+	if name != "" { // the page polls the latest events
+		o.traceSites(ctx, &out, name, sites, site)
+	}
+	out.Nodes = withInvolvedSites(out, sites, site)
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	out.Nodes = involvedNodes(out)
 	namePeers(out)

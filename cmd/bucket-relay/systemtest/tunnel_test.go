@@ -63,7 +63,8 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 	key, members, out, ins := startClosedTrio(w)
 	inA, inB := w.netInbox("site-a", "c"), w.netInbox("site-b", "c")
 	a := w.site("a", w.token(key, "send:c", "collect:c"), members[1:2], inA, w.outbox("a", "c"))
-	b := w.site("b", w.token(key, "collect:c"), members[2:], inB)
+	b := w.site("b", w.token(key, "send:c", "collect:c"), members[2:], inB, w.outbox("b", "c"))
+	b.net.options = append(b.net.options, "remote_admin: true")
 	startAll(a, b)
 	members[0].awaitListed("c1", "c2", "site-a", "site-b")
 	a.awaitCollectors("c1", "c2", "site-a", "site-b")
@@ -78,10 +79,35 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 		t.Error(err)
 	}
 
+	// Only the sites that a file's events name are queried.
+	members[0].awaitOutput([]string{"sites"}, "\na ", "\nb ")
+	members[0].awaitOutput([]string{"trace", "by-hand.txt", "--site", "b", "--json"}, `"node": "b"`)
+	if out, _ := members[0].cli("trace", "by-hand.txt", "--json"); strings.Contains(out, `"node": "b"`) {
+		t.Errorf("site b was queried although no event names it:\n%s", out)
+	}
+	newProducer(t, out.dir, newSamples(1)).rename("traced.txt", []byte("text"))
+	members[0].awaitOutput([]string{"trace", "traced.txt", "--json"}, `"node": "a"`, `"node": "b"`)
+	out.awaitEmpty(waitLimit)
+
+	// The page makes these requests. Only site b allows changes.
+	_, admin := members[0].newToken("--admin")
+	client := members[0].httpsClient()
+	for _, c := range []struct{ method, path, body, want string }{
+		{"GET", "/v1/queues?node=a", "", `"c@site-b"`},
+		{"POST", "/v1/pause?node=a", `{"kind":"outbox","name":"a"}`, "read-only through its tunnel"},
+		{"POST", "/v1/pause?node=b", `{"kind":"outbox","name":"b"}`, ""},
+	} {
+		nodetest.Within(t, waitLimit, c.method+" "+c.path, func() (bool, string) {
+			status, body := members[0].requestWithToken(client, admin, c.method, members[0].https(c.path), c.body)
+			return status != 0 && status < 500 && strings.Contains(body, c.want), body
+		})
+	}
+	b.awaitBody("/v1/status", `"pauses"`)
+
 	b.stop()
 	newProducer(t, out.dir, newSamples(3)).drop(1)
 	members[0].awaitOutput([]string{"spools"}, "waiting", "the site has no open tunnel")
-	b.startReady()
+	b.start()
 	out.awaitEmpty(waitLimit)
 }
 
