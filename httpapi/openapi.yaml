@@ -116,6 +116,7 @@ paths:
         - { name: name, in: query, schema: { type: string }, description: 'The name or id of the file, or a pattern such as order-*.json. Required unless `latest` is set' }
         - { name: latest, in: query, schema: { type: boolean }, description: Return the latest events of all files }
         - { name: local, in: query, schema: { type: boolean }, description: Do not query other nodes }
+        - { name: site, in: query, schema: { type: string }, description: Also query this site through its tunnel }
       responses:
         '200':
           description: The steps, and the nodes that were queried
