@@ -73,8 +73,14 @@ type queueEntry struct {
 
 // parseEntry parses a directory entry of a queue. It returns false for an unknown entry.
 func parseEntry(e disk.Entry) (queueEntry, bool) {
-	epoch, seq, _, ok := spool.CutFileName(e.Name)
-	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, ok && (isMarker(e) || e.Type.IsRegular())
+	w, _, ok := parseNamedEntry(e)
+	return w, ok
+}
+
+// parseNamedEntry is like parseEntry, and also returns the file's own name.
+func parseNamedEntry(e disk.Entry) (w queueEntry, name string, ok bool) {
+	epoch, seq, name, ok := spool.CutFileName(e.Name)
+	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, name, ok && (isMarker(e) || e.Type.IsRegular())
 }
 
 // diskBacklog summarizes the files of a queue that are only on disk.

@@ -20,6 +20,9 @@ type loadScan struct {
 	names    int
 	found    []queueEntry
 	deferred diskBacklog // files that were found but are left for a later scan
+	trimmed  int         // length of found after the last trim
+	// newest holds the last file in found of each priority that has reached its limit, and otherwise nil.
+	newest [2]*fileKey
 }
 
 // noProgressPause is the delay after a scan that found nothing although files remain. Their ids are
@@ -79,25 +82,30 @@ func (q *Queue) beginScan() (bool, error) {
 // collect adds the entries that are only on disk to the scan, and trims the result to the oldest
 // files.
 func (q *Queue) collect(r *loadScan, es []disk.Entry) {
-	var foreign []string
 	known := len(r.found)
-	q.mu.Lock()
 	for _, e := range es {
-		w, ok := parseEntry(e)
-		if !ok && (q.kind != v1Claims || !e.Type.IsDir()) { // version 1 had directories beside its files
-			foreign = append(foreign, e.Name)
+		if w, name, ok := parseNamedEntry(e); ok {
+			w.urgent = q.o.isUrgent(name)
+			r.found = append(r.found, w)
+		} else if q.kind != v1Claims || !e.Type.IsDir() { // version 1 had directories beside its files
+			q.o.recordForeign(q.dir.Path(), e.Name)
 		}
-		if !ok || !q.isOnDiskLocked(w.fileKey) || w.epoch == q.o.ids.epoch && w.seq > r.upTo {
-			continue
-		}
-		r.found = append(r.found, w)
 	}
+	q.mu.Lock()
+	kept := slices.DeleteFunc(r.found[known:], func(w queueEntry) bool {
+		if !q.isOnDiskLocked(w.fileKey) || w.epoch == q.o.ids.epoch && w.seq > r.upTo {
+			return true
+		}
+		newest := r.newest[countUrgent(w)]
+		if newest != nil && q.o.ids.before(*newest, w.fileKey) { // trimFound would defer it, but only after a sort
+			r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
+			return true
+		}
+		return false
+	})
 	q.mu.Unlock()
-	q.o.markUrgent(r.found[known:])
-	for _, name := range foreign {
-		q.o.recordForeign(q.dir.Path(), name)
-	}
-	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > 3*limit {
+	r.found = r.found[:known+len(kept)]
+	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
 		q.trimFound(r, limit)
 	}
 }
@@ -125,17 +133,17 @@ func (q *Queue) compare(w queueEntry, k fileKey) int {
 // disk.
 func (q *Queue) trimFound(r *loadScan, limit int) {
 	slices.SortFunc(r.found, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
-	if len(r.found) <= limit {
-		return
-	}
 	var kept [2]int // normal and urgent files
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool {
 		n := &kept[countUrgent(w)]
-		if *n++; *n > limit {
+		if *n++; *n == limit {
+			r.newest[countUrgent(w)] = new(w.fileKey)
+		} else if *n > limit {
 			r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
 		}
 		return *n > limit
 	})
+	r.trimmed = len(r.found)
 }
 
 // loadFound makes the files found so far available in memory.
@@ -153,7 +161,7 @@ func (q *Queue) loadFound(r *loadScan) {
 			q.insertLocked(w)
 		}
 	}
-	r.found = nil
+	r.found, r.trimmed, r.newest = nil, 0, [2]*fileKey{}
 }
 
 // endScan applies the result of a complete scan and reports whether it found any files.

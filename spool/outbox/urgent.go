@@ -3,8 +3,6 @@ package outbox
 import (
 	"context"
 	"slices"
-
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Priority is not stored. It follows from a file's name whenever the file is claimed, retried or
@@ -24,17 +22,6 @@ func (o *Outbox) SetUrgent(urgent func(name string) bool) {
 func (o *Outbox) isUrgent(name string) bool {
 	urgent := o.urgent.Load()
 	return urgent != nil && (*urgent)(name)
-}
-
-// markUrgent sets the priority of entries that a scan has found.
-func (o *Outbox) markUrgent(ws []queueEntry) {
-	if o.urgent.Load() == nil {
-		return
-	}
-	for i := range ws {
-		_, _, name, _ := spool.CutFileName(ws[i].name)
-		ws[i].urgent = o.isUrgent(name)
-	}
 }
 
 // HasUrgent reports whether DequeueUrgent would find a file. It never waits for the disk.
