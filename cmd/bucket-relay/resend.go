@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -61,7 +62,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 		}
 		r.Spool, r.DryRun = *outbox, true
 		found, err := c.node.Resend(ctx, r, nil)
-		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown path") {
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
 			return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
 		}
 		if err != nil {
