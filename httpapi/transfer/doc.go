@@ -33,6 +33,12 @@
 // to a multipart batch. All other files are published, and sha256 is the SHA-256 of the file list of
 // their receipts.
 //
+// # Order
+//
+// With "Relay-In-Order: ?1" on the request, the first file that fails ends a batch of either format.
+// The later files get the code "behind". A collector repeats the header in its response, also to a
+// single file, and a sender sends an ordered batch only after such a response.
+//
 // # Compression
 //
 // Bodies are never encoded. On a slow link, package compress compresses the whole connection. A
