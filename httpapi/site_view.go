@@ -42,7 +42,6 @@ func digestOf(parts ...[]byte) digest {
 type snapshot struct {
 	Clusters
 	changed <-chan struct{} // closed when the table is out of date
-	taken   time.Time
 
 	head       digest            // of everything but the index and the clusters
 	whole      digest            // of everything but the index
@@ -60,7 +59,7 @@ func newSnapshot(table Clusters, changed <-chan struct{}) (*snapshot, error) {
 		table.Clusters = map[string]Cluster{}
 	}
 	s := &snapshot{
-		Clusters: table, changed: changed, taken: time.Now(),
+		Clusters: table, changed: changed,
 		settings: map[string]digest{}, clusters: map[string]digest{}, collectors: map[string]digest{}, owned: map[clusterNode][]ClusterCollector{},
 		encoded: sync.OnceValues(func() (*encodedTable, error) { return encodeTable(table) }),
 	}
@@ -113,8 +112,9 @@ func (s *snapshot) digestWith(cluster string, collectors []ClusterCollector) dig
 
 // snapshots holds the recent snapshots. The zero value is empty. Safe for concurrent use.
 type snapshots struct {
-	mu     sync.Mutex
-	recent []*snapshot // the newest first; neighbors differ in more than the index
+	mu      sync.Mutex
+	recent  []*snapshot // the newest first; neighbors differ in more than the index
+	checked time.Time   // when the newest was last compared with the table
 }
 
 // current returns the recent snapshots, of which the first is up to date. The caller must not modify
@@ -123,7 +123,7 @@ func (s *snapshots) current(ctx context.Context, cfg AdminConfig) ([]*snapshot, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, changed := cfg.Sites.Table()
-	if len(s.recent) > 0 && s.recent[0].changed == changed && time.Since(s.recent[0].taken) < snapshotLifetime {
+	if len(s.recent) > 0 && s.recent[0].changed == changed && time.Since(s.checked) < snapshotLifetime {
 		return s.recent, nil
 	}
 	table, err := cfg.Node.Clusters(ctx, 0, 0) // does not wait
@@ -135,7 +135,10 @@ func (s *snapshots) current(ctx context.Context, cfg AdminConfig) ([]*snapshot, 
 		return nil, err
 	}
 	older := s.recent
-	if len(older) > 0 && older[0].whole == next.whole {
+	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole {
+		if older[0].changed == changed && older[0].Index == next.Index {
+			return older, nil // otherwise each waiting poll would keep its own copy of the table alive
+		}
 		older = older[1:]
 	}
 	s.recent = append([]*snapshot{next}, older[:min(len(older), keptSnapshots-1)]...)

@@ -243,3 +243,15 @@ func TestSiteMetrics(t *testing.T) {
 		t.Error("a site without a report has a backlog")
 	}
 }
+
+func TestPollsShareTheSnapshotOfAnUnchangedTable(t *testing.T) {
+	t.Parallel()
+	f, _ := newFakeFleet(t)
+	var s snapshots
+	first, firstErr := s.current(t.Context(), AdminConfig{Node: f, Sites: f})
+	s.checked = time.Time{}
+	second, err := s.current(t.Context(), AdminConfig{Node: f, Sites: f})
+	if err := errors.Join(firstErr, err); err != nil || first[0] != second[0] {
+		t.Errorf("the table was copied again: %v", err)
+	}
+}

@@ -44,11 +44,15 @@ func BenchmarkFleet(b *testing.B) {
 			b.ReportMetric(100*float64(costOf(b, pid).cpu-cost.cpu)/float64(idlePeriod), "%core")
 			b.ReportMetric(procValue(b, pid, "status", "VmRSS:")/1024, "MiB")
 			b.ReportMetric(f.raftIndex()-writes, "raft-writes")
+			b.ReportMetric(f.metric("process_open_fds"), "descriptors")
+			b.ReportMetric(f.metric("go_memstats_next_gc_bytes")/(1<<20), "heap-goal-MiB")
+			b.ReportMetric(f.metric("go_memstats_stack_inuse_bytes")/(1<<20), "stack-MiB")
 
 			written := procValue(b, pid, "io", "wchar:")
 			f.hub.mustChange("drain", "till-0")
 			<-time.After(time.Second) // for any responses to the other sites
-			b.ReportMetric((procValue(b, pid, "io", "wchar:")-written)/1024, "KiB-written/change")
+			saved := len(mustRead(b, filepath.Join(f.hub.dataDir(), datadir.TableFile)))
+			b.ReportMetric((procValue(b, pid, "io", "wchar:")-written-float64(saved))/1024, "KiB/change") // to sockets and to raft's log
 
 			f.hub.kill()
 			began := time.Now()
@@ -118,12 +122,15 @@ func (f *simulatedFleet) awaitAll(since time.Time) {
 }
 
 // raftIndex returns the index of the last command that the member has applied.
-func (f *simulatedFleet) raftIndex() float64 {
+func (f *simulatedFleet) raftIndex() float64 { return f.metric("relay_network_raft_applied_index") }
+
+// metric returns the value of a metric of the member that has no labels.
+func (f *simulatedFleet) metric(name string) float64 {
 	f.t.Helper()
 	client, token := f.hub.httpsClient(), mustRead(f.t, filepath.Join(f.hub.dataDir(), "token"))
 	defer client.CloseIdleConnections()
 	_, metrics := f.hub.requestWithToken(client, strings.TrimSpace(token), "GET", f.hub.https("/metrics"), "")
-	return numberAfter(f.t, metrics, "\nrelay_network_raft_applied_index ")
+	return numberAfter(f.t, metrics, "\n"+name+" ")
 }
 
 // procValue returns a number from a file in /proc/PID.
