@@ -204,7 +204,9 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 		res.Outcome, move = Retry, func() error { return r.store.later.put(t, to) }
 	}
 	remove := t.removeInput
-	if r.cfg.Ordered || r.cfg.To != nil { // otherwise a power cut could repeat the file after its successors, or without its record
+	if r.cfg.To != nil { // otherwise a power cut could repeat the file without its record
+		remove = t.removeWorkDirDurably
+	} else if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
 		remove = t.removeInputDurably
 	}
 	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {

@@ -1,6 +1,7 @@
 package each
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -54,9 +55,11 @@ func (r *runner) send(t *input, res *Result) (v decision, e commandResult, finge
 const unreadable Cause = "unreadable"
 
 func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (fingerprint string, err error) {
-	if err := t.dir.Sync(); err != nil {
-		return "", err
-	}
+	// The claim must be durable before the input is removed. An upload cannot crash the machine, so it
+	// need not wait for that.
+	claimed := make(chan error)
+	go func() { claimed <- t.dir.Sync() }()
+	defer func() { err = cmp.Or(err, <-claimed) }()
 	in, err := t.dir.Open(t.name)
 	var f *File
 	if err == nil {

@@ -1,6 +1,7 @@
 package each
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,6 +47,9 @@ func (s *sentRecords) unlock(fingerprint string) {
 
 func (s *sentRecords) read(fingerprint string) (rec sentRecord, err error) {
 	text, err := disk.ReadSmall(s.dir, fingerprint, 1<<16)
+	if err == nil && !json.Valid(text) { // a crash has interrupted its creation, so nothing relies on it
+		return rec, cmp.Or(s.remove(fingerprint), fs.ErrNotExist)
+	}
 	if err == nil && (json.Unmarshal(text, &rec) != nil || rec.Version != recordVersion) {
 		err = fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", s.dir.Path(), fingerprint, text)
 	}
@@ -71,7 +75,14 @@ func (s *sentRecords) save(fingerprint, input string, p Progress) error {
 	if err != nil {
 		return err
 	}
-	return disk.ReplaceFile(s.dir, fingerprint, append(text, '\n'), 0o640)
+	text = append(text, '\n')
+	switch err := disk.CreateFile(s.dir, fingerprint, text, 0o640); { // cheaper than ReplaceFile
+	case errors.Is(err, fs.ErrExist):
+		return disk.ReplaceFile(s.dir, fingerprint, text, 0o640)
+	case err != nil:
+		return err
+	}
+	return s.dir.Sync()
 }
 
 // remove removes a record. If a crash undoes that, the next start removes it as an orphan.
@@ -94,6 +105,9 @@ func (r *runner) removeOrphanedRecords() error {
 			}
 		}
 		rec, err := sent.read(e.Name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
 		if err != nil || dead[rec.Input] {
 			return err
 		}

@@ -143,6 +143,16 @@ func (t *input) removeInputDurably() error {
 	return t.dir.Sync()
 }
 
+// removeWorkDirDurably removes the input with its work directory, in which no command has run. That
+// saves the sync of the work directory.
+func (t *input) removeWorkDirDurably() error {
+	err := t.dir.Remove(t.name)
+	if err == nil && t.dir.RemoveSub(workName(t.path)) == nil {
+		return t.dir.Sync()
+	}
+	return t.removeInputDurably() // the path has directories, or a step has failed
+}
+
 // discard removes a work directory after its input has been moved elsewhere. Any leftovers are
 // deleted too, because the command can create them again from the input. If the directory cannot be
 // removed, discard passes it to sweep and returns sweep's result.
