@@ -22,7 +22,7 @@ type fakeNetwork struct {
 	nodes   []NodeReport
 	table   httpapi.Clusters
 	sites   []httpapi.Site
-	queried []string // ids of the sites that were queried
+	queried []string // names of the sites that were queried
 	dead    []httpapi.DeadFile
 	surveys int
 	changes []string // the changes that the page requested

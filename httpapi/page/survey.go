@@ -19,8 +19,8 @@ type Network interface {
 	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
 	// Sites returns the sites' last reports, without querying them.
 	Sites() []httpapi.Site
-	// QuerySite returns the current state of the site with the given node id.
-	QuerySite(ctx context.Context, id string) (NodeReport, error)
+	// QuerySite returns the current state of the site with the given name.
+	QuerySite(ctx context.Context, name string) (NodeReport, error)
 }
 
 // NodeReport is the state that one node reports.

@@ -35,13 +35,13 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 func (o *Overview) Sites() []httpapi.Site { return o.cfg.Network.Sites() }
 
 // QuerySite implements page.Network.
-func (o *Overview) QuerySite(ctx context.Context, id string) (page.NodeReport, error) {
-	c, err := o.At(ctx, id, false)
+func (o *Overview) QuerySite(ctx context.Context, name string) (page.NodeReport, error) {
+	c, err := o.At(ctx, name, false)
 	if err != nil {
 		return page.NodeReport{}, err
 	}
 	if c == nil {
-		return page.NodeReport{}, fmt.Errorf("%w: site %s", httpapi.ErrNotFound, id)
+		return page.NodeReport{}, fmt.Errorf("%w: site %s", httpapi.ErrNotFound, name)
 	}
 	report, err := page.Query(ctx, c)
 	if err != nil {

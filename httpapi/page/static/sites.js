@@ -68,7 +68,7 @@ function siteBody(row) {
     const site = row.item;
     setText(status, `Querying ${site.name} …`);
     try {
-      const list = await call('page/site.json', { of: site.id });
+      const list = await call('page/site.json', { of: site.name });
       queriedAt = new Date();
       spools.show(list);
       dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, name: site.name, spool: s.name, files: s.dead })));
