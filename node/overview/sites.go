@@ -2,6 +2,7 @@ package overview
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -39,7 +40,8 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 	for _, s := range sites {
 		involved := isMentioned(s) || s.NodeID == named || len(t.Steps) == 0 && len(sites) <= fewSites
 		if unrelated[s.NodeID] = !involved; involved && !listed[s.NodeID] {
-			nodes = append(nodes, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: "the node cannot be queried from here; run the command on its host"})
+			why := strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
+			nodes = append(nodes, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why})
 		}
 	}
 	return slices.DeleteFunc(nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" })

@@ -78,8 +78,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	newProducer(t, till.dir, newSamples(2)).rename("sale.json", []byte("1"))
 	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
-	id := client.status().NodeID
-	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from `+id, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from "+id) ||
+	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from n4`, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from n4: ") ||
 		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || strings.Count(errText, "\n") != 1 {
 		t.Errorf("warning for a file from a client node: %q", errText)
 	}
