@@ -137,6 +137,9 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 		fmt.Fprintf(c.stderr, "note: a site named %s exists; use 'join --renew' there, or choose another name for a new site\n", inv.Name)
 	}
 	token, err := c.node.NewToken(ctx, req)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // it does not know the field site
+		return fmt.Errorf("the member at %s runs an older version that cannot invite sites; upgrade the members first", c.node.Addr())
+	}
 	if err != nil {
 		return err
 	}

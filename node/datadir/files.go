@@ -78,6 +78,15 @@ func replace(path, partial string, mode os.FileMode, write func(io.Writer) error
 	return syncDir(filepath.Dir(path))
 }
 
+// Rename renames a file within its directory, and syncs the directory. It replaces a file that has
+// the new name.
+func Rename(path, newPath string) error {
+	if err := os.Rename(path, newPath); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(newPath))
+}
+
 // sector is the number of bytes that a disk writes atomically.
 const sector = 512
 

@@ -3,7 +3,6 @@ package notify
 import (
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,7 +26,7 @@ func openStore(dataDir string, log *slog.Logger) *store {
 	index, err := datadir.OpenIndex[Event](path, "events")
 	if err != nil {
 		log.Warn("cannot read the record of sent notifications; current problems are reported again", "err", err)
-		if os.Rename(path, path+".damaged") == nil {
+		if datadir.Rename(path, path+".damaged") == nil {
 			index, _ = datadir.OpenIndex[Event](path, "events") // on failure, nothing is stored
 		}
 	}

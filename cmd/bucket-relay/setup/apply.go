@@ -224,7 +224,7 @@ func (in *installer) setAside(f file) error {
 	for n := 2; exists(backup); n++ {
 		backup = fmt.Sprintf("%s.bak%d", f.path, n)
 	}
-	err := os.Rename(f.path, backup)
+	err := datadir.Rename(f.path, backup)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -235,7 +235,7 @@ func (in *installer) setAside(f file) error {
 	default:
 		in.obsolete = append(in.obsolete, backup)
 	}
-	in.undo = append(in.undo, func() error { return os.Rename(backup, f.path) })
+	in.undo = append(in.undo, func() error { return datadir.Rename(backup, f.path) })
 	return nil
 }
 

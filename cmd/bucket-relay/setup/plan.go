@@ -2,7 +2,6 @@ package setup
 
 import (
 	"cmp"
-	"fmt"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -140,7 +139,7 @@ func (p Plan) collectorAddress() string {
 // document builds YAML text. Its methods omit a setting without a value.
 type document struct{ strings.Builder }
 
-func (d *document) line(text string) { fmt.Fprintln(d, text) }
+func (d *document) line(text string) { d.WriteString(text + "\n") }
 
 func (d *document) setting(name, value string) {
 	if value != "" {
