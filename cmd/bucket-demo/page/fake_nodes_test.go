@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -23,9 +22,9 @@ type fakeNodes struct {
 
 func newFakeNodes(t *testing.T, names []string) *fakeNodes {
 	t.Helper()
-	f, cluster := &fakeNodes{}, httpapi.Cluster{Mode: fsm.ModeOne}
+	f, cluster := &fakeNodes{}, httpapi.Cluster{Mode: "one"}
 	for i, name := range names {
-		cluster.Collectors = append(cluster.Collectors, httpapi.ClusterCollector{ID: fmt.Sprint("visualize_", i+1), Node: name, State: fsm.StateActive, Alive: true})
+		cluster.Collectors = append(cluster.Collectors, httpapi.ClusterCollector{ID: fmt.Sprint("visualize_", i+1), Node: name, State: "active", Alive: true})
 	}
 	for i, name := range names {
 		id := cluster.Collectors[i].ID
