@@ -13,7 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
-	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -39,9 +39,9 @@ func (l *meteredLink) Probe(context.Context) error {
 	}
 	idle := min(time.Since(l.last), idleTimeout)
 	if idle == idleTimeout {
-		l.bytes += wan.HandshakeBytes
+		l.bytes += nodetest.HandshakeBytes
 	}
-	l.bytes, l.last = l.bytes+wan.RejectionBytes+int(idle/keepAlive)*wan.KeepAliveBytes, time.Now()
+	l.bytes, l.last = l.bytes+nodetest.RejectionBytes+int(idle/keepAlive)*nodetest.KeepAliveBytes, time.Now()
 	return l.failure
 }
 
@@ -59,9 +59,9 @@ func TestDailyBytesOfAQueueThatCannotDeliver(t *testing.T) {
 		failure     link.Error
 		cost, bytes int
 	}{
-		"no response":      {link.Error{Code: link.CodeUnreachable, Err: &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}}, wan.UnansweredBytes, 300_000},
+		"no response":      {link.Error{Code: link.CodeUnreachable, Err: &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}}, nodetest.UnansweredBytes, 300_000},
 		"rejected token":   {link.Error{Code: link.CodeNoToken, Status: http.StatusUnauthorized}, 0, 400_000},
-		"failed handshake": {link.Error{Code: link.CodeUnreachable, Err: x509.UnknownAuthorityError{}}, wan.FailedHandshakeBytes, 1_300_000},
+		"failed handshake": {link.Error{Code: link.CodeUnreachable, Err: x509.UnknownAuthorityError{}}, nodetest.FailedHandshakeBytes, 1_300_000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // pipeListener accepts the connections that are sent to it, until it is closed.
@@ -39,14 +39,14 @@ func rejectingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
 	const keepAlivesUntilClosed = 5
 	conns := make(pipeListener)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		bytes.Add(wan.RejectionBytes)
+		bytes.Add(nodetest.RejectionBytes)
 		httpapi.WriteProblem(w, r, httpapi.ErrNoToken)
 	})}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(conns) })
 	t.Cleanup(func() { _ = server.Close(); serving.Wait() })
 	return func(context.Context, dial.Dialer, string) (net.Conn, error) {
-		bytes.Add(wan.HandshakeBytes + keepAlivesUntilClosed*wan.KeepAliveBytes)
+		bytes.Add(nodetest.HandshakeBytes + keepAlivesUntilClosed*nodetest.KeepAliveBytes)
 		near, far := net.Pipe()
 		conns <- far
 		return near, nil
@@ -71,9 +71,9 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 		route func(*testing.T, *atomic.Int64) dial.Route
 		bytes int64
 	}{
-		"no response":      {failingRoute(wan.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}), 750_000},
+		"no response":      {failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}), 750_000},
 		"rejected token":   {rejectingRoute, 900_000},
-		"failed handshake": {failingRoute(wan.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{}), 850_000},
+		"failed handshake": {failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{}), 850_000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

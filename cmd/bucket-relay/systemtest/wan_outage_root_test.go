@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// The tests TestDailyBytes… of the packages network and delivery add up the costs in package wan. This
+// The tests TestDailyBytes… of the packages network and delivery add up the costs in package nodetest. This
 // test checks the cost of a rejection with a node whose token is revoked and that has a file to send.
 func TestRejectedAttemptsCostLittle(t *testing.T) {
 	t.Parallel()
@@ -52,6 +52,6 @@ func TestRejectedAttemptsCostLittle(t *testing.T) {
 		}
 		const packetHeaders = 4 * 52
 		last = target.WireBytes
-		return step > 0 && step+packetHeaders <= wan.RejectionBytes, fmt.Sprintf("%d bytes since the last poll", step)
+		return step > 0 && step+packetHeaders <= nodetest.RejectionBytes, fmt.Sprintf("%d bytes since the last poll", step)
 	})
 }

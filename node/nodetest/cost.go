@@ -1,7 +1,7 @@
-package wan
+package nodetest
 
-// The IP bytes of one failed attempt of a client node, in both directions. They were measured on a Link
-// and rounded up. Tests in simulated time add them up over a day.
+// The IP bytes of one failed attempt of a client node, in both directions. They were measured on an emulated
+// link and rounded up. Tests in simulated time add them up over a day.
 const (
 	UnansweredBytes      = 540  // a connect that gets no response, with its retransmissions
 	HandshakeBytes       = 7000 // opening and closing a TLS connection
