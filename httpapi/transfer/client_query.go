@@ -55,9 +55,11 @@ func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
 // Connect checks that the collector's address accepts connections. It sends no request, so it is
 // safe for every kind of collector.
 func (c *Client) Connect(ctx context.Context, to link.Endpoint) error {
-	if err := (dial.Dialer{Timeout: c.timeouts.dial}).Check(ctx, to.Address); err != nil {
+	conn, err := c.access.Route.Dial(ctx, dial.Dialer{Timeout: c.timeouts.dial}, to.Address)
+	if err != nil {
 		return unreachable(ctx, to, err)
 	}
+	_ = conn.Close() // nothing was written
 	return nil
 }
 

@@ -47,6 +47,7 @@ func (q *queue) work() time.Duration {
 		q.retryRemovals()
 		q.expire()
 		q.load()
+		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		for q.failover.reassign() && q.u.ctx.Err() == nil {
 			q.load()
