@@ -1,4 +1,5 @@
-# The demo in containers: three nodes that form a network, and four services.
+# The demo in containers: three nodes that form a network, four services, and a site that
+# has no inbound route.
 #
 #   make demo-compose              build the image, start it, show the logs
 #   DETACH=1 make demo-compose     start it and return when it is ready
@@ -21,6 +22,8 @@ x-common: &common
 x-node: &node
   <<: *common
   stop_grace_period: 20s
+  secrets: [network.key] # a tunnel needs a network key; the services need none while `insecure` is set
+  environment: { BUCKET_RELAY_KEY_FILE: /run/secrets/network.key }
   healthcheck: { test: [CMD, /bucket-relay, status], interval: 2s, timeout: 3s, retries: 15 }
 
 services:
@@ -87,7 +90,48 @@ services:
       - --relay=http://n3:10088=/relay/n3/archive
     volumes: ["n1-spool:/relay/n1", "n2-spool:/relay/n2", "n3-spool:/relay/n3", "warehouse:/warehouse"]
 
+  # The site shares its network only with the proxy, which lets it connect to n1 and n2.
+  truck:
+    <<: *node
+    container_name: truck
+    hostname: truck
+    command: [start, --config, /etc/bucket-relay/site.yaml, --token-file, /run/secrets/truck.token]
+    secrets: [truck.token]
+    environment: {}
+    networks: [truck]
+    volumes: ["truck-data:/data", "truck-spool:/srv"]
+  truck-gateway:
+    <<: *common
+    container_name: truck-gateway
+    entrypoint: [/bucket-demo, gateway]
+    command: ["--listen=:10091", "--relay=http://truck:10088=/srv/gateway"]
+    networks: [truck]
+    volumes: ["truck-spool:/srv"]
+  truck-sensor:
+    <<: *common
+    container_name: truck-sensor
+    hostname: truck
+    entrypoint: [/bucket-demo, sensor]
+    command: [--gateway, "http://truck-gateway:10091/report"]
+    networks: [truck]
+  proxy:
+    <<: *common
+    container_name: proxy
+    entrypoint: [/bucket-demo, proxy]
+    command: ["--listen=:3128", "--allow=n1:10088", "--allow=n2:10088"]
+    networks: [default, truck]
+
+networks:
+  truck: { internal: true }
+
+# demo-compose.sh creates these files.
+secrets:
+  network.key: { file: ../dist/demo/network.key }
+  truck.token: { file: ../dist/demo/truck.token }
+
 volumes:
+  truck-data:
+  truck-spool:
   n1-data:
   n1-spool:
   n2-data:

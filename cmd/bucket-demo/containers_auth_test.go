@@ -12,39 +12,30 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // awaitShort is the limit for steps that take about a second on an idle machine.
 const awaitShort = 30 * time.Second
 
-// keyOverride is a compose override that gives the nodes a network key, and a configuration file
-// that the test can change.
-const keyOverride = `
+// configOverride is a compose override that gives the nodes a configuration file that the test can change.
+const configOverride = `
 services:
   n1: &closed
     volumes: ["%[1]s:/etc/bucket-relay:ro"]
-    secrets: [network.key]
-    environment: { BUCKET_RELAY_KEY_FILE: /run/secrets/network.key, BUCKET_RELAY_DATA_DIR: /data }
   n2: *closed
   n3: *closed
-secrets:
-  network.key: { file: "%[1]s/network.key" }
 `
 
-// withKey gives the nodes a network key when they are next created. Clients without the key are
-// still accepted.
-func (c *containers) withKey() {
+// withOwnConfig gives the nodes a copy of their configuration when they are next created.
+func (c *containers) withOwnConfig() {
 	c.t.Helper()
 	config, err := os.ReadFile("../../deploy/compose-node.yaml")
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.write("network.key", keyring.NewKey(time.Now()).Secret())
 	c.write("node.yaml", string(config))
-	c.write("key-override.yml", fmt.Sprintf(keyOverride, c.etc))
-	c.command = append(c.command, "-f", filepath.Join(c.etc, "key-override.yml"))
+	c.write("override.yml", fmt.Sprintf(configOverride, c.etc))
+	c.command = append(c.command, "-f", filepath.Join(c.etc, "override.yml"))
 }
 
 // write writes a file in the nodes' /etc/bucket-relay. It writes in place, so that bind mounts see

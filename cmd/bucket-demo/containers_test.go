@@ -39,6 +39,7 @@ func TestContainersLoseNothing(t *testing.T) {
 			}
 			c.docker("kill", "--signal", "KILL", n)
 			c.awaitChart(10)
+			c.exchangeWithSite(n)
 			c.docker("start", n)
 			c.awaitHealthy(n)
 		})
@@ -56,11 +57,11 @@ func TestContainersLoseNothing(t *testing.T) {
 		c.docker("restart", "gateway", "visualize", "archive")
 		c.awaitChart(5)
 	})
-	c.step("down, and up with a key and other addresses", func() {
+	c.step("down, and up with other addresses", func() {
 		before := c.addresses(nodes)
 		c.stopLoad()
 		c.compose("down")
-		c.withKey()
+		c.withOwnConfig()
 		other := slices.IndexFunc(before, func(ip string) bool { return !strings.HasSuffix(ip, ".2") })
 		c.compose("up", "--detach", nodes[other]) // the first container gets the address .2
 		c.compose("up", "--detach")
@@ -91,7 +92,7 @@ type containers struct {
 	client   *httpapi.Client // of n1
 	accepted []byte          // reports of the load container that the gateway accepted, one per line
 	loading  bool
-	etc      string // mounted as /etc/bucket-relay in nodes with a network key
+	etc      string // mounted as /etc/bucket-relay in the nodes after withOwnConfig
 }
 
 func startContainers(t *testing.T) *containers {
@@ -227,6 +228,24 @@ func (c *containers) awaitChart(reports int) {
 		}
 		if newer < reports {
 			return fmt.Errorf("%d reports since %s are on the chart, want %d", newer, from.Format(time.TimeOnly), reports)
+		}
+		return nil
+	})
+}
+
+// exchangeWithSite sends a file to the site from a node other than the stopped one, and waits until a
+// new report of the site is on the chart.
+func (c *containers) exchangeWithSite(stopped string) {
+	c.t.Helper()
+	sender, from := "n3", time.Now()
+	if stopped == sender {
+		sender = "n2"
+	}
+	c.docker("exec", sender, "/bucket-relay", "send", "--to", "truck", "/etc/bucket-relay/node.yaml")
+	await(c.t, time.Minute, func(ctx context.Context) error {
+		points, err := chartPoints(ctx)
+		if !slices.ContainsFunc(points, func(p page.Report) bool { return p.Host == "truck" && p.Time.After(from) }) {
+			return cmp.Or(err, errors.New("the chart has no new report of the site"))
 		}
 		return nil
 	})

@@ -21,6 +21,8 @@
 // writes to the outbox of a responding node, and a cluster in mode one sends each file to one
 // working collector.
 //
+// The container demo also has a site without an inbound route. proxy.go is its only way out.
+//
 // The up command creates the directories and configuration files, and runs the nodes and services
 // with package manager. It prints the URLs and then only process events. The commands status,
 // start, stop, restart, kill and logs are clients of the manager.

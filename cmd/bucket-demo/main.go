@@ -87,7 +87,7 @@ The other commands control a running demo or run a single service.`,
 		&cobra.Group{ID: groupService, Title: "Run a single service:"},
 	)
 	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(), newStopCmd(), newRestartCmd(), newKillCmd(), newLogs())...)
-	root.AddCommand(inGroup(groupService, newSensor(), newGateway(), newVisualize(), newArchive(), newAlive())...)
+	root.AddCommand(inGroup(groupService, newSensor(), newGateway(), newVisualize(), newArchive(), newProxy(), newAlive())...)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	return root
 }

@@ -1,0 +1,77 @@
+package proxy
+
+import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// The system tests use a real proxy, and cover the setting env.
+func TestConnect(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Header.Get("Proxy-Authorization") != "Basic c2hvcDpzQGNyZXQ=":
+			w.WriteHeader(http.StatusProxyAuthRequired)
+		case r.Method != http.MethodConnect || r.RequestURI == "hub.test:22":
+			w.WriteHeader(http.StatusForbidden)
+		case r.RequestURI != "hub.test:443":
+			w.WriteHeader(http.StatusBadGateway)
+		}
+	}))
+	defer server.Close()
+	for _, c := range []struct {
+		user, address, failure string
+		denied                 bool
+	}{
+		{"shop:s%40cret@", "hub.test:443", "", false},
+		{"", "hub.test:443", "requires a user name and password", true},
+		{"shop:cret@", "hub.test:443", "rejected the user name or password", true},
+		{"shop:s%40cret@", "hub.test:22", "does not allow CONNECT to hub.test:22", true},
+		{"shop:s%40cret@", "down.test:443", "cannot connect to down.test:443 (HTTP 502)", false},
+	} {
+		route, err := Route("http://" + c.user + server.Listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := route.Dial(t.Context(), dial.Dialer{}, c.address)
+		if err == nil {
+			if c.failure != "" || conn.RemoteAddr().String() != c.address || conn.Close() != nil {
+				t.Errorf("%+v: connected to %v", c, conn.RemoteAddr())
+			}
+		} else if text := dial.Cause(err); c.failure == "" || !strings.Contains(text, c.failure) || strings.Contains(text, "cret") || errors.Is(err, ErrDenied) != c.denied {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestLoopbackBypassesARemoteProxy(t *testing.T) {
+	for _, c := range []struct {
+		setting, address string
+		proxied          bool
+	}{
+		{"http://proxy.test:3128", "127.0.0.1:10088", false},
+		{"http://proxy.test:3128", "localhost:10088", false},
+		{"http://proxy.test:3128", "hub.test:10088", true},
+		{"http://127.0.0.1:3128", "127.0.0.1:10088", true},
+	} {
+		choose, err := chooser(c.setting)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if via, err := choose(c.address); err != nil || (via != nil) != c.proxied {
+			t.Errorf("%+v: %v, %v", c, via, err)
+		}
+	}
+}
+
+func TestInvalidSettingIsNotQuoted(t *testing.T) {
+	for _, setting := range []string{"proxy:3128", "socks5://a:secret@proxy", "http://a:secret@", "http://a:secret%@proxy", "http://proxy/secret"} {
+		if _, err := Route(setting); !errors.Is(err, ErrSetting) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", setting, err)
+		}
+	}
+}
