@@ -102,7 +102,7 @@ var reserved = map[string][]string{
 	"github.com/pkg/sftp":              {"spool/each/sftp", "spool/each/desttest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
-	"net/http":                         {"httpapi", "node", "cmd", "spool/each/s3", "spool/each/desttest"},
+	"net/http":                         {"httpapi", "node", "cmd", "spool/each"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 

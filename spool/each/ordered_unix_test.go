@@ -3,6 +3,7 @@
 package each
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -302,5 +303,50 @@ func TestOrderedRejectsWhatItCannotOrder(t *testing.T) {
 		if err := Run(t.Context(), t.Context(), w.cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
+	}
+}
+
+// The previous test passes by itself on a file system with fine timestamps. This one moves the time of
+// the last publication ahead, as a coarse clock would.
+func TestOutputWaitsForTheClock(t *testing.T) {
+	t.Parallel()
+	o, err := openOut(disktest.MemDir(t), spool.NewSpoolID(), disk.Open)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = o.close() }()
+	o.ordered = true
+	if err := o.begin(&input{path: "a", try: 1}); err != nil {
+		t.Fatal(err)
+	}
+	o.bytes, o.lastChange = 1, time.Now().Add(100*time.Millisecond)
+	if _, err := o.complete(); err != nil {
+		t.Fatal(err)
+	}
+	if st, err := o.stage.Stat(o.name + wholeSuffix); err != nil || !st.Changed().After(o.lastChange) {
+		t.Errorf("the output has the time %v, not after %v: %v", st.Changed(), o.lastChange, err)
+	}
+}
+
+// acceptAll is a Destination that only succeeds.
+type acceptAll struct{ Destination }
+
+func (acceptAll) Check(context.Context) error                    { return nil }
+func (acceptAll) Deliver(context.Context, *File) (string, error) { return "", nil }
+
+// A file that returned after a power cut would run after its successor, or be uploaded again.
+func TestDoneFileDoesNotReturnAfterAPowerCut(t *testing.T) {
+	for _, to := range []Destination{nil, acceptAll{}} {
+		w, d := newOrderedFixture(t, ""), disktest.New(t)
+		if w.cfg.seams.open = d.Open; to != nil {
+			w.cfg.To, w.cfg.Command, w.cfg.Ordered, w.cfg.Key = to, nil, false, ""
+		}
+		ctx, end := context.WithCancel(t.Context())
+		w.cfg.Report = func(Result) { d.CutPower(); end() }
+		w.putFrom(1, "a1")
+		_ = Run(ctx, t.Context(), w.cfg) // returns the power cut
+		d.Restore(nil, w.in)
+		left, _ := filepath.Glob(filepath.Join(w.in, relayDir, journalDir, tryDir, "*", "*", "*")) // the pattern is valid
+		wantFiles(t, fmt.Sprintf("inputs with the destination %v", to), append(left, files(t, w.in)...))
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // BenchmarkMove moves the same files to the same server with `each --to` and with `rclone move`, with
@@ -64,7 +63,6 @@ func makeFiles(b *testing.B, files int, size int64) (dir string) {
 		must(b, f.Close())
 	}
 	syscall.Sync()
-	time.Sleep(time.Second) // each waits for a file that has just been written
 	return dir
 }
 
