@@ -21,10 +21,11 @@ var allowedImports = map[string][]string{
 	"spool":      {},
 	"fsm":        {},
 
-	"cmd/bucket-relay/console":  {},
-	"cmd/bucket-relay/bench":    {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
-	"cmd/bucket-relay/setup":    {"node/config", "node/datadir", "node/keyring", "fsm"},
-	"cmd/bucket-relay/importer": {"node/config", "node/routing", "=spool", "fsm"},
+	"cmd/bucket-relay/console":    {},
+	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "fsm"}, // simulated sites implement network.Host
+	"cmd/bucket-relay/bench":      {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "fsm"},
+	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
 	"node/nodetest":          {},
