@@ -46,7 +46,7 @@ func TestReportIsSentOnlyAfterAChange(t *testing.T) {
 	})
 }
 
-// The polls of an idle site take about 0.6 of the budget of 1 MB a day.
+// The polls of an idle site take about 0.7 of the budget of 1 MB a day.
 func TestStuckSiteReportsWithinTheIdleBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
