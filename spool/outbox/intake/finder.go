@@ -226,7 +226,8 @@ func (f *Finder) more() bool {
 func (f *Finder) ScheduleWake(other time.Time) {
 	due := earlier(earlier(f.observed.next(), f.recountAt), other)
 	if f.order != nil {
-		due = earlier(due, f.order.due)
+		// Only Find renews the time. A caller that fails before Find would otherwise be woken without pause.
+		due, f.order.due = earlier(due, f.order.due), time.Time{}
 	}
 	switch {
 	case due.IsZero() && f.timer != nil:

@@ -112,7 +112,7 @@ func (p *orderedPass) add(file listedFile, limit int) {
 	case p.cutoff != nil && file.compare(*p.cutoff) > 0:
 		p.omitted++
 	default:
-		if p.files = append(p.files, file); len(p.files) > limit+limit/2 {
+		if p.files = append(p.files, file); len(p.files) > limit+limit/4 {
 			p.trim(limit)
 		}
 	}
