@@ -80,7 +80,7 @@ func (w *webhook) poll(ctx context.Context, now time.Time) {
 	switch {
 	case len(events) == 0:
 		w.clearFailure()
-	case !now.Before(w.nextAttempt) && w.limiter.TokensAt(now) >= -1:
+	case !now.Before(w.nextAttempt) && w.limiter.TokensAt(now) >= 1:
 		w.send(ctx, now, events[:min(len(events), maxEvents)])
 	}
 }
