@@ -335,18 +335,23 @@ func (acceptAll) Check(context.Context) error                    { return nil }
 func (acceptAll) Deliver(context.Context, *File) (string, error) { return "", nil }
 
 // A file that returned after a power cut would run after its successor, or be uploaded again.
-func TestDoneFileDoesNotReturnAfterAPowerCut(t *testing.T) {
+func TestRemovalOfADoneFileIsSynced(t *testing.T) {
 	for _, to := range []Destination{nil, acceptAll{}} {
 		w, d := newOrderedFixture(t, ""), disktest.New(t)
 		if w.cfg.seams.open = d.Open; to != nil {
 			w.cfg.To, w.cfg.Command, w.cfg.Ordered, w.cfg.Key = to, nil, false, ""
 		}
 		ctx, end := context.WithCancel(t.Context())
-		w.cfg.Report = func(Result) { d.CutPower(); end() }
+		w.cfg.Report = func(Result) { end() }
 		w.putFrom(1, "a1")
-		_ = Run(ctx, t.Context(), w.cfg) // returns the power cut
-		d.Restore(nil, w.in)
-		left, _ := filepath.Glob(filepath.Join(w.in, relayDir, journalDir, tryDir, "*", "*", "*")) // the pattern is valid
-		wantFiles(t, fmt.Sprintf("inputs with the destination %v", to), append(left, files(t, w.in)...))
+		if err := Run(ctx, t.Context(), w.cfg); err != nil {
+			t.Fatal(err)
+		}
+		// The test disk cannot undo a removal from a directory that is gone, so look at the steps.
+		ops := d.Ops()
+		removed := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "remove" && op.Name == "000000000001.a1" })
+		if removed < 0 || !slices.ContainsFunc(ops[removed:], func(op disktest.Op) bool { return strings.Contains(op.Kind, "sync") }) {
+			t.Errorf("destination %v: no sync follows the removal: %v", to, ops)
+		}
 	}
 }
