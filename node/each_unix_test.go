@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -119,6 +120,10 @@ func TestBlockedEachIsStuck(t *testing.T) {
 			defer stop()
 			n.inboxes.Check(t.Context())
 			awaitCondition(t, n, httpapi.KindInbox, "stuck", "cannot process files: the command exits with 127", "install the missing program")
+			nodetest.MustWrite(t, filepath.Join(in, "b.json"), "2")
+			if s := mustTrace(t, n, "b.json", httpapi.StepUnread).Steps[0]; !strings.Contains(s.Reason, "exits with 127") || !strings.Contains(s.Remedy, "install") {
+				t.Errorf("%+v", s)
+			}
 		},
 	}); err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		if b.Cause.IsTransient() {
 			condition = spool.Waiting
 		}
-		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition("`bucket-relay each` cannot process files: "+b.Reason, b.Remedy)))
+		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition(blockerPrefix+b.Reason, b.Remedy)))
 	}
 	if s.Waiting > 0 {
 		add("each-left", s.Waiting, "files are waiting for `bucket-relay each`, which is not running",
@@ -73,6 +73,9 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	}
 	return all
 }
+
+// blockerPrefix introduces the reason of an each.Blocker.
+const blockerPrefix = "`bucket-relay each` cannot process files: "
 
 const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
 
@@ -101,11 +104,13 @@ func (r *role) frontFinder(ctx context.Context) func(name string) each.Front {
 	}
 }
 
-// explainUnread adds the file in front to the trace step of an unread file, if there is one.
-func explainUnread(s httpapi.Step, front each.Front) httpapi.Step {
+// explainUnread adds to the trace step of an unread file why `bucket-relay each` leaves it in the inbox.
+func explainUnread(s httpapi.Step, front each.Front, blocker each.Blocker) httpapi.Step {
 	switch {
 	case front.IsDead:
 		s.Reason, s.Remedy = "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", remedyDeadFront
+	case blocker.Reason != "":
+		s.Reason, s.Remedy = blockerPrefix+blocker.Reason, blocker.Remedy
 	case front.Name != "":
 		s.Reason = "`bucket-relay each --ordered` holds it back behind " + front.Name + ", which failed and will be retried"
 		s.Remedy = "`bucket-relay each` prints the cause on its standard error"

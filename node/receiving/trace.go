@@ -44,7 +44,7 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 			search.Add(explainUnread(httpapi.Step{
 				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
 				Queue: queue, Remedy: "if this persists, check the program that reads " + r.cfg.Spool,
-			}, front(name)))
+			}, front(name), r.each.status.Load().Blocker))
 		}
 		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {
 			return err
@@ -72,6 +72,8 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 		switch {
 		case status.Waiting > 0:
 			s.Next, s.Reason, s.Remedy = nil, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool
+		case s.Next != nil && status.Blocker.Reason != "":
+			s.Reason, s.Remedy = blockerPrefix+status.Blocker.Reason, status.Blocker.Remedy
 		case s.Next != nil:
 			s.Reason = "the command failed and will be retried"
 		}

@@ -68,6 +68,10 @@ func (s *Server) checkSpace(c *conn) error {
 	return &each.Failure{Cause: each.Full, Reason: fmt.Sprintf("the disk of %s on %s is full", s.dir, s.address), Remedy: "ask the server's operator to free up space"}
 }
 
+// refusedPrompt is how package ssh reports that the server has rejected a keyboard-interactive login
+// without a prompt. OpenSSH does that if it runs without PAM.
+const refusedPrompt = "unexpected message type 51 (expected 60)"
+
 // loginFailure describes a failed handshake. The libraries have no error values for a rejected login
 // or a missing subsystem.
 func (s *Server) loginFailure(err error) error {
@@ -76,7 +80,7 @@ func (s *Server) loginFailure(err error) error {
 	}
 	_, noAlgorithm := errors.AsType[*ssh.AlgorithmNegotiationError](err)
 	switch text := err.Error(); {
-	case strings.Contains(text, "unable to authenticate"), strings.Contains(text, "authentication failures"):
+	case strings.Contains(text, "unable to authenticate"), strings.Contains(text, "authentication failures"), strings.Contains(text, refusedPrompt):
 		return &each.Failure{
 			Cause: each.Credentials, Reason: fmt.Sprintf("%s rejects the login of user %s", s.address, s.user),
 			Remedy: "correct the user in --to, --identity or --password-file, or ask the server's operator to install the public key",

@@ -85,11 +85,17 @@ func (s *Server) authMethods() (methods []ssh.AuthMethod, err error) {
 		return nil, fmt.Errorf("cannot read the private key: %w", err)
 	}
 	signer, err := ssh.ParsePrivateKey(text)
-	if _, encrypted := errors.AsType[*ssh.PassphraseMissingError](err); encrypted && password != "" {
+	if _, encrypted := errors.AsType[*ssh.PassphraseMissingError](err); encrypted {
+		if password == "" {
+			return nil, fmt.Errorf("the private key %s is encrypted, so --password-file must contain its passphrase", s.cfg.Identity)
+		}
 		signer, err = ssh.ParsePrivateKeyWithPassphrase(text, []byte(password))
 		methods = nil // the server must not see the passphrase
 	}
 	if err != nil {
+		if _, _, _, _, err := ssh.ParseAuthorizedKey(text); err == nil {
+			return nil, fmt.Errorf("%s is a public key, but --identity needs the private key", s.cfg.Identity)
+		}
 		return nil, fmt.Errorf("cannot use the private key %s: %w", s.cfg.Identity, err)
 	}
 	return append([]ssh.AuthMethod{ssh.PublicKeys(signer)}, methods...), nil

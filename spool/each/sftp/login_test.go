@@ -1,0 +1,86 @@
+package sftp
+
+import (
+	"crypto/ed25519"
+	"encoding/pem"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/bucket-relay/bucket-relay/spool/each"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func mustWrite(t *testing.T, text []byte) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(path, text, 0o600))
+	return path
+}
+
+func mustGenerateKey(t *testing.T) ssh.Signer {
+	t.Helper()
+	_, key, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	signer, err := ssh.NewSignerFromKey(key)
+	must(t, err)
+	return signer
+}
+
+// OpenSSH without PAM offers keyboard-interactive logins, and rejects them without a prompt.
+func TestLoginRejectedWithoutAPromptIsACredentialsFailure(t *testing.T) {
+	host := mustGenerateKey(t)
+	config := &ssh.ServerConfig{
+		KeyboardInteractiveCallback: func(ssh.ConnMetadata, ssh.KeyboardInteractiveChallenge) (*ssh.Permissions, error) {
+			return nil, errors.New("rejected")
+		},
+	}
+	config.AddHostKey(host)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if c, err := l.Accept(); err == nil {
+			_, _, _, _ = ssh.NewServerConn(c, config) // fails and closes c
+		}
+	}()
+	defer func() { _ = l.Close(); <-done }()
+
+	address := l.Addr().String()
+	s, err := New(Config{
+		URL: "sftp://acme@" + address, PasswordFile: mustWrite(t, []byte("wrong")),
+		KnownHosts: mustWrite(t, []byte(knownhosts.Line([]string{address}, host.PublicKey()))),
+	})
+	must(t, err)
+	if err := s.Check(t.Context()); each.CauseOf(err) != each.Credentials {
+		t.Errorf("got cause %q: %v", each.CauseOf(err), err)
+	}
+}
+
+func TestUnusableIdentityIsExplained(t *testing.T) {
+	signer := mustGenerateKey(t)
+	encrypted := &pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED"}}
+	for want, text := range map[string][]byte{
+		"is a public key":             ssh.MarshalAuthorizedKey(signer.PublicKey()),
+		"must contain its passphrase": pem.EncodeToMemory(encrypted),
+		"cannot use the private key":  []byte("nonsense"),
+	} {
+		_, err := New(Config{URL: "sftp://acme@127.0.0.1", Identity: mustWrite(t, text), KnownHosts: os.DevNull})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
