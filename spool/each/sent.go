@@ -56,14 +56,17 @@ func (s *sentRecords) read(fingerprint string) (rec sentRecord, err error) {
 	return rec, err
 }
 
-// load returns the saved Progress, or zero. It syncs an existing record, because a killed process
-// may not have done so.
+// load returns the saved Progress, or zero. It writes an existing record again, because a killed process
+// may have synced neither its content nor its name.
 func (s *sentRecords) load(fingerprint string) (Progress, error) {
 	rec, err := s.read(fingerprint)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Progress{}, nil
 	}
-	return rec.Progress, errors.Join(err, s.dir.Sync())
+	if err != nil {
+		return Progress{}, err
+	}
+	return rec.Progress, s.save(fingerprint, rec.Input, rec.Progress)
 }
 
 // save durably writes a record, or removes it if p is zero.
