@@ -36,6 +36,7 @@ type Result struct {
 	Leftovers string `json:"leftovers,omitempty"`
 
 	isCheck  bool    // the result of Destination.Check, not of an attempt
+	timedOut bool    // an upload has exceeded Config.Timeout
 	blockErr error   // a cause that blocks all files, or nil
 	blocker  Blocker // describes blockErr without the command's output
 }

@@ -42,6 +42,7 @@ func (r *runner) send(t *input, res *Result) (v decision, e commandResult, finge
 	case err == nil:
 		return isDone, e, fingerprint
 	case ctx.Err() != nil && r.kill.Err() == nil:
+		res.timedOut = true
 		return hasFailed, commandResult{err: fmt.Errorf("the upload did not finish within --timeout %s", r.cfg.Timeout), timeout: true}, fingerprint
 	case e.cause == Rejected || e.cause == InDoubt:
 		return isRejected, e, fingerprint
@@ -139,7 +140,7 @@ type checkState int
 const (
 	checked      checkState = iota // also the state of a runner without a destination
 	neverChecked                   // no check has succeeded yet
-	checkNeeded                    // a delivery has blocked all files
+	checkNeeded                    // a delivery has blocked all files or timed out
 	checkFailed
 )
 

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -175,12 +176,48 @@ func TestDestinationTimeoutUsesUpAnAttempt(t *testing.T) {
 		d.cfg.Tries, d.cfg.Timeout = 1, 100*time.Millisecond
 		checked, hang := make(chan struct{}), make(chan struct{})
 		defer close(hang)
-		d.cfg.To = afterCheck{s.Open(t), func() { s.Proxy.BreakAt(1, func() { <-hang }); close(checked) }}
+		d.cfg.To = afterCheck{s.Open(t), sync.OnceFunc(func() { s.Proxy.BreakAt(1, func() { <-hang }); close(checked) })}
 		d.start()
 		<-checked
 		d.put("a", "1")
 		d.awaitDead("timeout")
 	})
+}
+
+// With a short --timeout, an upload ends before its connection shows that the server is unreachable.
+func TestSilentDestinationHoldsFilesAfterATimeout(t *testing.T) {
+	t.Parallel()
+	d := newDelivery(t, &desttest.Server{})
+	to := &silentDestination{}
+	d.cfg.To, d.cfg.Tries, d.cfg.Timeout = to, 1, time.Millisecond
+	d.put("a", "1")
+	d.put("b", "2")
+	d.start()
+	nodetest.Eventually(t, "the end of the attempts", func() (bool, string) {
+		c := d.counts()
+		return c.Blocker.Cause == each.Unreachable || c.Dead == 2, fmt.Sprint(c)
+	})
+	if c := d.counts(); c.Dead != 1 {
+		t.Errorf("got %+v, want only the first file to use up an attempt", c)
+	}
+}
+
+// silentDestination stops responding after its first check.
+type silentDestination struct {
+	each.Destination
+	checked atomic.Bool
+}
+
+func (d *silentDestination) Check(context.Context) error {
+	if d.checked.Swap(true) {
+		return &each.Failure{Cause: each.Unreachable, Reason: "no response"}
+	}
+	return nil
+}
+
+func (*silentDestination) Deliver(ctx context.Context, _ *each.File) (string, error) {
+	<-ctx.Done()
+	return "", ctx.Err()
 }
 
 // afterCheck calls a function after each successful check.

@@ -217,6 +217,9 @@ func (r *runner) record(res Result) {
 		}
 	} else if res.Outcome != PutBack {
 		r.check = checked
+		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
+			r.check = checkNeeded
+		}
 		r.pause = 0
 		r.status.set(&r.blocker, Blocker{})
 	}
