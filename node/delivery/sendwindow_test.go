@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // newWindowFixture returns a fixture with a send window, in which names that start with "urgent" have
@@ -99,6 +100,47 @@ func TestLargeUploadStopsAndResumesInTheNextWindow(t *testing.T) {
 		}
 		b.wantEmpty()
 		b.stop()
+	})
+}
+
+func TestOrderedQueueKeepsItsOrderAcrossAClosedWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWindowFixture(t, "00:00-00:10,00:30-00:40", fsm.ModeAll)
+		b.ordered, b.ready = true, intake.Rename
+		gate := newGateNet(b.net)
+		if err := os.WriteFile(filepath.Join(b.dir, "1.bin"), make([]byte, 1<<20), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		b.drop("1.md5")
+		b.startWith(gate.open)
+		b.advance(11 * time.Minute)
+		close(gate.gate)
+		b.advance(18 * time.Minute)
+		b.wantArrived("a")
+		b.advance(2 * time.Minute)
+		b.wantArrived("a", "1.bin", "1.md5")
+	})
+}
+
+// The first collector may have published the file whose upload the window has interrupted.
+func TestInterruptedUploadFailsOverInTheNextWindowAsAPossibleDuplicate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWindowFixture(t, "00:00-00:10,03:00-03:10", fsm.ModeOne)
+		if err := os.WriteFile(filepath.Join(b.dir, "large"), make([]byte, 1<<20), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		b.startWith(newGateNet(b.net).open)
+		b.advance(11 * time.Minute)
+		b.routes(to("c"), cluster("c", fsm.ModeOne, "b"))
+		b.advance(168 * time.Minute)
+		if offers := b.net.offersTo("b"); len(offers) > 0 {
+			t.Fatalf("outside the window: %+v", offers)
+		}
+		b.advance(2 * time.Minute)
+		if offers := b.net.offersTo("b"); len(offers) != 1 || !offers[0].dup {
+			t.Errorf("in the next window: %+v", offers)
+		}
+		b.wantEmpty()
 	})
 }
 
