@@ -101,6 +101,7 @@ type ResendProgress interface {
 }
 
 // Run queues the files in their order. It waits for free space while the outbox has files to deliver.
+// In an ordered outbox, it stops at the first file that cannot be queued.
 //
 // Requests overtake each other, and a collector with on_conflict: replace rejects an overtaken version. Run
 // therefore lets one version of a name leave before it queues the next, unless the queue is held up.
@@ -145,6 +146,9 @@ func (r *Resend) queueBatch(ctx context.Context, batch []outbox.Archived, progre
 	}
 	for i, f := range batch {
 		progress.Done(f, errs[i])
+		if errs[i] != nil && r.u.outbox.Ordered() {
+			return fmt.Errorf("%s could not be queued, and an ordered outbox sends no later file without it", f.Path)
+		}
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -82,4 +83,55 @@ func TestResendDeliversVersionsInOrder(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startWithArchive starts the uploader with an archive that has the named files, and returns them.
+func (b *fixture) startWithArchive(names ...string) (files []outbox.Archived) {
+	b.t.Helper()
+	cfg := outbox.Config{Dir: b.dir, Archive: disktest.MemDir(b.t), OpenDir: b.openDir}
+	cfg.Ordered = b.ordered
+	for _, name := range names {
+		files = append(files, outbox.Archived{Name: name, Path: name})
+		if err := os.WriteFile(filepath.Join(cfg.Archive, name), []byte("content of "+name), 0o600); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+	var err error
+	if b.ob, err = outbox.Open(b.t.Context(), cfg); err != nil {
+		b.t.Fatal(err)
+	}
+	b.up = Open(b.cfg, b.ob, b.net.open, b.r)
+	return files
+}
+
+// resend resends files to the collectors that the rules choose. It returns the paths of those that failed.
+func (b *fixture) resend(files []outbox.Archived) (failed failedPaths, err error) {
+	resend, err := b.up.NewResend("", false)
+	if err == nil {
+		err = resend.Run(b.t.Context(), files, &failed)
+	}
+	return failed, err
+}
+
+type failedPaths []string
+
+func (p *failedPaths) Done(f outbox.Archived, err error) {
+	if err != nil {
+		*p = append(*p, f.Path)
+	}
+}
+
+func (*failedPaths) Waiting(string) {}
+
+func TestResendOfAnOrderedOutboxStopsAtAFileThatFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newOrderedFixture(t, cluster("c", fsm.ModeAll, "a"))
+		files := b.startWithArchive("1", "2", "3", "4")
+		files[1].Path, files[3].Size = "missing", maxResendBytes // the last file gets its own batch
+		if failed, err := b.resend(files); err == nil || !slices.Equal(failed, failedPaths{"missing"}) {
+			t.Errorf("got %v, %v", failed, err)
+		}
+		b.advance(time.Minute)
+		b.wantArrived("a", "1")
+	})
 }

@@ -39,7 +39,8 @@ type Archived struct {
 	// Shortened reports that the archive had to shorten Name, and that the full name is unknown.
 	Shortened bool
 
-	version time.Time // orders the files of one name: the time of the claim, or else the modification time
+	modified time.Time
+	version  time.Time // orders the files of one name: the time of the claim, or else the modification time
 }
 
 // Archived returns the files that entered the archive in a period and whose original names match,
@@ -71,7 +72,7 @@ func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches f
 		if errors.Is(err, fs.ErrNotExist) { // the sweep has removed it
 			return nil
 		}
-		if f.At, f.Size = st.Changed(), st.Size; f.version.IsZero() {
+		if f.At, f.Size, f.modified = st.Changed(), st.Size, st.MTime; f.version.IsZero() {
 			f.version = st.MTime
 		}
 		if err == nil && !f.At.Before(since) && (until.IsZero() || f.At.Before(until)) {
@@ -86,12 +87,15 @@ func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches f
 }
 
 // sortArchived sorts by the time of archiving, and then reorders the versions of each name among
-// their positions.
+// their positions. The files of a batch are archived within one clock tick. Their modification times
+// then decide, because only some of them have a claim time in their names.
 func sortArchived(files []Archived) {
 	byVersion := func(a, b Archived) int {
 		return cmp.Or(a.version.Compare(b.version), cmp.Compare(len(a.Path), len(b.Path)), strings.Compare(a.Path, b.Path))
 	}
-	slices.SortFunc(files, func(a, b Archived) int { return cmp.Or(a.At.Compare(b.At), byVersion(a, b)) })
+	slices.SortFunc(files, func(a, b Archived) int {
+		return cmp.Or(a.At.Compare(b.At), a.modified.Compare(b.modified), cmp.Compare(len(a.Name), len(b.Name)), strings.Compare(a.Name, b.Name))
+	})
 	positions := map[string][]int{}
 	for i, f := range files {
 		positions[f.Name] = append(positions[f.Name], i)

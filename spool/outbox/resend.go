@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync"
 
@@ -34,7 +35,7 @@ const (
 //
 // The first result has one entry per file, which is nil if the file is queued. The second result is
 // an error of the whole batch. It is spool.ErrFull if the copies do not fit on the outbox's disk, in
-// which case no file is queued.
+// which case no file is queued. An ordered outbox queues no file after one that has failed.
 func (o *Outbox) Resend(ctx context.Context, files []Archived, admit func(intake.File) intake.File) (errs []error, err error) {
 	if o.archive == nil {
 		return nil, ErrNoArchive
@@ -139,27 +140,58 @@ func (o *Outbox) claimResent(files []Archived, stats []disk.Stat, errs []error, 
 	if err := o.finishClaims(); err != nil {
 		return err
 	}
-	c := &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true}
+	var claims []*claim
+	index, stopped := map[*claim]int{}, false
+	for i, f := range files {
+		var routed intake.File
+		if stopped {
+			errs[i] = errBehind
+		} else if errs[i] == nil {
+			if routed = admit(intake.File{Name: f.Name, Stat: stats[i]}); len(routed.To) == 0 {
+				errs[i] = errors.New(routed.Reason)
+			}
+		}
+		if errs[i] != nil {
+			stopped = o.cfg.Ordered
+			continue
+		}
+		one := &claim{File: &intake.File{Name: f.Name, Stat: stats[i], To: routed.To}, from: o.dirs.relay, fromName: resendName(i)}
+		claims, index[one], errs[i] = append(claims, one), i, errNotQueued
+	}
+	for len(claims) > 0 {
+		n := o.claimableTogether(claims)
+		queued, err := o.enqueueResent(claims[:n])
+		for _, one := range queued {
+			errs[index[one]] = nil
+		}
+		if err != nil || len(queued) < n {
+			return err
+		}
+		claims = claims[n:]
+	}
+	return nil
+}
+
+// claimableTogether returns how many of the first claims may form one batch. A batch moves the files
+// with one queue before those with several, so a batch of an ordered outbox must not have both kinds.
+func (o *Outbox) claimableTogether(claims []*claim) int {
+	shared := len(claims[0].To) > 1
+	if n := slices.IndexFunc(claims, func(c *claim) bool { return (len(c.To) > 1) != shared }); n > 0 && o.cfg.Ordered {
+		return n
+	}
+	return len(claims)
+}
+
+// enqueueResent claims copies as one batch, and returns those whose claim was not abandoned.
+func (o *Outbox) enqueueResent(claims []*claim) (queued []*claim, err error) {
+	c := &claimBatch{alloc: o.ids.begin(), files: slices.Clone(claims), requeued: true, checked: true}
 	// Without this sync, a power cut could keep a queued copy's old name too.
 	c.onQueued = func([]*claim) error { return o.dirs.relay.Sync() }
-	index := map[*claim]int{}
-	for i, f := range files {
-		if errs[i] != nil {
-			continue
-		}
-		routed := admit(intake.File{Name: f.Name, Stat: stats[i]})
-		if len(routed.To) == 0 {
-			errs[i] = errors.New(routed.Reason)
-			continue
-		}
-		one := &claim{File: &intake.File{Name: f.Name, Stat: stats[i], To: routed.To}, id: o.ids.next(false), from: o.dirs.relay, fromName: resendName(i)}
-		c.files, index[one], errs[i] = append(c.files, one), i, errNotQueued
+	for _, one := range claims {
+		one.id = o.ids.next(false)
 	}
-	err := o.enqueue(c)
-	for _, one := range c.files {
-		errs[index[one]] = nil
-	}
-	return err
+	err = o.enqueue(c)
+	return c.files, err
 }
 
 // finishResend completes an unfinished claim, which may need the copies, and then removes the copies

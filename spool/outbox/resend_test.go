@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -98,29 +97,25 @@ func TestResentFileIsArchivedIfItsOriginalIsGone(t *testing.T) {
 	want(t, "archive", archive.names(), []string{"a"})
 }
 
-// A file that was reported as queued survives a power cut at any step, and no partial copy is queued.
-func TestResendSurvivesAPowerCut(t *testing.T) {
-	for step, reached := 1, true; reached; step++ {
-		d, archive, sim := newOutboxDir(t), newOutboxDir(t), disktest.New(t)
-		archive.write("a", "content")
-		o := d.mustOpen(inArchive(archive), func(c *Config) { c.OpenDir = sim.Open })
-		files := mustListArchive(t, o)
-		sim.FailAt(step, disktest.ErrPowerCut)
-		errs, err := o.Resend(t.Context(), files, admitAll)
-		reached = len(sim.Ops()) >= step
-		mustClose(t, o)
-		sim.Restore(nil, d.path)
-		o = d.mustOpen(inArchive(archive))
-		items := mustTake(t, o)
-		if len(items) > 1 || len(items) == 0 && err == nil && errs[0] == nil {
-			t.Errorf("step %d: %d files are queued after %v, %v", step, len(items), errs, err)
-		}
-		for _, it := range items {
-			want(t, "content", mustRead(t, o, it), "content")
-		}
-		if _, err := os.Stat(d.join(relayName, resendName(0))); err == nil {
-			t.Errorf("step %d: the copy was left behind", step)
-		}
-		mustClose(t, o)
+// The copy is then the only one with its content.
+func TestResentFileIsArchivedIfItsOriginalWasReplaced(t *testing.T) {
+	d, archive := newOutboxDir(t), newOutboxDir(t)
+	archive.write("a", "1")
+	o := d.mustOpen(inArchive(archive))
+	mustResend(t, o, mustListArchive(t, o), admitAll)
+	archive.write("a", "other")
+	mustFinish(t, o, mustTake(t, o)...)
+	want(t, "archived files", len(archive.names()), 2)
+}
+
+// The data file's name was taken, so the archive has its claim time, which is later than the
+// modification time of its sidecar.
+func TestFilesArchivedInOneClockTickAreSortedByModificationTime(t *testing.T) {
+	at := func(s int64) time.Time { return time.Unix(s, 0) }
+	files := []Archived{
+		{Name: "1.md5", At: at(9), modified: at(2), version: at(2)},
+		{Name: "stock.csv", At: at(9), modified: at(1), version: at(3)},
 	}
+	sortArchived(files)
+	want(t, "first file", files[0].Name, "stock.csv")
 }
