@@ -106,7 +106,7 @@ func pickQueue(queues []httpapi.Queue, name string) (httpapi.Queue, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return httpapi.Queue{}, fmt.Errorf("there is no queue %q; 'bucket-relay queue ls' lists them", name)
+		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files; 'bucket-relay queue ls' lists the queues", name)
 	case len(names) > 1:
 		return httpapi.Queue{}, usageError{fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
 			name, len(names), console.Printable(names[0]), console.Printable(names[1]))}
