@@ -64,6 +64,9 @@ the same name and use --renew.`,
 		if err := checkMachine(plan); err != nil {
 			return err
 		}
+		if plan.Servers, plan.Proxy, err = plan.Route(); err != nil {
+			return err
+		}
 		if !*offline {
 			if err := verifyServers(ctx, c, plan); err != nil {
 				return err

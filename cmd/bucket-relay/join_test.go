@@ -144,11 +144,34 @@ func TestJoinVerifiesTheServers(t *testing.T) {
 	if tunnels.Load() == 0 {
 		t.Error("join did not use the proxy")
 	}
+	checkRenewal(t, through(down), server, stranger, "http://me:secret@"+via, tunnels)
 	runLocal(t, "token", "revoke", made.TokenID, "--addr", server).check(t, 0, "token "+made.TokenID+" is revoked")
 	nodetest.Eventually(t, "the rejection of the invitation", func() (bool, string) {
 		got, _ := joinWith(t, inv)
 		return got.code == 1 && strings.Contains(got.err, "the network rejects the invitation"), got.err
 	})
+}
+
+// checkRenewal checks that --renew verifies a token with the servers and the proxy of the configuration.
+func checkRenewal(t *testing.T, inv setup.Invitation, server, stranger, proxy string, tunnels *atomic.Int64) {
+	t.Helper()
+	dir := t.TempDir()
+	file, configuration := filepath.Join(dir, "invitation"), filepath.Join(dir, "relay.yaml")
+	nodetest.MustWrite(t, file, inv.Text())
+	if err := os.WriteFile(filepath.Join(dir, "token"), []byte(inv.Token+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	renew := func(route string) outcome {
+		nodetest.MustWrite(t, configuration, fmt.Sprintf("name: %s\ndata_dir: %q\nnetwork: { token_file: token, %s }\n", inv.Name, filepath.Join(dir, "data"), route))
+		return runLocal(t, "join", file, "--renew", "--config", configuration)
+	}
+	before := tunnels.Load()
+	if got := renew(fmt.Sprintf("servers: [%q], proxy: %q", server, proxy)); got.code != 0 || tunnels.Load() == before {
+		t.Errorf("behind a proxy: %+v", got)
+	}
+	if got := renew(fmt.Sprintf("servers: [%q]", stranger)); got.code != 1 || !strings.Contains(got.err, "another network") {
+		t.Errorf("in another network: %+v", got)
+	}
 }
 
 func TestSitesAreSpreadOverTheMembers(t *testing.T) {

@@ -104,6 +104,16 @@ func (p Plan) files() (files []file, err error) {
 	return files, nil
 }
 
+// Route returns the servers and the proxy that the node will use. With Renew, these are in the existing
+// configuration.
+func (p Plan) Route() (servers []string, proxy string, err error) {
+	if p.Existing != Renew {
+		return p.Servers, p.Proxy, nil
+	}
+	cfg, err := load(p.ConfigFile)
+	return cfg.Network.Servers, string(cfg.Network.Proxy), err
+}
+
 // renewal returns the token file that the existing configuration names.
 func (p Plan) renewal() ([]file, error) {
 	cfg, err := load(p.ConfigFile)
