@@ -2,10 +2,13 @@ package fleet
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"maps"
 	"slices"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -20,6 +23,11 @@ const (
 	// settleTime is how long after a connection the polls are short while the site is not ok. Most
 	// problems of a start or an outage end within seconds, and would otherwise be shown for a whole poll.
 	settleTime = 30 * time.Second
+	// checkInterval is how often a waiting site checks whether it has become stuck or has recovered.
+	checkInterval = 5 * time.Second
+	// Ending a poll early costs a TLS handshake. A site does so up to earlyBurst times in quick
+	// succession, and then once per earlyInterval.
+	earlyBurst, earlyInterval = 4, 2 * time.Hour
 )
 
 // Reporter decides which polls of a site carry its report. It is not safe for concurrent use.
@@ -31,12 +39,13 @@ type Reporter struct {
 	lastAt    time.Time
 	serial    string    // identifies last; "" if the next poll must carry a report
 	connected time.Time // when the site last reached a server after a start or a failure
+	early     *rate.Limiter
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval. current returns the site's
 // state, and must not block.
 func NewReporter(interval time.Duration, current func() httpapi.SiteReport) *Reporter {
-	return &Reporter{interval: interval, current: current}
+	return &Reporter{interval: interval, current: current, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst)}
 }
 
 // Connected records that the site is about to poll a server for the first time, or after a failure.
@@ -62,6 +71,21 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 	if young := now.Sub(r.connected); young < settleTime && next.Status != httpapi.StatusOK {
 		w.Wait = min(w.Wait, max(time.Second, young.Round(time.Second)))
 	}
+}
+
+// AwaitUrgent returns true when the site has become stuck or has recovered since its last report, and a
+// poll that ends at the given time should not delay that news. It returns false when ctx ends, or when
+// the poll is about to end anyway.
+func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
+	for time.Until(pollEnds) > 2*checkInterval {
+		if sleep(ctx, checkInterval); ctx.Err() != nil {
+			return false
+		}
+		if (r.current().Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck) && r.early.Allow() {
+			return true
+		}
+	}
+	return false
 }
 
 func sameReport(a, b httpapi.SiteReport, same func(a, b httpapi.SiteState) bool) bool {

@@ -109,3 +109,28 @@ func TestReportSumsAllSpoolsAndKeepsTheWorst(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 }
+
+func TestOnlyStuckAndRecoveredEndAPollEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state := httpapi.SiteState{Status: httpapi.StatusOK}
+		r := NewReporter(time.Minute, func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} })
+		endsEarly := func(status string) bool {
+			end := time.Now().Add(pollOf(r).Wait)
+			state.Status = status
+			state.Files++
+			return r.AwaitUrgent(t.Context(), end)
+		}
+		if endsEarly(httpapi.StatusOK) || endsEarly(httpapi.StatusWaiting) || !endsEarly(httpapi.StatusStuck) || !endsEarly(httpapi.StatusOK) {
+			t.Fatalf("wrong result for the status %s", state.Status)
+		}
+		early := 0
+		for i, end := 0, time.Now().Add(24*time.Hour); time.Now().Before(end); i++ {
+			if endsEarly([]string{httpapi.StatusStuck, httpapi.StatusOK}[i%2]) {
+				early++
+			}
+		}
+		if early > 16 {
+			t.Errorf("a flapping site ended %d polls in a day", early)
+		}
+	})
+}

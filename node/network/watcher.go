@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,7 +58,11 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 		w.beats.attach(&req, current)
 	}
 	w.attachReport(&req)
-	got, err := c.Watch(ctx, req)
+	got, err := w.watch(ctx, c, req)
+	if errors.Is(err, errUrgentReport) {
+		w.beats.failed(req, false)
+		return nil, nil
+	}
 	took := time.Since(began)
 	if ctx.Err() == nil && took > followWait && req.Wait > followWait {
 		w.recordLongPoll(min(took, req.Wait), err)
@@ -75,6 +80,29 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 		w.reports.Resend()
 	}
 	return got.Table, nil
+}
+
+// errUrgentReport ends a poll, so that the next one can carry a report.
+var errUrgentReport = errors.New("the site has an urgent report")
+
+// watch sends a poll. It returns errUrgentReport if it has abandoned the poll for a report.
+func (w *watcher) watch(ctx context.Context, c *httpapi.Client, req httpapi.Watch) (httpapi.Watched, error) {
+	if req.Serial == "" {
+		return c.Watch(ctx, req)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var checker sync.WaitGroup
+	checker.Go(func() {
+		if w.reports.AwaitUrgent(ctx, time.Now().Add(req.Wait)) {
+			cancel(errUrgentReport)
+		}
+	})
+	got, err := c.Watch(ctx, req)
+	cancel(nil)
+	if checker.Wait(); err != nil && errors.Is(context.Cause(ctx), errUrgentReport) {
+		err = errUrgentReport
+	}
+	return got, err
 }
 
 // attachReport lets a poll carry the node's report, if the server accepts it and the node can prove that

@@ -226,3 +226,18 @@ func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
 		old.awaitAbsent("older", true)
 	})
 }
+
+// The heartbeat is longer than the test's limit.
+func TestStuckSiteDoesNotWaitForItsHeartbeat(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub, key, out := w.member("hub"), w.networkKey("key"), w.outbox("out", "forbidden")
+	withKey(key, hub)
+	hub.startReady()
+	van := w.closedClient("van", w.siteToken(key, "van", "send:c"), []*node{hub}, out)
+	van.net.heartbeat = "5m"
+	van.startReady()
+	hub.awaitSite("van", "reported", func(s httpapi.Site) bool { return s.Version != "" })
+	w.writeFile(filepath.Join(out.dir, "lost.json"), "{}")
+	hub.awaitSite("van", "stuck", func(s httpapi.Site) bool { return s.Status == httpapi.StatusStuck })
+}
