@@ -65,13 +65,12 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.entries[c.NodeID]
-	if e == nil || e.Removed {
-		if !b.hasRoomLocked(c.NodeID, c.Caller) {
-			return false
-		}
-		if c.Serial != "" && c.Report == nil { // listing it now would show a site without its name
-			return true
-		}
+	isNew := e == nil || e.Removed
+	if (isNew || e.Token != c.Caller.Token) && !b.hasRoomLocked(c.NodeID, c.Caller) {
+		return false
+	}
+	if isNew && c.Serial != "" && c.Report == nil { // listing it now would show a site without its name
+		return true
 	}
 	e = b.touchLocked(c.NodeID)
 	if e.TokenName != c.Caller.Site {
@@ -165,7 +164,11 @@ func (b *Book) Merge(records []httpapi.SiteRecord) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, r := range records {
-		if fsm.CheckIdent(r.NodeID) == nil && (b.entries[r.NodeID] != nil || b.hasRoomLocked(r.NodeID, httpapi.Caller{})) {
+		if fsm.CheckIdent(r.NodeID) != nil {
+			continue
+		}
+		// A removal does not displace another one, or full books would pass them back and forth.
+		if b.entries[r.NodeID] != nil || len(b.entries) < maxSites || !r.Removed && b.hasRoomLocked(r.NodeID, httpapi.Caller{}) {
 			b.mergeLocked(r)
 		}
 	}
@@ -225,9 +228,9 @@ func (b *Book) since(serial uint64) (records []httpapi.SiteRecord, current uint6
 	return records, b.serial, b.changed
 }
 
-// hasRoomLocked reports whether the book may record a site that it does not list.
+// hasRoomLocked reports whether the book may record a site that it does not list with the caller's token.
 func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
-	room := b.entries[node] != nil || len(b.entries) < maxSites
+	room := b.entries[node] != nil || len(b.entries) < maxSites || b.forgetRemovalLocked()
 	if room && caller.Site != "" {
 		sameToken := 0
 		for _, e := range b.entries {
@@ -243,6 +246,20 @@ func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
 			"node", node, "site", caller.Site, "token", caller.Token, "limit", maxSites, "limit_per_named_token", maxPerNamedToken)
 	}
 	return room
+}
+
+// forgetRemovalLocked deletes the oldest record of a removed site. It reports whether there was one.
+func (b *Book) forgetRemovalLocked() bool {
+	var oldest *entry
+	for _, e := range b.entries {
+		if e.Removed && (oldest == nil || e.Contact.Before(oldest.Contact)) {
+			oldest = e
+		}
+	}
+	if oldest != nil {
+		delete(b.entries, oldest.NodeID)
+	}
+	return oldest != nil
 }
 
 // touchLocked records a contact with a site now, and returns the site's entry.

@@ -158,6 +158,36 @@ func TestThreatNamedTokenCannotFillTheBook(t *testing.T) {
 	}
 }
 
+func TestThreatHeartbeatDoesNotLiftTheLimitOfAToken(t *testing.T) {
+	b, named := newBook(), 0
+	for i := range 2 * maxPerNamedToken {
+		b.RecordBeat(fmt.Sprint("node", i), "c1", time.Minute, time.Time{})
+		b.RecordContact(contactOf(fmt.Sprint("node", i), "", "shop"))
+	}
+	for _, s := range b.List(Surroundings{}) {
+		if s.Token != "" {
+			named++
+		}
+	}
+	if named != maxPerNamedToken {
+		t.Errorf("%d sites have the token", named)
+	}
+}
+
+func TestRemovalMakesRoomInAFullBook(t *testing.T) {
+	b := newBook()
+	for i := range maxSites {
+		b.RecordContact(httpapi.SiteContact{NodeID: fmt.Sprint("node", i), Every: time.Minute})
+	}
+	if b.RecordContact(contactOf("late", "", "")); b.entries["late"] != nil {
+		t.Fatal("a full book has recorded a site")
+	}
+	b.Remove("node7")
+	if b.RecordContact(contactOf("late", "", "")); b.entries["late"] == nil || len(b.entries) != maxSites {
+		t.Errorf("the book has %d records, and the new one is %v", len(b.entries), b.entries["late"])
+	}
+}
+
 func TestHeartbeatsCountDespiteAClockThatIsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, ahead, last := newBook(), time.Now().Add(time.Hour), time.Time{}
