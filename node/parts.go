@@ -119,7 +119,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
-		History: n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}), Resender: n.outboxes,
+		History: n.historian(), Resender: n.outboxes,
 		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(), TraceFrom: n.overview.TraceFrom,
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
@@ -130,8 +130,13 @@ func (n *Node) openAdmin(ctx context.Context) error {
 // remoteAdmin returns the admin API that a site offers to members through its tunnel.
 func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	return httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: n, Overview: n.overview, Activity: n.activity.Activity, Authorize: authorize, Logger: n.log.With("component", "admin"),
+		Node: n, Overview: n.overview, Activity: n.activity.Activity, History: n.historian(), Resender: n.outboxes,
+		Authorize: authorize, Logger: n.log.With("component", "admin"),
 	})
+}
+
+func (n *Node) historian() httpapi.Historian {
+	return n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames})
 }
 
 func (n *Node) accessConfig() access.Config {

@@ -39,14 +39,20 @@ which uploaders reach it, the node that runs it, and its state:
                  collectors.
   external       It does not run on a member, and sends heartbeats instead.
   absent         It has missed three heartbeats; the time since the last one is
-                 shown. Its files wait until it returns or is removed.`,
+                 shown. Its files wait until it returns or is removed.
+
+For a collector on a site, the site's version, last contact, token and status
+follow. 'bucket-relay sites' also shows its backlog.`,
 		Example: `  bucket-relay collectors
   bucket-relay collectors rm json_consumer_1`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}, func(ctx context.Context, c *call) error {
 		table, err := c.node.Clusters(ctx, 0, 0)
-		return show(c, table, err, func(w io.Writer, table httpapi.Clusters) { printCollectors(w, table, nodeNames(ctx, c.node)) })
+		return show(c, table, err, func(w io.Writer, table httpapi.Clusters) {
+			members, _ := c.node.Members(ctx) // see nodeNames
+			printCollectors(w, table, members)
+		})
 	})
 	cmd.AddCommand(newCollectorsRemove())
 	return cmd
@@ -55,8 +61,12 @@ which uploaders reach it, the node that runs it, and its state:
 // nodeNames maps node ids to names. The map is empty if the node cannot list members, as in a static
 // network. Callers then show the ids.
 func nodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
-	names := map[string]string{}
 	members, _ := c.Members(ctx)
+	return namesOf(members)
+}
+
+func namesOf(members httpapi.Members) map[string]string {
+	names := map[string]string{}
 	for _, s := range members.Sites {
 		names[s.NodeID] = s.Name
 	}
@@ -66,7 +76,11 @@ func nodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
 	return names
 }
 
-func printCollectors(w io.Writer, table httpapi.Clusters, names map[string]string) {
+func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members) {
+	names, sites := namesOf(members), map[string]httpapi.Site{}
+	for _, s := range members.Sites {
+		sites[s.NodeID] = s
+	}
 	out := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		collectors := slices.Clone(table.Clusters[name].Collectors)
@@ -81,6 +95,9 @@ func printCollectors(w io.Writer, table httpapi.Clusters, names map[string]strin
 			}
 			if m.External {
 				state += ", external"
+			}
+			if s, isSite := sites[m.Node]; isSite {
+				state += "; " + describeSite(s)
 			}
 			out.Add(m.ID, name, m.Where(), nameOr(names, m.Node), state)
 		}

@@ -80,19 +80,34 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 		return page, response[httpapi.HistoryPage]{err: err}.failure()
 	})
 	for i, other := range others {
-		if other.Client == nil && other.NodeID != "" {
-			other.Client, _ = h.overview.At(ctx, other.NodeID, false) // a site with a tunnel; otherwise Why applies
+		isSite := other.Client == nil
+		if isSite {
+			other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
 		}
 		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
 				return c.HistoryPage(ctx, f, after, limit)
 			})
-			other.Lost = other.Lost && resp.err != nil
+			if other.Lost = other.Lost && resp.err != nil; isSite {
+				attribute(&resp.value, other)
+			}
 			return resp.value, resp.failure()
 		})
 	}
 	wg.Wait()
 	return sources
+}
+
+// attribute replaces the name under which a site has listed its records with the name that the members
+// know it by.
+func attribute(page *httpapi.HistoryPage, site network.Other) {
+	for i := range page.Deliveries {
+		d := &page.Deliveries[i]
+		if d.RecordedBy = site.Name; d.Sender != "" && d.Sender == page.Node.Name {
+			d.Sender = site.Name
+		}
+	}
+	page.Node.Name, page.Node.NodeID = site.Name, site.NodeID
 }
 
 // serverTimeout limits the check whether a server responds.

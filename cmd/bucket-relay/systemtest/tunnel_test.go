@@ -95,6 +95,8 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 	for _, c := range []struct{ method, path, body, want string }{
 		{"GET", "/v1/queues?node=a", "", `"c@site-b"`},
 		{"POST", "/v1/pause?node=a", `{"kind":"outbox","name":"a"}`, "read-only through its tunnel"},
+		{"POST", "/v1/resend?node=a", `{"since":"2020-01-01T00:00:00Z"}`, "read-only through its tunnel"},
+		{"POST", "/v1/resend?node=b", `{"since":"2020-01-01T00:00:00Z"}`, "archive"},
 		{"POST", "/v1/pause?node=b", `{"kind":"outbox","name":"b"}`, ""},
 	} {
 		nodetest.Within(t, waitLimit, c.method+" "+c.path, func() (bool, string) {
@@ -109,6 +111,25 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 	members[0].awaitOutput([]string{"spools"}, "waiting", "the site has no open tunnel")
 	b.start()
 	out.awaitEmpty(waitLimit)
+}
+
+// No member records a file that a site sends to itself.
+func TestThreatHistoryListsASiteUnderItsTokensName(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub := w.member("hub")
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	_, token := hub.recordedToken("--site", "truck", "--send", "c", "--collect", "c")
+	out := w.outbox("out", "c")
+	far := w.site("far", token, []*node{hub}, out, w.netInbox("in", "c"))
+	far.startReady()
+	hub.awaitOutput([]string{"collectors"}, " truck ", "site, version")
+	newProducer(t, out.dir, newSamples(1)).rename("a", []byte("hello"))
+	hub.awaitMatch("history", `truck +c@in .*  a\n`)
+	if text, _ := hub.cli("history", "--json"); strings.Contains(text, `"far"`) {
+		t.Errorf("the history has the name from the site's configuration:\n%s", text)
+	}
 }
 
 func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
