@@ -81,11 +81,14 @@ func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) erro
 	if resp.StatusCode >= http.StatusBadRequest {
 		return responseProblem(resp)
 	}
-	if kind := resp.Header.Get("Content-Type"); kind != "" {
-		w.Header().Set("Content-Type", kind)
+	// The node may be a site, which must not serve a web page under this node's origin.
+	kind := "application/json"
+	if resp.Header.Get("Content-Type") == "application/x-ndjson" {
+		kind = "application/x-ndjson"
 	}
+	w.Header().Set("Content-Type", kind)
 	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, resp.Body) // if either side disconnects, the result is truncated, invalid JSON
+	_, _ = io.Copy(w, io.LimitReader(resp.Body, maxResponseBytes)) // if either side disconnects, the result is truncated, invalid JSON
 	return nil
 }
 

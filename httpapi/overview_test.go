@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -60,6 +61,29 @@ func TestNodeParameterProxiesRequest(t *testing.T) {
 	w := httptest.NewRecorder()
 	if h.ServeHTTP(w, r); w.Code != http.StatusOK || len(changes) != 1 || changes[0].Queue != "images@c1" || !strings.Contains(w.Body.String(), `"files":3`) {
 		t.Errorf("%d %s, changed %+v", w.Code, w.Body, changes)
+	}
+}
+
+func TestThreatProxiedResponseIsBoundedJSON(t *testing.T) {
+	t.Parallel()
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		for chunk, sent := make([]byte, 1<<20), 0; sent <= maxResponseBytes; sent += len(chunk) {
+			_, _ = w.Write(chunk) // the reader stops early
+		}
+	}))
+	t.Cleanup(site.Close)
+	c, err := NewClient(site.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	var sent atomic.Int64
+	w := &httptest.ResponseRecorder{} // discards the body
+	NewAdmin(AdminConfig{Node: newFakeNode(), Overview: fakeOverview{n2: c}}).
+		ServeHTTP(countingWriter{w, &sent}, httptest.NewRequest(http.MethodGet, "http://localhost/v1/queues?node=n2", nil))
+	if kind := w.Header().Get("Content-Type"); kind != "application/json" || sent.Load() != maxResponseBytes {
+		t.Errorf("got %d bytes of %s", sent.Load(), kind)
 	}
 }
 
