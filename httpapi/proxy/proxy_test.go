@@ -75,3 +75,18 @@ func TestInvalidSettingIsNotQuoted(t *testing.T) {
 		}
 	}
 }
+
+// Package http reads the environment once, so no other test may use FromEnv.
+func TestEnvironmentHasExceptions(t *testing.T) {
+	t.Setenv("HTTPS_PROXY", "http://proxy.example:3128")
+	t.Setenv("NO_PROXY", ".lan.example,192.0.2.0/24")
+	choose, err := chooser(FromEnv)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for address, proxied := range map[string]bool{"hub.example:443": true, "hub.lan.example:443": false, "192.0.2.7:10088": false, "127.0.0.1:10088": false} {
+		if via, err := choose(address); err != nil || (via != nil) != proxied {
+			t.Errorf("%s: got %v, %v", address, via, err)
+		}
+	}
+}

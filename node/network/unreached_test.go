@@ -1,8 +1,12 @@
 package network
 
 import (
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
 func TestSiteIsUnreachedOnlyIfItIsInContactDuringTheOutage(t *testing.T) {
@@ -25,4 +29,28 @@ func TestSiteIsUnreachedOnlyIfItIsInContactDuringTheOutage(t *testing.T) {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
+}
+
+// A client node does not know the contacts of sites. It waits until an offline site would be absent.
+func TestClientNodeReportsAnUnreachedSiteAfterFiveMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{
+			{ID: "offline", Node: "a", External: true}, {ID: "online", Node: "b", External: true},
+		}}}}
+		n := &Network{deps: deps{tables: newTableStore(table)}}
+		check, began := LoopbackCheck{table: table, network: n, contacts: n.lastContacts}, time.Now()
+		for ; time.Since(began) < 10*time.Minute; time.Sleep(5 * time.Second) {
+			age := time.Since(began)
+			if age == 3*time.Minute {
+				n.tables.setAbsent(map[fsm.CollectorID]time.Time{"offline": began})
+			}
+			if fault, found := check.Unreached("c", "offline", began, "unreachable"); found {
+				t.Fatalf("an offline site after %v: %+v", age, fault)
+			}
+			fault, found := check.Unreached("c", "online", began, "unreachable")
+			if age < 4*time.Minute && found || age >= 5*time.Minute && !strings.Contains(fault.Remedy, "network.tunnel") {
+				t.Fatalf("an online site after %v: %+v", age, fault)
+			}
+		}
+	})
 }
