@@ -75,6 +75,9 @@ type Cluster struct {
 	Key           *regexp.Regexp // ModeKey: the routing key is the first group, or else the whole match
 	FailoverAfter time.Duration
 	Collectors    []Collector // sorted by ID
+	// Partial is set at a site that was sent only its own collectors of the cluster. It is never set in
+	// the replicated state, and it is not stored.
+	Partial bool
 }
 
 // Table is an immutable view of all clusters. The zero value is an empty table at index 0. Its map
@@ -88,6 +91,19 @@ type Table struct {
 // Names returns the names of all clusters, sorted.
 func (t Table) Names() []ClusterName {
 	return slices.Sorted(maps.Keys(t.Clusters))
+}
+
+// WithoutPartial returns the table without its partial clusters. A file that is routed by a partial
+// cluster would bypass the collectors that the table omits.
+func (t Table) WithoutPartial() Table {
+	for _, cluster := range t.Clusters {
+		if cluster.Partial {
+			t.Clusters = maps.Clone(t.Clusters)
+			maps.DeleteFunc(t.Clusters, func(_ ClusterName, c Cluster) bool { return c.Partial })
+			break
+		}
+	}
+	return t
 }
 
 // Collector finds a collector by its id.

@@ -211,7 +211,7 @@ func (a *admin) recordReport(r *http.Request, q url.Values) (wantsReport bool, e
 // certificate identifies it.
 func (a *admin) recordOlderSite(r *http.Request, wait time.Duration) {
 	const shortestPoll = 20 * time.Second // an older node's next poll may be that long
-	if caller := a.caller(r); caller.Node != "" && wait > 0 && a.cfg.Sites != nil {
+	if caller := a.caller(r); caller.Node != "" && caller.Token != "" && wait > 0 && a.cfg.Sites != nil {
 		a.cfg.Sites.RecordContact(SiteContact{NodeID: caller.Node, Proven: true, Caller: caller, Address: remoteIP(r), Every: max(wait, shortestPoll)})
 	}
 }

@@ -1078,6 +1078,7 @@ components:
         key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
         failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
+        partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
     ClusterChange:
       description: 'The body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result of a GET for the cluster is accepted too.'
       type: object

@@ -192,7 +192,8 @@ func (s *snapshot) viewOf(scope siteScope) view {
 		}
 		next := s.clusters[name]
 		if own := s.owned[clusterNode{name, scope.node}]; !scope.sends[name] && len(own) > 0 {
-			cluster.Collectors, next = own, s.digestWith(name, own)
+			next = s.digestWith(name, own)
+			cluster.Collectors, cluster.Partial, next = own, true, digestOf(next[:], []byte("partial"))
 		}
 		v.table.Clusters[name], v.digests[name], sum = cluster, next, digestOf(sum[:], next[:])
 	}

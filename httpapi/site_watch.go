@@ -30,6 +30,9 @@ func (a *admin) newSitePoll(r *http.Request, q url.Values, index uint64) (*siteP
 	if err := fsm.CheckIdent(p.site); err != nil {
 		return nil, badQuery("site %v", err)
 	}
+	if caller := a.caller(r); caller.Node != "" && caller.Token == "" {
+		return nil, problemf(ErrNoToken, "a site must send its token, because its certificate does not have its name")
+	}
 	return p, p.refresh()
 }
 

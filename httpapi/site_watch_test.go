@@ -35,6 +35,7 @@ type fakeFleet struct {
 	changed     chan struct{}
 	contacts    []SiteContact
 	wantsReport bool
+	caller      Caller // of every request
 }
 
 func (f *fakeFleet) Table() (fsm.Table, <-chan struct{}) {
@@ -103,7 +104,10 @@ func newFakeFleet(t *testing.T, scopes ...string) (*fakeFleet, *Client) {
 			}
 			return ErrForbidden
 		},
-		Identify: func(*http.Request) (c Caller) {
+		Identify: func(*http.Request) Caller {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			c := f.caller
 			for _, scope := range scopes {
 				c.Clusters = append(c.Clusters, scope[strings.Index(scope, ":")+1:])
 			}
@@ -217,6 +221,38 @@ func TestThreatSiteActsOnlyAsItsOwnNode(t *testing.T) {
 		if !errors.Is(err, ErrForbidden) || len(f.contacts) > 0 {
 			t.Errorf("got %v and the contacts %+v", err, f.contacts)
 		}
+	}
+}
+
+// The name and the limit of a site are in its token, and not in its certificate.
+func TestThreatSiteCannotOmitItsToken(t *testing.T) {
+	t.Parallel()
+	f, c := newFakeFleet(t, "send:*")
+	w := Watch{Site: "s0"}
+	mustWatch(t, c, &w)
+	f.mu.Lock()
+	f.caller = Caller{Node: "s0"}
+	f.mu.Unlock()
+	w.Serial, w.Every, w.Report = "r1", time.Minute, &SiteReport{Name: "another", SiteState: SiteState{Status: StatusOK}}
+	if _, err := c.Watch(t.Context(), w); !errors.Is(err, ErrNoToken) {
+		t.Errorf("got %v", err)
+	}
+	if _, err := c.Watch(t.Context(), Watch{Tag: "older", Wait: time.Second}); err != nil || len(f.contacts) > 0 {
+		t.Errorf("got %v and the contacts %+v", err, f.contacts)
+	}
+}
+
+// The site has the cluster's only collector, so both views list the same collectors.
+func TestPartialViewDiffersFromTheCompleteOne(t *testing.T) {
+	t.Parallel()
+	s, err := newSnapshot(Clusters{Clusters: map[string]Cluster{"c": {Collectors: []ClusterCollector{{ID: "own", Node: "s0"}}}}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	partial, complete := s.viewOf(siteScope{node: "s0", sends: map[string]bool{"c": false}}), s.viewOf(siteScope{node: "s0", sends: map[string]bool{"c": true}})
+	change, _ := complete.changeFrom(partial)
+	if !partial.table.Clusters["c"].Partial || partial.tag == complete.tag || change.applyTo(partial.table).Clusters["c"].Partial {
+		t.Errorf("got %+v and the change %+v", partial.table, change)
 	}
 }
 

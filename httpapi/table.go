@@ -32,6 +32,9 @@ type Cluster struct {
 	// means never.
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"`
 	Collectors    []ClusterCollector `json:"collectors"` // sorted by id, never null
+	// Partial is set if the list has only the collectors of one site, whose token may not send to the
+	// cluster. Files must not be routed by such a list.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // ClusterCollector is one collector of a cluster.
@@ -104,7 +107,7 @@ func (c Clusters) Absent() map[fsm.CollectorID]time.Time {
 }
 
 func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
-	out := Cluster{Mode: c.Mode, Collectors: make([]ClusterCollector, 0, len(c.Collectors))}
+	out := Cluster{Mode: c.Mode, Partial: c.Partial, Collectors: make([]ClusterCollector, 0, len(c.Collectors))}
 	if out.Mode == "" {
 		out.Mode = fsm.ModeAll
 	}
@@ -163,7 +166,7 @@ type tableReader struct {
 }
 
 func (r *tableReader) cluster(name fsm.ClusterName, c Cluster) (fsm.Cluster, error) {
-	out := fsm.Cluster{Name: name, Mode: c.Mode, FailoverAfter: fsm.DefaultFailoverAfter}
+	out := fsm.Cluster{Name: name, Mode: c.Mode, FailoverAfter: fsm.DefaultFailoverAfter, Partial: c.Partial}
 	if err := fsm.CheckIdent(string(name)); err != nil {
 		return out, err
 	}

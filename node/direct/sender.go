@@ -226,6 +226,10 @@ func (s *Sender) refreshLocked(ctx context.Context) error {
 		known := cmp.Or(strings.Join(slices.Sorted(maps.Keys(response.Clusters)), ", "), "none")
 		return fmt.Errorf("no such cluster: %s; the node at %s knows %s", s.cfg.Cluster, s.cfg.Source.Addr(), known)
 	}
+	if cluster.Partial {
+		return fmt.Errorf("the node at %s does not know all collectors of cluster %s, because its token may not send there; use the address of a member",
+			s.cfg.Source.Addr(), s.cfg.Cluster)
+	}
 	// Convert only this cluster. A newer node may describe others in ways that this release
 	// rejects.
 	table, err := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{s.cfg.Cluster: cluster}}.Table()

@@ -183,7 +183,9 @@ func (c *client) setNative(addr string) {
 // sameCollectors reports whether two tables have the same clusters and collectors. It ignores the
 // indexes.
 func sameCollectors(a, b fsm.Table) bool {
-	return maps.EqualFunc(a.Clusters, b.Clusters, func(x, y fsm.Cluster) bool { return slices.Equal(x.Collectors, y.Collectors) })
+	return maps.EqualFunc(a.Clusters, b.Clusters, func(x, y fsm.Cluster) bool {
+		return x.Partial == y.Partial && slices.Equal(x.Collectors, y.Collectors)
+	})
 }
 
 // PutCollector implements registry. It uses the first server that responds.

@@ -239,7 +239,7 @@ func (s *tableStore) save() error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	t, _ := s.get()
-	raw, err := fsm.EncodeTable(t)
+	raw, err := fsm.EncodeTable(t.WithoutPartial()) // the next start may have a token that permits sending
 	if err != nil {
 		return fmt.Errorf("save the table: %w", err)
 	}

@@ -160,3 +160,23 @@ func TestConcurrentSavesAreSerialized(t *testing.T) {
 	}
 	wg.Wait()
 }
+
+func TestPartialClusterIsNeitherSavedNorKept(t *testing.T) {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	partial := tableAt(5)
+	for name, cluster := range partial.Clusters {
+		cluster.Partial = true
+		partial.Clusters[name] = cluster
+	}
+	a := openTableStore(dir, log)
+	a.offer(partial)
+	if err := a.save(); err != nil {
+		t.Fatal(err)
+	}
+	if saved := openTableStore(dir, log).newest(); saved.Index != 5 || len(saved.Clusters) != 0 {
+		t.Errorf("the saved table is %+v", saved)
+	}
+	if a.refresh(tableAt(5)); len(a.newest().WithoutPartial().Clusters) != 1 {
+		t.Error("the complete cluster did not replace the partial one")
+	}
+}

@@ -95,3 +95,34 @@ func TestSenderReplacesItsTokenWhileConnectedToAClientNode(t *testing.T) {
 	newProducer(t, out.dir, s).drop(5)
 	readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
 }
+
+// A client node that may only collect sees only its own collector. Its files must wait for the complete
+// cluster, or they would go only to that collector once the token permits sending.
+func TestWiderTokenSendsWaitingFilesToAllCollectors(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	out, central, own := w.outbox("out", "c"), w.netInbox("central", "c"), w.netInbox("own", "c")
+	home := w.member("home", central)
+	withKey(w.networkKey("key"), home)
+	home.startReady()
+	home.awaitListed("central")
+	_, token := home.recordedToken("--collect", "c")
+	far := w.closedClient("far", token, []*node{home}, own, out)
+	far.startReady()
+	far.awaitCollectors("own")
+	s := newSamples(83)
+	newProducer(t, out.dir, s).drop(3)
+	far.awaitBody("/v1/spools", "does not permit sending to cluster c")
+	file := filepath.Join(w.dir, "by-hand")
+	w.writeFile(file, "by hand")
+	if text, err := far.cli("send", "--to", "c", "--timeout", "1s", file); err == nil || !strings.Contains(text, "does not know all collectors") {
+		t.Errorf("send: %v\n%s", err, text)
+	}
+
+	_, wide := home.newToken("--collect", "c", "--send", "c")
+	w.writeFile(token, wide)
+	far.mustRequest("POST", "/v1/reload", "")
+	for _, in := range []*inbox{own, central} {
+		readInbox(t, in.dir, takeAll).await(waitLimit, s.made())
+	}
+}
