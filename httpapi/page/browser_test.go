@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const drawn = `document.querySelectorAll('#clusters details').length >= 3`
@@ -115,9 +116,15 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b, s := pagetest.Open(t), newStuckNetwork()
 	s.nodes[1].Queues[0].BlockedBy = "2026/a.jpg"
 	s.nodes[0].Queues[0].Reason += " since 2001-02-03T04:05:06Z"
+	s.nodes[0].Spools[1].Name, s.nodes[0].Spools[1].Targets[0].InFlight = "/var/spool/accounting/exports/out", 1
+	s.addQueue(2, "archive@vault", 1, 60, spool.Waiting("outside the send window until Mon 2026-07-06 22:00 CEST", "change send_window"))
 	addr := s.serve(t, nil)
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
+	b.Want("the end of a long path, and an upload without a rate", text(`.lane[data-id="archive"]`, `…\/exports\/out.*sending`))
+	b.Want("the dead letters in the diagram", text(`.lane[data-id="images"]`, `250 dead letters`))
+	const awaitsWindow = `.problem[data-id="queue archive@vault"]`
+	b.Want("no move for files that wait for a window", text(awaitsWindow, `send window.*Details`)+` && !`+text(awaitsWindow, `Move`))
 	const stuckQueue = `.problem[data-id^="queue"]`
 	b.Want("the stuck queue", text(stuckQueue, `images_b are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
 	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 in the pool`))
@@ -128,6 +135,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	wantChange(t, b, s, "skip 2026/a.jpg in images@images_b of camera")
 	press(b, stuckQueue, "Move")
 	b.Want("the destinations", text("#to", `any collector of archive.*images_a on n1`))
+	b.Want("the files that the rules cannot move", text("#dialog", `4 files would stay, because`))
 	press(b, "#dialog", "Move 200 files")
 	wantChange(t, b, s, "move images@images_b to ")
 

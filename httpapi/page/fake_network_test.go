@@ -133,7 +133,10 @@ func (s *fakeNetwork) MoveQueue(_ context.Context, c httpapi.QueueChange) (httpa
 	if !c.DryRun {
 		s.changes = append(s.changes, "move "+c.Queue+" to "+c.To)
 	}
-	return httpapi.QueueChanged{Files: 100}, nil
+	if c.To == "" {
+		return httpapi.QueueChanged{Files: 100, Left: 2}, nil
+	}
+	return httpapi.QueueChanged{Files: 102}, nil
 }
 
 func (s *fakeNetwork) SkipInQueue(_ context.Context, skip httpapi.QueueSkip) (httpapi.QueueSkipped, error) {

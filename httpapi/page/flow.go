@@ -59,6 +59,9 @@ type End struct {
 	// Estimated is set if FilesPerS is the cluster's rate minus the rates of all other senders.
 	Estimated bool `json:"estimated,omitempty"`
 	Unread    int  `json:"unread,omitempty"` // files in an inbox that no consumer has taken
+	Dead      int  `json:"dead,omitempty"`   // dead letters; they do not affect Status, because other files still flow
+	// Sending is set while files are in flight. A large file counts in the rates only when it has arrived.
+	Sending bool `json:"sending,omitempty"`
 }
 
 func (e End) matches(f filter) bool { return f.matches(e.Name, e.Node) }
@@ -146,6 +149,7 @@ func mergeLanes(lanes []Lane) (merged []Lane) {
 		for _, edges := range groupBy(from, func(e End) [3]string { return [3]string{string(e.Kind), e.Name, e.Node} }) {
 			sender := mergeEnds(edges, edges[0].Name) // one sender with an edge to each cluster
 			sender.Node, sender.Count, sender.Troubled = edges[0].Node, edges[0].Count, min(sender.Troubled, edges[0].Count)
+			sender.Dead = edges[0].Dead
 			sum.From = append(sum.From, sender)
 		}
 		merged = append(merged, sum)
@@ -219,6 +223,7 @@ func mergeEnds(ends []End, name string) End {
 		sum.Count, sum.Troubled, sum.Unread = sum.Count+e.Count, sum.Troubled+e.Troubled, sum.Unread+e.Unread
 		sum.Files, sum.OldestS = sum.Files+e.Files, max(sum.OldestS, e.OldestS)
 		sum.FilesPerS, sum.BytesPerS = sum.FilesPerS+e.FilesPerS, sum.BytesPerS+e.BytesPerS
+		sum.Dead, sum.Sending = sum.Dead+e.Dead, sum.Sending || e.Sending
 		sum.Measured, sum.Estimated = sum.Measured || e.Measured, sum.Estimated || e.Estimated
 	}
 	return sum

@@ -37,6 +37,17 @@ func TestEdgesHaveRatesAndBacklogs(t *testing.T) {
 		"checkout@n3×1:waiting 0.0/38 > orders:down pool 38 > erp@n2×1:down 0.0/0")
 }
 
+func TestFileInFlightIsCountedAndDrawn(t *testing.T) {
+	t.Parallel()
+	s := newHealthyNetwork()
+	exports := &s.nodes[0].Spools[1]
+	exports.InFlight, exports.Targets[0].InFlight, s.nodes[2].Spools[2].InFlight = 1, 1, 1
+	v := viewOf(t, s, "filter=archive")
+	if lane := v.Flow.Lanes[0]; v.Summary.Files != 1 || !lane.From[0].Sending || !lane.To[0].Sending {
+		t.Errorf("%d files in the summary, and the lane %+v", v.Summary.Files, lane)
+	}
+}
+
 func TestOutboxWithoutAClusterIsDrawn(t *testing.T) {
 	t.Parallel()
 	s := newHealthyNetwork()

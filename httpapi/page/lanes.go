@@ -55,7 +55,7 @@ func (s *survey) newLanes() []Lane {
 func (p laneParts) addNode(n NodeReport) {
 	rates := n.rates()
 	for _, sp := range n.Spools {
-		end := End{Kind: sp.Kind, Name: sp.Name, Node: n.Name, Count: 1, Status: spool.StatusOK, Measured: n.Activity.StepS > 0}
+		end := End{Kind: sp.Kind, Name: sp.Name, Node: n.Name, Count: 1, Status: spool.StatusOK, Dead: deadLetters(sp), Measured: n.Activity.StepS > 0}
 		if n.isDown() {
 			end.worsen(spool.Condition{Status: statusDown, Reason: n.Error})
 		}
@@ -68,6 +68,7 @@ func (p laneParts) addNode(n NodeReport) {
 		}
 		queue := httpapi.QueueName(sp.Inbox.Cluster, sp.Inbox.Collector)
 		end.FilesPerS = rates[route{sp.Kind, sp.Name, queue}].FilesPerS
+		end.Sending = sp.InFlight > 0 && !n.isDown()
 		if sp.Inbox.Unread != nil && !n.isDown() {
 			end.Unread = sp.Inbox.Unread.Files
 		}
@@ -94,6 +95,7 @@ func (p laneParts) addOutbox(blank End, sp httpapi.Spool, rates map[route]httpap
 		rate := rates[route{sp.Kind, sp.Name, queue}]
 		e := add(t.Cluster, t.Queued+t.InFlight, t.OldestS, t.Condition())
 		e.FilesPerS, e.BytesPerS = e.FilesPerS+rate.FilesPerS, e.BytesPerS+rate.BytesPerS
+		e.Sending = e.Sending || t.InFlight > 0 && e.Status != statusDown
 		p.sent[queue] += rate.FilesPerS
 	}
 	for _, pool := range sp.Pools {

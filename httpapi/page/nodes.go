@@ -66,7 +66,7 @@ func (s *survey) newNodeRows() []NodeRow {
 		for _, sp := range n.Spools {
 			row.spools = append(row.spools, sp.Name)
 			if sp.Kind == httpapi.KindOutbox {
-				row.Files, row.OldestS = row.Files+sp.Queued, max(row.OldestS, sp.OldestS)
+				row.Files, row.OldestS = row.Files+sp.Queued+sp.InFlight, max(row.OldestS, sp.OldestS)
 			}
 		}
 		rows = append(rows, row)
@@ -104,7 +104,7 @@ func (n NodeReport) spoolRows() []SpoolRow {
 	var rows []SpoolRow
 	for _, sp := range n.Spools {
 		row := SpoolRow{
-			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Kind: sp.Kind, Path: sp.Path, Files: sp.Queued, OldestS: sp.OldestS,
+			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
 			Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {

@@ -46,7 +46,7 @@ type PauseRow struct {
 // findProblems returns everything that is not ok, worst first. A node and its spools repeat the
 // worst condition of their parts, so each condition is listed only for the innermost part.
 func (s *survey) findProblems() []Problem {
-	all := slices.Concat(s.nodeProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+	all := slices.Concat(s.nodeProblems(), s.webhookProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
 	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
 	return all
 }
@@ -93,6 +93,22 @@ func (s *survey) nodeProblems() (all []Problem) {
 			continue
 		}
 		all = append(all, p)
+	}
+	return all
+}
+
+// webhookProblems lists the nodes with a failing webhook, unless that failure is the node's condition.
+// The problem that a webhook cannot report usually takes that place.
+func (s *survey) webhookProblems() (all []Problem) {
+	for _, n := range s.nodes {
+		isListed := n.Status.Why != "" && slices.ContainsFunc(n.Status.Warnings, func(w string) bool { return strings.HasPrefix(w, n.Status.Why) })
+		if n.Status.FailingWebhooks == 0 || n.Error != "" || isListed {
+			continue
+		}
+		all = append(all, Problem{
+			ID: "webhook " + n.id(), Title: "Node " + n.Name + " has a failing webhook", Node: n.Name, subject: n.Name, similar: "nodes have a failing webhook",
+			Condition: Condition{Status: spool.StatusWaiting, Remedy: "see the node's details for the cause, and test the webhook with `bucket-relay notify test` on that node"},
+		})
 	}
 	return all
 }
@@ -177,7 +193,7 @@ func (s *survey) spoolProblems() (all []Problem) {
 		for _, sp := range n.Spools {
 			subject, files, oldestS := sp.Name+" on "+n.Name, 0, 0.0
 			if sp.Kind == httpapi.KindOutbox {
-				files, oldestS = sp.Queued, sp.OldestS
+				files, oldestS = sp.Queued+sp.InFlight, sp.OldestS
 			}
 			for i, c := range n.ownConditions(sp) {
 				kind := map[httpapi.Kind]string{httpapi.KindOutbox: "Outbox", httpapi.KindInbox: "Inbox"}[sp.Kind]

@@ -55,6 +55,20 @@ func TestProblems(t *testing.T) {
 			},
 			[]string{"stuck: Node n1 is stuck"},
 		},
+		"a failing webhook": {
+			func(s *fakeNetwork) {
+				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
+				s.nodes[0].Status.SetCondition(spool.Stuck("notify[0] fails", "check it"))
+			},
+			[]string{"stuck: Node n1 is stuck"},
+		},
+		"a failing webhook behind the problem that it cannot report": {
+			func(s *fakeNetwork) {
+				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+			},
+			[]string{"stuck: Files for images_a are stuck", "waiting: Node n1 has a failing webhook"},
+		},
 		"an outbox behind a worse queue": {
 			func(s *fakeNetwork) {
 				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))

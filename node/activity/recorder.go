@@ -111,7 +111,7 @@ func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int
 	s.Queued, s.SitesQueued = 0, sitesQueued
 	for _, sp := range spools {
 		if sp.Kind == httpapi.KindOutbox {
-			s.Queued += sp.Queued
+			s.Queued += sp.Queued + sp.InFlight
 		}
 	}
 }

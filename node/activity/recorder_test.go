@@ -15,7 +15,7 @@ import (
 // published twice as many.
 func spoolsWith(n uint64) []httpapi.Spool {
 	return []httpapi.Spool{
-		{Name: "out", Kind: httpapi.KindOutbox, Queued: 7, Targets: []httpapi.Target{{Cluster: "c", Collector: "a", Delivered: n, DeliveredBytes: 100 * n}}},
+		{Name: "out", Kind: httpapi.KindOutbox, Queued: 5, InFlight: 2, Targets: []httpapi.Target{{Cluster: "c", Collector: "a", Delivered: n, DeliveredBytes: 100 * n}}},
 		{Name: "b", Kind: httpapi.KindInbox, Queued: 1, Inbox: &httpapi.InboxCounts{Cluster: "d", Collector: "b", Published: 2 * n}},
 	}
 }

@@ -47,9 +47,10 @@ export function queueButtons(q, { brief = false } = {}) {
   if (!state.view.operate) return [];
   const blocked = q.in.find((queue) => queue.blocked_by);
   const isDraining = q.state === 'draining';
+  const awaitsWindow = q.reason?.startsWith('outside the send window'); // the window applies to every destination
   return [
     blocked && ['Skip the file …', () => skip(blocked), 'main'],
-    q.files && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
+    q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
     q.state && !state.view.static && (!brief || (q.unreachable && !isDraining)) && [isDraining ? 'Stop draining …' : 'Drain …', () => drain(q)],
     !brief && q.nodes.length && ['Pause …', () => pause({ kind: 'queue', name: q.queue, nodes: q.nodes }, q.files)],
   ];
@@ -120,12 +121,14 @@ function move(row) {
       const now = await Promise.all(row.in.map(async (queue) => {
         const c = { spool: queue.spool, queue: row.queue, to: destination };
         const got = await call('v1/queues/move', { node: queue.node }, { ...c, dry_run: true });
-        return { node: queue.node, change: c, time: got.time, files: got.files };
+        return { node: queue.node, change: c, time: got.time, files: got.files, left: got.left || 0 };
       }));
       if (destination !== to.value) return;
       counted = now;
       const n = now.reduce((sum, c) => sum + c.files, 0);
+      const shared = now.reduce((sum, c) => sum + c.left, 0);
       status.textContent = `${files(n)} in ${count(now.length, 'outbox', 'outboxes')}. Files that arrive after this count are not affected.`;
+      if (shared) status.append(` ${files(shared)} would stay, because files that other collectors also receive cannot be routed again. Choose a destination to move them.`);
       submit.textContent = `Move ${files(n)}`;
       submit.disabled = n === 0;
     } catch (err) {

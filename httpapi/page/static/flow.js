@@ -6,6 +6,7 @@ import { count, duration, join, localize, number, rate, size } from './format.js
 
 const NOUNS = { outbox: ['outbox', 'outboxes'], inbox: ['inbox', 'inboxes'], site: ['site', 'sites'], '': ['sender', 'senders'] };
 const STOPPED = ['stuck', 'down', 'silent'];
+const PATH_LENGTH = 20; // characters that fit into a box
 
 // drawFlow draws or updates the diagram in parent. If select is set, boxes are buttons that call select(tab, name).
 // empty is the text for a diagram without lanes.
@@ -69,11 +70,23 @@ function drawSide(side, ends, lane, makeBox, select) {
   });
 }
 
+// isSending ignores the retries of an end that has a problem.
+const isSending = (end) => end.sending && end.status === 'ok';
+
 function edgeState(end) {
   const status = colour(end, end.count);
-  if (end.files_per_s > 0) return 'moving';
+  if (end.files_per_s > 0 || isSending(end)) return 'moving';
   if (STOPPED.includes(status)) return 'stopped';
   return status === 'waiting' && end.files ? 'held' : 'idle';
+}
+
+// shortPath removes leading directories from a long path, which is the default name of an outbox. The last
+// directories tell outboxes apart.
+function shortPath(name) {
+  if (!name.startsWith('/') || name.length <= PATH_LENGTH) return name;
+  const cut = name.indexOf('/', name.length - PATH_LENGTH + 1);
+  const tail = name.slice(cut < 0 ? name.lastIndexOf('/') : cut);
+  return tail === name ? name : `…${tail}`;
 }
 
 function drawBox(box, end, lane, select) {
@@ -85,7 +98,8 @@ function drawBox(box, end, lane, select) {
   const details = join(place, end.unread && `${number(end.unread)} unread`);
   box.className = `box ${colour(end, end.count)}`;
   box.title = [join(title, place), localize(end.reason || '')].filter(Boolean).join('\n');
-  setChildren(box, el('b', {}, title), el('small', {}, details && `${details} `, trouble && el('span', { className: 'alert' }, trouble)));
+  setChildren(box, el('b', {}, shortPath(title)), el('small', {}, details && `${details} `, trouble && el('span', { className: 'alert' }, `${trouble} `),
+    end.dead && el('span', { className: 'alert stuck' }, count(end.dead, 'dead letter'))));
   if (!select) return;
   box.onclick = () => {
     if (end.kind === 'inbox') select('clusters', lane.name);
@@ -96,7 +110,7 @@ function drawBox(box, end, lane, select) {
 // drawLabel writes the rate above the edge and the backlog below it.
 function drawLabel(label, end) {
   const extra = (text) => text && el('span', { className: 'extra' }, ` · ${text}`);
-  const stillness = end.measured ? !end.files && 'idle' : 'rate unknown';
+  const stillness = isSending(end) ? 'sending' : end.measured ? !end.files && 'idle' : 'rate unknown';
   const speed = end.files_per_s ? `${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}` : colour(end, end.count) !== 'down' && stillness;
   setChildren(label, el('span', { className: 'rate' }, speed, extra(end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`)),
     el('span', { className: 'backlog' }, end.files && `${number(end.files)} queued`, extra(end.files && end.oldest_s >= 5 && duration(end.oldest_s))));
