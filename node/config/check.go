@@ -47,6 +47,7 @@ func (c Config) FindWarnings() Problems {
 	c.certificateWarnings(ps)
 	c.webhookWarnings(ps)
 	c.ruleWarnings(ps)
+	c.sendWindowWarnings(ps)
 	*ps = append(*ps, c.source.warnings...)
 	return ps.sorted(c.File)
 }

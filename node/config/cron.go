@@ -76,6 +76,8 @@ func checkCronText(spec string) error {
 	}
 	d, err := time.ParseDuration(strings.TrimSpace(every))
 	switch {
+	case len(strings.Fields(every)) > 1:
+		return errors.New("@every takes one duration and no time zone")
 	case err != nil:
 		return fmt.Errorf("%s is not a duration", quote(strings.TrimSpace(every)))
 	case d < time.Second:

@@ -61,6 +61,7 @@ func TestParseCronRejectsInvalidSchedules(t *testing.T) {
 		"@every 500ms":                          "less than 1s",
 		"@every -5s":                            "less than 1s",
 		"@every 1500ms":                         "whole seconds",
+		"@every 1m Europe/Berlin":               "no time zone",
 		"@every soon":                           "not a duration",
 		"@every":                                "not a duration",
 		"0 0 31 2 *":                            "never runs",

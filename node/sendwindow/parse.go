@@ -31,10 +31,16 @@ func Parse(texts ...string) (Windows, error) {
 // spacedSeparator matches a comma or a dash with the spaces around it.
 var spacedSeparator = regexp.MustCompile(`\s*([,-])\s*`)
 
+// timesThenWeekday matches the place where a second window begins in one text.
+var timesThenWeekday = regexp.MustCompile(`(?i):\d\d(\s+[\w/]+)?\s*[,;]\s*(mon|tue|wed|thu|fri|sat|sun)`)
+
 func parseEntry(text string) (ws []window, err error) {
 	fields := strings.Fields(spacedSeparator.ReplaceAllString(text, "$1"))
 	if len(fields) == 0 {
 		return nil, errors.New("the window is empty")
+	}
+	if timesThenWeekday.MatchString(text) {
+		return nil, errors.New("each set of weekdays needs its own entry in a list, as in ['Mon 22:00-06:00', 'Tue 10:00-11:00']")
 	}
 	days, times, zone := everyDay, "00:00-24:00", time.UTC
 	if !startsWithDigit(fields[0]) {
@@ -58,7 +64,7 @@ func parseEntry(text string) (ws []window, err error) {
 		}
 	}
 	for span := range strings.SplitSeq(times, ",") {
-		w := window{days: days, zone: zone}
+		w := window{days: days, zone: zone, namesZone: len(fields) == 1}
 		if w.opens, w.closes, err = parseSpan(span); err != nil {
 			return nil, err
 		}

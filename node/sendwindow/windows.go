@@ -31,6 +31,7 @@ type window struct {
 	days          weekdays // on which the window opens
 	opens, closes int      // minutes after midnight; closes < opens means the next day
 	zone          *time.Location
+	namesZone     bool // false if zone is the default
 }
 
 // String returns the texts that were parsed.
@@ -73,6 +74,26 @@ func (ws Windows) OpenTime(from, to time.Time) (total time.Duration) {
 		from = next
 	}
 	return total
+}
+
+// LongestGap returns the longest time between two windows in the week after t.
+func (ws Windows) LongestGap(t time.Time) (longest time.Duration) {
+	end := t.AddDate(0, 0, 7)
+	for from, ok := ws.NextChange(t); ok && !from.After(end); {
+		var to time.Time
+		if to, ok = ws.NextChange(from); ok && !ws.IsOpen(from) {
+			longest = max(longest, to.Sub(from))
+		}
+		from = to
+	}
+	return longest
+}
+
+// LacksZone reports whether a window is in UTC by default although another window names a different
+// time zone.
+func (ws Windows) LacksZone() bool {
+	return slices.ContainsFunc(ws.windows, func(w window) bool { return !w.namesZone }) &&
+		slices.ContainsFunc(ws.windows, func(w window) bool { return w.zone != time.UTC })
 }
 
 // nextBoundary returns the first time after t at which any window may open or close.

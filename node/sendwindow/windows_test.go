@@ -84,18 +84,19 @@ func TestOpenTimeEqualsTheOpenMinutes(t *testing.T) {
 
 func TestErrorsNameTheCause(t *testing.T) {
 	for text, want := range map[string]string{
-		" ":                           "empty",
-		"22:00":                       "not a range",
-		"22-06":                       `"22" is not a time`,
-		"22:00-24:01":                 `"24:01" is not a time`,
-		"22:60-23:00":                 `"22:60" is not a time`,
-		"24:00-06:00":                 "cannot open at 24:00",
-		"06:00-06:00":                 "same time",
-		"Mo-Fr 22:00-06:00":           `"Mo" is not a weekday`,
-		"22:00-06:00 Mon-Fri":         "weekdays must come first",
-		"22:00-06:00 Europe/Berlinn":  `unknown time zone "Europe/Berlinn"`,
-		"22:00-06:00 CEST":            `unknown time zone "CEST"`,
-		"10:00-11:00 22:00-06:00 UTC": "too many parts",
+		" ":                                "empty",
+		"22:00":                            "not a range",
+		"22-06":                            `"22" is not a time`,
+		"22:00-24:01":                      `"24:01" is not a time`,
+		"22:60-23:00":                      `"22:60" is not a time`,
+		"24:00-06:00":                      "cannot open at 24:00",
+		"06:00-06:00":                      "same time",
+		"Mo-Fr 22:00-06:00":                `"Mo" is not a weekday`,
+		"22:00-06:00 Mon-Fri":              "weekdays must come first",
+		"22:00-06:00 Europe/Berlinn":       `unknown time zone "Europe/Berlinn"`,
+		"22:00-06:00 CEST":                 `unknown time zone "CEST"`,
+		"Mon 22:00-06:00, Tue 10:00-11:00": "its own entry in a list",
+		"10:00-11:00 22:00-06:00 UTC":      "too many parts",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
