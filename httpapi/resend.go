@@ -92,7 +92,11 @@ func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
 	if err := readBody(r, &req); err != nil {
 		return err
 	}
-	if now := time.Now().UTC(); req.Until.IsZero() || req.Until.After(now) {
+	now := time.Now().UTC()
+	if req.Since.After(now) {
+		return problemf(ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
+	}
+	if req.Until.IsZero() || req.Until.After(now) {
 		req.Until = now
 	}
 	if err := req.Check(); err != nil {

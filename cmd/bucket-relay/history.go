@@ -59,7 +59,11 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 		case *asCSV:
 			out = httpapi.NewHistoryCSV(c.stdout)
 		}
-		nodes, err := c.node.History(ctx, f, out.Add)
+		isEmpty := true
+		nodes, err := c.node.History(ctx, f, func(d httpapi.Delivery) error {
+			isEmpty = false
+			return out.Add(d)
+		})
 		if errors.Is(err, httpapi.ErrNotFound) {
 			return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
 		}
@@ -67,9 +71,21 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 			return err
 		}
 		err = out.End(nodes)
+		if isEmpty && f.Cluster != "" {
+			warnOfUnknownCluster(ctx, c, f.Cluster)
+		}
 		printHistoryGaps(c.stderr, f, nodes)
 		return failUnless(!*strict || httpapi.CountGaps(nodes) == 0, err)
 	})
+}
+
+// warnOfUnknownCluster points out a likely typo. An unknown cluster is no error, because the history
+// outlives a removed cluster.
+func warnOfUnknownCluster(ctx context.Context, c *call, name string) {
+	table, err := c.node.Clusters(ctx, 0, 0)
+	if _, known := table.Clusters[name]; err == nil && !known {
+		fmt.Fprintf(c.stderr, "the node knows no cluster named %s; 'bucket-relay clusters' lists the names\n", console.Printable(name))
+	}
 }
 
 // printHistoryGaps prints why the list may be incomplete. Without --since, no period was requested, so

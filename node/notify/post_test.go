@@ -29,6 +29,12 @@ func TestNamesStayPlainText(t *testing.T) {
 	}
 }
 
+func TestTextStatesTheStatusOnce(t *testing.T) {
+	if text := describe(Event{Status: StatusSilent, Kind: kindSite, Name: "a", Reason: "silent: no contact"}); text != "SILENT site a: no contact\n" {
+		t.Errorf("got %q", text)
+	}
+}
+
 func TestFailuresNameTheCauseButNotTheURL(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Query().Get("do") {

@@ -52,7 +52,8 @@ func describe(e Event) string {
 	if e.Status == StatusRecovered {
 		return plain(fmt.Sprintf("RECOVERED %s %s, after %s. The problem was: %s", e.Kind, e.Name, max(0, e.Until.Sub(e.Since)).Round(time.Second), e.Reason)) + "\n"
 	}
-	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.Name, e.Reason)) + "\n"
+	reason := strings.TrimPrefix(e.Reason, string(e.Status)+": ") // a silent site's reason repeats the status
+	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.Name, reason)) + "\n"
 	if e.Remedy != "" {
 		lines += "  remedy: " + plain(e.Remedy) + "\n"
 	}

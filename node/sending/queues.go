@@ -55,5 +55,10 @@ func (o *Outboxes) outboxOf(c httpapi.QueueChange) (*role, error) {
 	if c.Spool == "" {
 		return nil, fmt.Errorf("%w: the node has %d outboxes; specify one", httpapi.ErrInvalid, len(roles))
 	}
-	return nil, fmt.Errorf("%w: outbox %s", httpapi.ErrNotFound, c.Spool)
+	return nil, unknownOutbox(c.Spool)
+}
+
+// unknownOutbox returns the error for a name that no outbox has.
+func unknownOutbox(name string) error {
+	return fmt.Errorf("%w: the node has no outbox named %s; `bucket-relay spools` lists the names", httpapi.ErrNotFound, name)
 }

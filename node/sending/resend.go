@@ -77,7 +77,7 @@ func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	case len(roles) > 0:
 		return roles, nil
 	case name != "":
-		return nil, fmt.Errorf("%w: outbox %s", httpapi.ErrNotFound, name)
+		return nil, unknownOutbox(name)
 	}
 	return nil, fmt.Errorf("%w: no outbox of this node has an archive; %s, and the command must run against the sending node", httpapi.ErrInvalid, remedy)
 }

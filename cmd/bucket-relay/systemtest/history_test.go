@@ -43,6 +43,15 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 	for _, n := range []*node{n1, n2, client} {
 		n.awaitHistory(first, second)
 	}
+	for command, want := range map[string]string{
+		"history --cluster typo":          "no cluster named typo",
+		"resend --since 1h --outbox typo": "no outbox named typo",
+		"resend --since 2999-01-01":       "is in the future",
+	} {
+		if _, _, errText := n1.runCommand(strings.Fields(command)...); !strings.Contains(errText, want) {
+			t.Errorf("%s: got %q, want %q", command, errText, want)
+		}
+	}
 	n2.kill()
 	if errText := client.awaitHistory(first, second); !strings.Contains(errText, "the list may be incomplete: n2: ") {
 		t.Errorf("warning for a dead node: %q", errText)
