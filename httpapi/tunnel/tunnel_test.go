@@ -65,7 +65,7 @@ func TestPlainRequestDoesNotReachTheCollector(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := collector.Read(make([]byte, 100)); n > 0 || err == nil {
-		t.Errorf("the collector has read %d bytes, %v", n, err)
+		t.Fatalf("the collector has read %d bytes, %v", n, err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, errClosedEarly) {
 		t.Errorf("the caller has read %v", err)

@@ -183,7 +183,7 @@ func TestClientRemovesAbsentHolderOfItsID(t *testing.T) {
 			doc.NetworkID = "ours"
 			return json.NewEncoder(w).Encode(doc) == nil
 		}
-		if kept, err := clientOf(t, s).freeID(t.Context(), config.Collector{ID: "a", Cluster: "c"}); err != nil || kept {
+		if kept, err := clientOf(t, s).freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: old.Port}); err != nil || kept {
 			t.Error(kept, err)
 		}
 		mu.Lock()
