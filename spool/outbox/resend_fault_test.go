@@ -56,11 +56,12 @@ func TestResendSurvivesADiskErrorAtEveryStep(t *testing.T) {
 		archive.write(name, name)
 		files = append(files, Archived{Name: name, Path: name, Size: 1})
 	}
-	for _, ordered := range []bool{false, true} {
+	// A second error in a row leaves the claim unfinished when Resend returns.
+	for ordered, moreErrors := range map[bool]int{false: 1, true: 0} {
 		for step, reached := 1, true; reached; step++ {
 			d, sim := newOutboxDir(t), disktest.New(t)
 			o := d.mustOpen(inArchive(archive), func(c *Config) { c.OpenDir, c.Ordered = sim.Open, ordered })
-			sim.FailAt(step, syscall.EIO)
+			sim.FailAt(step, syscall.EIO, moreErrors)
 			errs, err := o.Resend(t.Context(), files, admit)
 			reached = len(sim.Ops()) >= step
 			sim.FailWhen(nil)
