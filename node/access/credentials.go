@@ -138,7 +138,15 @@ func (cc *clientCredentials) certificateErr() error {
 	}
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	return fmt.Errorf("this node has no certificate: %w", cc.renewErr)
+	if cc.renewErr != nil {
+		return fmt.Errorf("this node has no certificate: %w", cc.renewErr)
+	}
+	// The last renewal succeeded, so the certificate has expired since then.
+	token := cc.current.Load().token
+	if cc.Now().Before(token.Expires) {
+		return errors.New("this node's certificate has expired according to its clock")
+	}
+	return httpapi.ProblemOf(fmt.Errorf("%w: the token %s expired at %s", httpapi.ErrNoToken, token.ID, token.Expires.UTC().Format(time.RFC3339)))
 }
 
 // renew requests a certificate from a member. After an error the node keeps its current certificate.

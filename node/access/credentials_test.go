@@ -2,6 +2,8 @@ package access
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -75,4 +77,14 @@ func TestFailedRenewalsBackOff(t *testing.T) {
 			t.Errorf("%d attempts in a day", servers.attempts)
 		}
 	})
+}
+
+func TestExpiredTokenExplainsTheMissingCertificate(t *testing.T) {
+	for left, rejected := range map[time.Duration]bool{-time.Second: true, time.Hour: false} {
+		cc := credentialsWithKey(t, "a")
+		cc.current.Store(&ownToken{token: keyring.Token{ID: "t1", Expires: time.Now().Add(left)}})
+		if err := cc.certificateErr(); err == nil || errors.Is(err, httpapi.ErrNoToken) != rejected || !strings.Contains(err.Error(), "expired") {
+			t.Errorf("with %v left: %v", left, err)
+		}
+	}
 }
