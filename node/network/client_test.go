@@ -341,6 +341,33 @@ collectors:
 	}
 }
 
+// A report that is sent while the collectors are being removed could list the site again.
+func TestLeavingClientEndsItsReportsFirst(t *testing.T) {
+	t.Parallel()
+	server := newFakeServer(t, "ours", 7)
+	c := clientOf(t, server)
+	awaitIndex(t, c.tables, 7)
+	server.set(func(f *fakeServer) {
+		f.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method != http.MethodDelete {
+				return false
+			}
+			if !c.follower.watcher.hasLeft.Load() {
+				t.Error("the node still sends reports")
+			}
+			httpapi.WriteProblem(w, r, httpapi.ErrConflict)
+			return true
+		}
+	})
+	collector := config.Collector{Cluster: "c", ID: "c1"}
+	if err := c.leave(t.Context(), []*registrar{{cfg: collector, effective: collector}}); !errors.Is(err, httpapi.ErrConflict) {
+		t.Fatalf("got %v", err)
+	}
+	if c.follower.watcher.hasLeft.Load() {
+		t.Error("the reports do not resume after a failure")
+	}
+}
+
 // A client node reports a leader if its server does, and no leader while no server responds.
 func TestClientKnowsWhetherThereIsALeader(t *testing.T) {
 	t.Parallel()

@@ -318,7 +318,7 @@ func (n *Network) Leave(ctx context.Context) error {
 		if c == nil {
 			return errStarting
 		}
-		return n.leave(func() error { return c.unregister(ctx, n.all()) })
+		return n.leave(func() error { return c.leave(ctx, n.all()) })
 	}
 	m, err := n.asMember()
 	if err != nil {
