@@ -19,6 +19,7 @@ type tableEntry struct {
 	listed        bool // the collector is in the table; if not, the other fields are the last known ones
 	draining      bool
 	node          string // id or name of the node that runs the collector
+	token         string // id of the token that registered the collector; only raft members know it
 	endpoint      link.Endpoint
 	mode          fsm.Mode
 	failoverAfter time.Duration // how long a file in doubt waits before it fails over
@@ -63,7 +64,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 		c.schedule.Breaker.Reset()
 		c.failure, c.hasEarlierMarks = nil, false
 	}
-	if !c.listed { // the collector has returned to the table
+	if !c.listed || e.token != c.token { // the collector has returned to the table, or has a new token
 		c.schedule.Breaker.EndBackoff(now)
 	}
 	c.tableEntry = e

@@ -265,3 +265,20 @@ func (s slowProbe) Probe(ctx context.Context) error {
 	<-s.release
 	return s.Link.Probe(ctx)
 }
+
+func TestNewTokenOfACollectorEndsTheBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
+		down := b.unreachable("a")
+		b.start()
+		b.drop("f")
+		b.advance(time.Minute)
+		down.Store(false)
+		renewed := cluster("c", fsm.ModeAll, "a")
+		renewed.Collectors[0].Token = "t2"
+		b.routes(to("c"), renewed)
+		b.advance(time.Millisecond)
+		b.wantHas("a", "f")
+		b.stop()
+	})
+}

@@ -115,7 +115,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 			listed[q] = true
 			u.router.members[name] = append(u.router.members[name], q)
 			entry := tableEntry{
-				listed: true, draining: c.State == fsm.StateDraining, node: c.Node, endpoint: link.EndpointOf(network, c),
+				listed: true, draining: c.State == fsm.StateDraining, node: c.Node, token: c.Token, endpoint: link.EndpointOf(network, c),
 				mode: routing.ModeOf(cl.Mode), failoverAfter: failoverAfterOf(cl),
 			}
 			q.updateCollector(func(c *collector) { c.setEntry(entry, u.openLink, now) })
