@@ -96,7 +96,7 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 		if _, err := spool.ParsePattern(c.args[0]); err != nil && spool.HasWildcards(c.args[0]) {
 			fmt.Fprintf(c.stderr, "only this exact name was searched for, because %v\n", err)
 		}
-		defer fmt.Fprintln(c.stderr, "a node with network.servers or network.static cannot be queried from other machines; if the file came from such a node, run this command there")
+		defer fmt.Fprintln(c.stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another client node or a static node, run this command there")
 	}
 	for _, n := range found.Nodes {
 		printf := func(format string, args ...any) {

@@ -83,10 +83,11 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 				continue
 			}
 			known[node] = true
-			others = append(others, Other{
-				Name: cmp.Or(sites[c.Node], NodeOfPrefix+string(c.ID)), NodeID: c.Node, IsSite: sites[c.Node] != "",
-				Why: "the node cannot be queried from here; run the command on its host, " + c.Address,
-			})
+			why := "the node cannot be queried from here; run the command on its host"
+			if !c.Tunneled() { // a tunnel's address names no machine
+				why += ", " + c.Address
+			}
+			others = append(others, Other{Name: cmp.Or(sites[c.Node], NodeOfPrefix+string(c.ID)), NodeID: c.Node, IsSite: sites[c.Node] != "", Why: why})
 		}
 	}
 	slices.SortFunc(others, func(a, b Other) int { return httpapi.CompareNames(a.Name, b.Name) })

@@ -36,15 +36,23 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 	for _, n := range t.Nodes {
 		listed[n.NodeID] = true
 	}
-	nodes := t.Nodes
+	var added []httpapi.TracedNode
 	for _, s := range sites {
-		involved := isMentioned(s) || s.NodeID == named || len(t.Steps) == 0 && len(sites) <= fewSites
-		if unrelated[s.NodeID] = !involved; involved && !listed[s.NodeID] {
-			why := strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
-			nodes = append(nodes, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why})
+		why := strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
+		switch {
+		case isMentioned(s) || s.NodeID == named:
+		case len(t.Steps) > 0 || len(sites) > fewSites:
+			unrelated[s.NodeID] = true
+			continue
+		case s.Token != "": // it may have a tunnel
+			why = "the site was not queried; if it sent the file, run `bucket-relay trace` with `--site " + s.Name + "`"
+			unrelated[s.NodeID], listed[s.NodeID] = true, false // replaces the entry that its collectors have caused
+		}
+		if !listed[s.NodeID] {
+			added = append(added, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why})
 		}
 	}
-	return slices.DeleteFunc(nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" })
+	return append(slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" }), added...)
 }
 
 // mentionsOf returns a function that reports whether a step of the trace mentions a site.
