@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -46,6 +47,9 @@ below the new settings.`,
 		plan, err := machine.plan(inv, false)
 		if err != nil {
 			return err
+		}
+		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
+			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. --force creates a new network key, which existing members and sites do not accept, and keeps backups.", err)
 		}
 		if err := checkMachine(plan); err != nil {
 			return err

@@ -53,7 +53,7 @@ revoke its token.`,
 	}
 	send, collect := clusterFlags(cmd)
 	flags := cmd.Flags()
-	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL")
+	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
 	expires := flags.String("expires", "365d", "lifetime of a site's token, such as 730d or 12h")
 	member := flags.Bool("member", false, "invite a member instead of a site")
 	path := configPathFlag(cmd, "with --member, the configuration that names the key file")
@@ -133,9 +133,7 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 		warnAboutLoopback(c, members)
 	}
 	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
-	if slices.ContainsFunc(sites.Sites, func(s httpapi.Site) bool { return s.Name == inv.Name }) {
-		fmt.Fprintf(c.stderr, "note: a site named %s exists; use 'join --renew' there, or choose another name for a new site\n", inv.Name)
-	}
+	noteExistingSite(c.stderr, sites.Sites, inv.Name)
 	token, err := c.node.NewToken(ctx, req)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // it does not know the field site
 		return fmt.Errorf("the member at %s runs an older version that cannot invite sites; upgrade the members first", c.node.Addr())
@@ -148,6 +146,20 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 		strings.Join(inv.Servers, " and "), token.Expires.Local().Format(expiryLayout))
 	fmt.Fprintf(c.stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
 	return show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires}, nil, printInvited)
+}
+
+// noteExistingSite explains the renewal if a site already has the name. It names the site's current
+// token, because nothing links that token to the site after the renewal.
+func noteExistingSite(w io.Writer, sites []httpapi.Site, name string) {
+	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) })
+	if i < 0 {
+		return
+	}
+	site := sites[i]
+	fmt.Fprintf(w, "note: a site named %s exists; use 'join --renew' there, or choose another name for a new site\n", site.Name)
+	if site.Verified { // other sites may share a token that names no site
+		fmt.Fprintf(w, "note: after the renewal, revoke its old token with 'bucket-relay token revoke %s'\n", site.Token)
+	}
 }
 
 func inviteMember(c *call, inv setup.Invitation, members []httpapi.Member, configFile string) error {
@@ -208,6 +220,9 @@ func warnAboutLoopback(c *call, members []httpapi.Member) {
 // serverURLs converts the values of --server to URLs.
 func serverURLs(addresses []string) (urls []string, err error) {
 	for _, address := range addresses {
+		if strings.Contains(address, ",") {
+			return nil, fmt.Errorf("--server %q: want one address; repeat --server for each member", address)
+		}
 		text := address
 		if !strings.Contains(text, "://") {
 			text = "https://" + text

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/direct"
 )
 
@@ -86,6 +88,7 @@ token file, and give --addr with http://, as in the last example.`,
 		defer sender.Close()
 		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now()}
 		s.nodes = sync.OnceValue(func() map[string]string { return collectorNodes(ctx, c.node, *to) })
+		s.suggestTunnel.Store(!*alwaysTunnel)
 		arrived := sender.Send(ctx, c.args, s, s.printResult)
 		s.line.Erase()
 		if !c.json && len(c.args) > 1 {
@@ -107,6 +110,8 @@ type sendProgress struct {
 	line    *console.Line
 	started time.Time
 	nodes   func() map[string]string // returns node names by collector id; may be nil
+	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
+	suggestTunnel atomic.Bool
 
 	mu              sync.Mutex // guards the fields below
 	expected, moved int64      // bytes
@@ -159,6 +164,9 @@ func (s *sendProgress) Reading(file string, upTo, size int64) {
 // Waits prints why an attempt failed and when the next one follows.
 func (s *sendProgress) Waits(file, collector string, err error, pause time.Duration) {
 	s.line.Above(s.stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), s.collectorName(collector), explain(err), pause.Round(10*time.Millisecond)))
+	if errors.Is(err, proxy.ErrDenied) && s.suggestTunnel.Swap(false) {
+		s.line.Above(s.stderr, "If the proxy allows only the port in --addr, add --tunnel.")
+	}
 }
 
 // collectorName names a collector, and its node if the name is known.

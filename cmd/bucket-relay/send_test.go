@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/direct"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -92,4 +93,16 @@ func TestSendWithATokenAtAClientNodeSuggestsHTTP(t *testing.T) {
 	t.Setenv(tokenVar, file)
 	runLocal(t, "send", "--addr", addr, "--to", "c", file).
 		checkStderr(t, "does not use encryption; for a client node or a network without a network key, use --addr http://"+addr)
+}
+
+func TestSendSuggestsTheTunnelOnceIfAProxyDeniesACollector(t *testing.T) {
+	var stderr bytes.Buffer
+	s := newSendProgress(new(bytes.Buffer), &stderr, "a.csv")
+	s.suggestTunnel.Store(true)
+	for i, err := range []error{errors.New("refused"), proxy.ErrDenied, proxy.ErrDenied} {
+		s.Waits("a.csv", "c1", err, time.Second)
+		if got := strings.Count(stderr.String(), "--tunnel"); got != min(i, 1) {
+			t.Errorf("after attempt %d: %s", i+1, &stderr)
+		}
+	}
 }
