@@ -169,12 +169,24 @@ func TestTooManyConnections(t *testing.T) {
 	in := w.inbox("in", "c")
 	w.node("down", in).startReady()
 	var conns []net.Conn
+	fed := time.Now()
+	feed := func() { // the collector closes a stalled upload, which would free a connection
+		if time.Since(fed) < 2*time.Second {
+			return
+		}
+		for _, conn := range conns {
+			_, _ = io.WriteString(conn, strings.Repeat("x", 512))
+		}
+		fed = time.Now()
+	}
 	for range 2048 {
 		conn := dialPort(t, in.port)
 		conns = append(conns, conn)
 		_, _ = io.WriteString(conn, "PUT /half HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\nbeginning")
+		feed()
 	}
 	for range 20 {
+		feed()
 		a := rawRequest(t, in.port, rawPut("/beyond"))
 		if a.status != http.StatusServiceUnavailable || a.code != "busy" || a.header.Get("Retry-After") == "" {
 			t.Errorf("a connection beyond the limit got %d %s, want 503 busy with Retry-After", a.status, a.body)
