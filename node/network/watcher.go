@@ -36,6 +36,9 @@ type watcher struct {
 	hasLeft atomic.Bool       // the node has left, and a report would list it again
 	// reconnected is set while a rejected report is repeated on a new connection.
 	reconnected bool
+	// reportPause limits the poll that follows a rejected report, because that poll carries none. It
+	// doubles with each rejection, and is 0 after an accepted report.
+	reportPause time.Duration
 
 	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
 	cuts       int           // consecutive polls that broke after more than followWait
@@ -70,7 +73,9 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 	if err != nil {
 		return nil, w.recordFailure(c, req, err)
 	}
-	w.reconnected = false
+	if w.reconnected = false; req.Serial != "" {
+		w.reportPause = 0
+	}
 	w.beats.recordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
 	if w.tag = got.Tag; got.Table != nil {
 		w.base = got.Table
@@ -111,7 +116,9 @@ func (w *watcher) attachReport(req *httpapi.Watch) {
 	switch {
 	case w.reports == nil:
 	case req.Tag == "":
-		w.reports.Connected()
+		if w.reports.Connected(); w.reportPause > 0 {
+			req.Wait = min(req.Wait, w.reportPause)
+		}
 	case req.AcceptsReports() && (w.guard == nil || w.guard.HasCertificate(w.guard.Now())) && !w.hasLeft.Load():
 		w.reports.Attach(req)
 		req.Every = w.beats.announced()
@@ -134,7 +141,9 @@ func (w *watcher) recordFailure(c *httpapi.Client, req httpapi.Watch, err error)
 		w.reconnected = true // a poll without a tag would delay the node's first report for its whole duration
 		return nil
 	}
-	w.tag = ""
+	if w.tag = ""; req.Serial != "" {
+		w.reportPause = min(max(2*w.reportPause, time.Second), httpapi.MaxWait)
+	}
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
 // A registrar is silent while polls carry its heartbeats, and takes over when they do not.
@@ -113,6 +114,19 @@ func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 	}
 	server.set(func(f *fakeServer) { f.table = tableAt(8) })
 	awaitIndex(t, c.tables, 8)
+}
+
+func TestRejectedReportIsRepeatedWithBackoff(t *testing.T) {
+	w := watcher{beats: newHeartbeats(time.Minute), reports: fleet.NewReporter(time.Minute, nil)}
+	for _, want := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
+		if err := w.recordFailure(nil, httpapi.Watch{Tag: "t", Serial: "r1"}, httpapi.ProblemOf(httpapi.ErrUnavailable)); err != nil {
+			t.Fatal(err)
+		}
+		next := httpapi.Watch{Tag: w.tag, Wait: time.Minute}
+		if w.attachReport(&next); next.Wait != want*time.Second {
+			t.Errorf("the next poll waits for %v, want %v", next.Wait, want*time.Second)
+		}
+	}
 }
 
 func TestPollsBecomeShorterBehindAnImpatientProxy(t *testing.T) {
