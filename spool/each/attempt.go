@@ -35,10 +35,11 @@ type Result struct {
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 
-	isCheck  bool    // the result of Destination.Check, not of an attempt
-	timedOut bool    // an upload has exceeded Config.Timeout
-	blockErr error   // a cause that blocks all files, or nil
-	blocker  Blocker // describes blockErr without the command's output
+	isCheck    bool    // the result of Destination.Check, not of an attempt
+	timedOut   bool    // an upload has exceeded Config.Timeout
+	isSettling bool    // counted in runner.settling
+	blockErr   error   // a cause that blocks all files, or nil
+	blocker    Blocker // describes blockErr without the command's output
 }
 
 // slowCommandTime is how long a command may run before the runner reports it.
@@ -84,6 +85,12 @@ func (r *runner) attempt(t *input) Result {
 		var fingerprint string
 		v, e, fingerprint = r.send(t, &res)
 		defer func() { r.finishSending(fingerprint, settled, res.Outcome, e.cause) }()
+		// The next upload need not wait for the removal of this input. With --parallel 1 it does, so that
+		// the results stay in order.
+		if res.isSettling = v == isDone && r.cfg.Parallel > 1; res.isSettling {
+			r.settling.Add(1)
+			r.finder.Signal()
+		}
 	}
 	if res.TookS = time.Since(began).Seconds(); e.err != nil {
 		res.Why = e.err.Error()

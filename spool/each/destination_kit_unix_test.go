@@ -118,7 +118,9 @@ func (d *delivery) start() (stop func()) {
 // left returns the files in the inbox and in the journal, including the records.
 func (d *delivery) left() (all []string) {
 	_ = filepath.WalkDir(d.cfg.Inbox, func(path string, e os.DirEntry, err error) error { // directories come and go
-		if dir := filepath.Base(filepath.Dir(path)); err == nil && !e.IsDir() && dir != "each" && dir != ".relay" {
+		switch dir := filepath.Base(filepath.Dir(path)); {
+		case err != nil || e.IsDir() || dir == "each" || dir == ".relay":
+		case dir != "sent" || each.HasRecords(filepath.Dir(path)):
 			all = append(all, path)
 		}
 		return nil

@@ -10,7 +10,7 @@
 // after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
 // and blocked.go reports the ones that wait.
 //
-// A [Destination] takes the place of the command. deliver.go calls it, and sent.go stores its progress.
+// A [Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
 // The subpackages s3 and sftp implement it, and remote opens their connections.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
@@ -29,11 +29,12 @@
 //	  ordered                     exists if that process is ordered: a version line and [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
+//	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
 //	  dead/<id>.<name>            a dead letter
 //	  dead/<id>-why.<name>        the reason, as JSON
 //	  dead/<id>-out.<name>        the command's output, if it was long
-//	  sent/<fingerprint>          the [Progress] of an unfinished delivery, as JSON with a version
+//	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
 //	  leftovers/<time>/           files that a command left beside its input
 //
 //	<outbox>/.each/<uuid>/
@@ -44,6 +45,7 @@
 // hexadecimal. <name> is the [spool.FlatName] of a path of up to 200 bytes. A longer path is never
 // embedded in a directory entry:
 //
+//   - In try/, an upload gets a work directory. So does one whose name looks like a <hash>.
 //   - In later/, a file without directories keeps its name. Any other is stored as <hash>/<path>.
 //   - In dead/, <name> is <hash>, and the reason holds the path.
 //   - In the outbox, <name> is .<hash>, and the file <n>.<name>.path holds the path.

@@ -3,10 +3,21 @@
 package each
 
 import (
+	"errors"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
+
+// HasRecords reports whether the log in the directory sent/ has a record.
+func HasRecords(sent string) bool {
+	var l sentLog
+	dir, err := disk.Open(sent)
+	if err == nil {
+		err = errors.Join(l.open(dir), l.close())
+	}
+	return err != nil || len(l.records) > 0
+}
 
 // Hurry removes the backoffs from a configuration. open may be nil.
 func Hurry(cfg *Config, open func(string) (disk.Dir, error)) {

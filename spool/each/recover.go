@@ -24,11 +24,12 @@ func (r *runner) recover() error {
 		return err
 	}
 	if r.cfg.To != nil {
-		var err error
-		if s.sent.dir, err = s.each.Sub(sentDir, true); err != nil {
+		s.uploadsOnly = true
+		sent, err := durableSub(s.each, sentDir)
+		if err != nil {
 			return err
 		}
-		if err := s.each.Sync(); err != nil {
+		if err := s.sent.open(sent); err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,8 @@ func (s *store) eachTry(visit func(n int, d *disk.Tree, e disk.Entry) error) err
 	})
 }
 
-// migrate moves an input of format version 1, which is stored directly in try/<n>, into a work directory.
+// migrate moves an input that is stored directly in try/<n> into a work directory. An upload and format
+// version 1 store it there.
 func (s *store) migrate(_ int, d *disk.Tree, e disk.Entry) error {
 	path, ok := spool.CutFlatName(e.Name)
 	if !ok || !e.Type.IsRegular() {

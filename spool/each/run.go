@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -31,7 +32,7 @@ const (
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, status, children and the two contexts.
+// all fields. Attempts use only cfg, store, status, children, settling, finder.Signal and the two contexts.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when no more files may be taken
@@ -45,6 +46,7 @@ type runner struct {
 	moved        chan struct{}  // capacity 1; signals that the inbox may have been replaced
 	results      chan Result
 	running      int
+	settling     atomic.Int64  // the running attempts whose upload has succeeded
 	lastWasRetry bool          // the last file was a retry
 	pause        time.Duration // the length of the last pause of all files; 0 if they are not blocked
 	pausedUntil  time.Time     // when that pause ends
@@ -202,6 +204,9 @@ func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.cl
 // record reports a finished attempt, and pauses all files if its cause affects them all.
 func (r *runner) record(res Result) {
 	r.running--
+	if res.isSettling {
+		r.settling.Add(-1)
+	}
 	if res.isCheck {
 		r.recordCheck(res)
 		return
@@ -252,7 +257,7 @@ func (r *runner) reportError(err error) {
 // startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
 func (r *runner) startAttempts() {
 	for r.ctx.Err() == nil {
-		limit := r.cfg.Parallel
+		limit := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
 		if r.pause > 0 || r.check != checked {
 			limit = 1 // a single attempt tests whether the cause is gone
 		}

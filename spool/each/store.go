@@ -53,6 +53,8 @@ type store struct {
 	id      spool.SpoolID
 	later   backoffQueue
 	sent    sentRecords
+	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
+	uploadsOnly bool
 
 	mu    sync.Mutex         // guards what follows
 	tries map[int]*disk.Tree // try/<n> by n, opened once
@@ -187,14 +189,14 @@ func claimID(each disk.Dir) (spool.SpoolID, error) {
 
 // close closes all directories and releases the lock.
 func (s *store) close() error {
-	dirs := []disk.Dir{s.sent.dir, s.dead, s.later.dir, s.try, s.each}
+	dirs := []disk.Dir{s.dead, s.later.dir, s.try, s.each}
 	if s.root != nil {
 		dirs = append(dirs, s.root)
 	}
 	for _, d := range s.tries {
 		dirs = append(dirs, d)
 	}
-	errs := []error{s.later.closeOpen()}
+	errs := []error{s.sent.close(), s.later.closeOpen()}
 	for _, d := range dirs {
 		if d != nil {
 			errs = append(errs, d.Close())
@@ -220,11 +222,12 @@ func (s *store) attemptDir(n int) (*disk.Tree, error) {
 	if err := s.try.Sync(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
-	s.tries[n] = disk.NewTree(d)
+	s.tries[n] = disk.NewTree(disk.NewSyncedDir(d))
 	return s.tries[n], nil
 }
 
-// claim moves a file into a new work directory. The arguments from and name locate the file now,
+// claim moves a file into try/<try>. The input of a command gets a new work directory there.
+// The arguments from and name locate the file now,
 // and path is the path that it had in the inbox. The move is durable after a Sync of the returned
 // input's dir. It returns fs.ErrNotExist if the file is gone, and fs.ErrExist while another file
 // with the same path has an attempt with the same number.
@@ -239,6 +242,9 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 		return nil, fs.ErrExist
 	}
 	t := newInput(d, path, try, waits)
+	if s.uploadsOnly && fitsInEntry(path) && !isWorkName(path) {
+		t.name = spool.FlatName(path)
+	}
 	if err := d.Put(from, name, t.name, false); err != nil {
 		for dir := t.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
 			dir = dir[:strings.LastIndexByte(dir, '/')]

@@ -150,7 +150,7 @@ func (t *input) removeWorkDirDurably() error {
 	if err == nil && t.dir.RemoveSub(workName(t.path)) == nil {
 		return t.dir.Sync()
 	}
-	return t.removeInputDurably() // the path has directories, or a step has failed
+	return t.removeInputDurably() // there is no work directory, it has subdirectories, or a step has failed
 }
 
 // discard removes a work directory after its input has been moved elsewhere. Any leftovers are

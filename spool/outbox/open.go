@@ -135,7 +135,7 @@ func (o *Outbox) openDirs() error {
 			return err
 		}
 		if sub.name == sharedName {
-			o.dirs.shared = newSyncedDir(shared)
+			o.dirs.shared = disk.NewSyncedDir(shared)
 		}
 		st, err := (*sub.d).Self()
 		if err != nil {

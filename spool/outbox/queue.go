@@ -24,7 +24,7 @@ import (
 type Queue struct {
 	o    *Outbox
 	name string
-	dir  syncedDir
+	dir  disk.SyncedDir
 	kind queueKind
 	wake chan struct{}
 
@@ -179,7 +179,7 @@ func (o *Outbox) addQueueLocked(name string, d disk.Dir) *Queue {
 }
 
 func (o *Outbox) newQueue(name string, d disk.Dir, kind queueKind) *Queue {
-	q := &Queue{o: o, name: name, dir: newSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
+	q := &Queue{o: o, name: name, dir: disk.NewSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
 	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
 	return q
 }

@@ -1,0 +1,55 @@
+package disk
+
+import "sync"
+
+// SyncedDir is a directory that coalesces syncs with a SyncGroup.
+type SyncedDir struct {
+	Dir
+	group *SyncGroup
+}
+
+// NewSyncedDir wraps an open directory. Closing the result closes the directory.
+func NewSyncedDir(d Dir) SyncedDir { return SyncedDir{d, &SyncGroup{}} }
+
+// Unwrap returns the underlying directory.
+func (d SyncedDir) Unwrap() Dir { return d.Dir }
+
+// Sync makes durable all changes to the directory that preceded the call.
+func (d SyncedDir) Sync() error { return d.group.Sync(d.Dir.Sync) }
+
+// SyncGroup implements group commit: all callers that arrive during a sync share the next one.
+// The zero value is ready for use.
+type SyncGroup struct {
+	running sync.Mutex // held while a sync runs
+
+	mu   sync.Mutex
+	next *sharedSync // guarded by mu: the sync that has not started yet
+}
+
+type sharedSync struct {
+	done chan struct{}
+	err  error // valid once done is closed
+}
+
+// Sync returns the result of a call of flush that has started after Sync was called. The calls of
+// flush never overlap. All callers must pass the same function.
+func (g *SyncGroup) Sync(flush func() error) error {
+	g.mu.Lock()
+	if s := g.next; s != nil {
+		g.mu.Unlock()
+		<-s.done
+		return s.err
+	}
+	s := &sharedSync{done: make(chan struct{})}
+	g.next = s
+	g.mu.Unlock()
+
+	g.running.Lock()
+	defer g.running.Unlock()
+	g.mu.Lock()
+	g.next = nil // this sync may miss the changes of later callers
+	g.mu.Unlock()
+	s.err = flush()
+	close(s.done)
+	return s.err
+}
