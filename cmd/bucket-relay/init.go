@@ -49,7 +49,7 @@ below the new settings.`,
 			return err
 		}
 		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
-			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. --force creates a new network key, which existing members and sites do not accept, and keeps backups.", err)
+			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. --force creates a new network key, which existing members and sites do not accept, and keeps backups", err)
 		}
 		if err := checkMachine(plan); err != nil {
 			return err

@@ -106,11 +106,11 @@ func checkMachine(p setup.Plan) error {
 func explainSetup(err error, p setup.Plan) error {
 	switch {
 	case errors.Is(err, setup.ErrExists) && p.IsMember():
-		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups.", err)
+		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
-		return fmt.Errorf("%w; nothing was changed\nUse --renew to replace only the token, or --force to replace the configuration too and keep backups.", err)
+		return fmt.Errorf("%w; nothing was changed\nUse --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w; nothing was changed\nRun the command with sudo, or choose your own directories with --config and --dir.", err)
+		return fmt.Errorf("%w; nothing was changed\nRun the command with sudo, or choose your own directories with --config and --dir", err)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func verifyServers(ctx context.Context, c *call, p setup.Plan) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case rejected:
-		return fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'.", list)
+		return fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'", list)
 	case len(failures) == len(p.Servers):
 		return fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
 	}

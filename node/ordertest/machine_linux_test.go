@@ -206,13 +206,14 @@ func (m *machine) addEach(cfg each.Config) {
 	cfg.Stderr, cfg.Report, cfg.OnError = io.Discard, func(each.Result) {}, func(error) {}
 	m.programs = append(m.programs, func() (func(), error) {
 		ctx, cancel := context.WithCancel(context.Background())
-		started, ended, cfg := make(chan struct{}), make(chan error, 1), cfg
+		var err error // an injected fault may end the run
+		started, ended, cfg := make(chan struct{}), make(chan struct{}), cfg
 		cfg.OnStart = func() { close(started) }
-		go func() { ended <- each.Run(ctx, context.Background(), cfg) }()
+		go func() { err = each.Run(ctx, context.Background(), cfg); close(ended) }()
 		select {
 		case <-started:
 			return func() { cancel(); <-ended }, nil
-		case err := <-ended:
+		case <-ended:
 			cancel()
 			return nil, err
 		}
