@@ -118,7 +118,7 @@ func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 			return nil
 		})
 		dead.Store(false)
-		b.advance(time.Hour)
+		b.advance(10 * time.Minute)
 		pool := func() QueueStatus { return b.queues()[0] }
 		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)
