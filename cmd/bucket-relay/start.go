@@ -131,6 +131,10 @@ func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error)
 	defer restore()
 
 	n, err := node.Open(ctx, cfg, thisBuild().Version, log)
+	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
+		log.Info("stopped during the start") // a requested stop is not a failure
+		return nil
+	}
 	if err != nil {
 		return err
 	}
