@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -117,6 +118,10 @@ func produce(t *testing.T, outbox string, i int, rng *rand.Rand) string {
 	if rng.IntN(40) == 0 {
 		size = 300_000
 	}
+	// A command that starts now would inherit the open file, and close it after the rename. If the event
+	// of the rename is lost, that close determines the file's position.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	hidden := filepath.Join(outbox, ".new")
 	if err := errors.Join(os.WriteFile(hidden, bytes.Repeat(filler[:1], size), 0o640), os.Rename(hidden, filepath.Join(outbox, name))); err != nil {
 		t.Fatal(err)
