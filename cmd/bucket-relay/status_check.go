@@ -170,7 +170,7 @@ func reportCheck(w io.Writer, err error) int {
 	return int(state)
 }
 
-// isUnreachable distinguishes a node that is down from one that the command's token does not match.
+// isUnreachable distinguishes a node that is down from a node that the command's token does not match.
 func isUnreachable(err error) bool {
 	return !errors.Is(err, keyring.ErrOtherKey) && !errors.Is(err, keyring.ErrPlain)
 }

@@ -31,7 +31,7 @@ func (r Route) Dial(ctx context.Context, d Dialer, address string) (net.Conn, er
 	return r(ctx, d, address)
 }
 
-// Relay describes the part of a connection that lies behind an intermediary, such as a proxy.
+// Relay describes the part of a connection that is behind an intermediary, such as a proxy.
 type Relay struct {
 	Address string        // host:port of the far end
 	Beyond  time.Duration // round trip between the intermediary and the far end

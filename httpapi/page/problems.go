@@ -113,7 +113,7 @@ func (s *survey) webhookProblems() (all []Problem) {
 	return all
 }
 
-// repeatsSpool reports whether the node's condition is that of one of its spools or queues.
+// repeatsSpool reports whether the node's condition equals the condition of one of its spools or queues.
 func (n NodeReport) repeatsSpool() bool {
 	for _, sp := range n.Spools {
 		if strings.HasPrefix(n.Status.Why, string(sp.Kind)+" "+sp.Name+": ") || sp.Reason != "" && strings.HasSuffix(n.Status.Why, sp.Reason) {

@@ -59,7 +59,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	}, nil
 }
 
-// isInOrder reports whether a request asks that no file be published after one that has failed.
+// isInOrder reports whether a request asks that no file be published after a failed file.
 func isInOrder(r *http.Request) bool { return r.Header.Get(headerInOrder) == formatBool(true) }
 
 // partReader reads the files of a batch in one of its formats.

@@ -41,7 +41,7 @@ type Dialer struct {
 	preferred atomic.Int32 // index of the gateway that last responded
 }
 
-// Dial is a [dial.Route]. It tries each gateway in turn, starting with the one that worked last.
+// Dial is a [dial.Route]. It tries each gateway in turn, starting with the gateway that worked last.
 func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
 	if _, isSite := SiteOf(address); !isSite && !t.Always {
 		return t.Access.Route.Dial(ctx, d, address)

@@ -34,7 +34,7 @@ type GatewayConfig struct {
 	// collect at the address.
 	Access    httpapi.Access
 	Authorize httpapi.Authorize
-	// Authenticates reports whether a node id is that of a client node with a certificate.
+	// Authenticates reports whether a node id belongs to a client node with a certificate.
 	Authenticates func(node string) bool
 }
 

@@ -182,7 +182,7 @@ func (b *bay) stopExpecting() {
 }
 
 // connect returns a tunnel to an endpoint of a site. If other callers have taken all connections, it
-// waits for the next one. The error is errNotParked, errNoEndpoint or that of ctx.
+// waits for the next one. The error is errNotParked, errNoEndpoint or the error of ctx.
 func (l *lot) connect(ctx context.Context, node, name string) (*parked, error) {
 	for ctx.Err() == nil {
 		p, waiting, expected, err := l.take(ctx, node)

@@ -142,7 +142,7 @@ func expiredReason(maxAge time.Duration, lastFailure string) string {
 func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
 
 // load reads as many files into memory as the schedule asks for. It loads urgent files last, because
-// takeUrgent finds only those that are in memory, and only take scans the directory.
+// takeUrgent finds only the files that are in memory, and only take scans the directory.
 func (q *queue) load() {
 	q.loadWith(q.schedule.ToLoad, q.dir.take)
 	if q.dir.files.HasUrgent() {
@@ -278,7 +278,7 @@ func (q *queue) renew(ctx context.Context, files []*file) {
 		return
 	}
 	renewed, failed := q.dir.renew(ctx, files)
-	if q.u.outbox.Ordered() { // the new ids follow those of the files on disk
+	if q.u.outbox.Ordered() { // the new ids follow the ids of the files on disk
 		q.dir.files.Return(renewed...)
 		renewed = nil
 	}

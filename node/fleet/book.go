@@ -85,7 +85,7 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 }
 
 // RecordBeat records the heartbeat of a site's collector. replicated is the time of its last heartbeat in
-// raft's log. RecordBeat returns false if the book has no room.
+// raft's log. RecordBeat returns false if the book is full.
 func (b *Book) RecordBeat(node string, collector fsm.CollectorID, every time.Duration, replicated time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -26,7 +26,7 @@ type outage struct {
 	since     time.Time
 }
 
-// outageState tells a site that is offline from one that is online but cannot be reached.
+// outageState distinguishes an offline site from a site that is online but cannot be reached.
 type outageState struct {
 	present time.Time // since when the collector has not been absent
 	heard   time.Time // when the site was known to have been in contact after that; zero until then

@@ -39,7 +39,7 @@ func New(cfg Config) *Notifier {
 }
 
 // Configure replaces the webhooks, without waiting. A new webhook is told about all current problems.
-// An unchanged one that is failing retries at once.
+// An unchanged webhook that is failing retries at once.
 func (n *Notifier) Configure(hooks []config.Webhook) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -134,7 +134,7 @@ func (s *sequence) lane(key string) *lane {
 	return s.lanes[key]
 }
 
-// isOutside reports whether a file lies beyond the part of its key that the window holds.
+// isOutside reports whether a file is beyond the part of its key that the window holds.
 func (s *sequence) isOutside(f numberedFile) bool {
 	l := s.lanes[f.key]
 	return f.number >= s.cutoff || f.number >= s.barrier(f.key) || l != nil && f.number >= l.omittedFrom
@@ -147,7 +147,7 @@ func (s *sequence) omit(f numberedFile) {
 	}
 }
 
-// add adds a file whose number is not lower than that of any file in the window.
+// add adds a file whose number is not lower than the number of any file in the window.
 func (s *sequence) add(f numberedFile) {
 	if s.size >= s.limit {
 		s.cutoff = min(s.cutoff, f.number)

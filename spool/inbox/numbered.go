@@ -38,7 +38,7 @@ func (r row) number() uint64 {
 	return 0
 }
 
-// checkNumberedName rejects a name that leaves no room for a number.
+// checkNumberedName rejects a name that would be too long with a number.
 func checkNumberedName(name string) error {
 	if most := spool.MaxNameBytes - spool.NumberBytes; len(name) > most {
 		return fmt.Errorf("%w: longer than %d bytes, the limit of a numbered inbox", spool.ErrName, most)

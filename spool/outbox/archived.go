@@ -152,7 +152,7 @@ func parseArchiveName(at string) Archived {
 	return f
 }
 
-// claimTime returns the time that a seq encodes. ok is false if the seq is not one that this package
+// claimTime returns the time that a seq encodes. ok is false if the seq is not a value that this package
 // allocates: such a suffix is part of the file's own name. Seqs count from firstSeq while the clock
 // shows the first days of 1970.
 func claimTime(seq uint64) (at time.Time, ok bool) {

@@ -14,7 +14,7 @@ import (
 // errBehind is why a file is not claimed or moved after an earlier file of its batch has failed.
 var errBehind = errors.New("an earlier file of the ordered outbox could not be moved")
 
-// continueAboveWaitingIDs makes the ids of this run higher than those of all waiting files, even if
+// continueAboveWaitingIDs makes the ids of this run higher than the ids of all waiting files, even if
 // the clock has been set back. Files of different runs are ordered only by their seqs.
 func (o *Outbox) continueAboveWaitingIDs() error {
 	if !o.cfg.Ordered {

@@ -359,7 +359,7 @@ func (q *Queue) putBack(ws []queueEntry) {
 // Dequeue dequeues up to n items, oldest first, and does not wait if the queue is empty. It can return
 // items together with a disk error, and the caller then owns those items. Files that could not be
 // examined keep their positions. An urgent file may precede older files that are only on disk. In an
-// ordered outbox, no file is dequeued after one that could not be examined.
+// ordered outbox, no file is dequeued after a file that could not be examined.
 func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
 	return q.take(ctx, n, q.pop, q.continueScan)
 }

@@ -35,7 +35,7 @@ const (
 //
 // The first result has one entry per file, which is nil if the file is queued. The second result is
 // an error of the whole batch. It is spool.ErrFull if the copies do not fit on the outbox's disk, in
-// which case no file is queued. An ordered outbox queues no file after one that has failed.
+// which case no file is queued. An ordered outbox queues no file after a failed file.
 func (o *Outbox) Resend(ctx context.Context, files []Archived, admit func(intake.File) intake.File) (errs []error, err error) {
 	if o.archive == nil {
 		return nil, ErrNoArchive
@@ -215,7 +215,7 @@ func (o *Outbox) removeResendCopies() error {
 	})
 }
 
-// resentFiles finds the resent files among those that are about to be removed.
+// resentFiles finds the resent files among the files that are about to be removed.
 type resentFiles struct {
 	o       *Outbox
 	records disk.Dir // nil if there are none

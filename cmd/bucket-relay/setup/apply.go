@@ -173,7 +173,7 @@ func (in *installer) rollBack() error {
 	return errors.Join(errs...)
 }
 
-// makeDirs creates the missing directories. The node's user owns those that the node writes to.
+// makeDirs creates the missing directories. The node's user owns the directories that the node writes to.
 func (in *installer) makeDirs(p Plan) error {
 	if _, err := in.makeDir(filepath.Dir(p.ConfigFile), 0o755, nil); err != nil {
 		return err

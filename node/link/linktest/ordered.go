@@ -7,7 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// testInOrder checks that no offer with InOrder is published after one that has failed.
+// testInOrder checks that no offer with InOrder is published after a failed offer.
 func testInOrder(f *fixture) {
 	offers := func(round, n int) (all []link.Offer) {
 		for i := range n {

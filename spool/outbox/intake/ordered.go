@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// ordering is the state of a Finder with Config.Ordered. Files form one line: first those that a pass
+// ordering is the state of a Finder with Config.Ordered. Files form one line: first the files that a pass
 // has found, sorted by change time, and then those with an event, in the order of their last events.
 // Only the first file of the line is checked. It is taken, or holds the others back, or leaves the line
 // until its next event or the next pass.
