@@ -2,6 +2,9 @@ package delivery
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -86,6 +89,54 @@ func TestUrgentFileOvertakesAfterAFailover(t *testing.T) {
 			b.wantAlarmSoon("b")
 		})
 	}
+}
+
+// A small file shares the rate equally with the large file, so each of its copies may take twice its
+// own time. The test allows two more seconds.
+func TestSmallFileWaitsBrieflyAtALowRate(t *testing.T) {
+	for _, c := range []struct{ rate, large, small, collectors int }{
+		{1000, 1 << 20, 100, 1},
+		{1000, 50_000, 100, 1}, // the large file would fit into a batch on a fast link
+		{1000, 1 << 20, 100, 4},
+		{1000, 1 << 20, 1500, 1}, // the small file exceeds the budget
+		{1000, 50_000, 4000, 1},
+		{10_000, 1 << 20, 100, 1},
+		{10_000, 1 << 20, 30_000, 1},
+		{100_000, 4 << 20, 100, 1},
+	} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				collectors := numbered("c", c.collectors)
+				b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, collectors...))
+				limit := link.NewRateLimit(int64(c.rate))
+				b.cfg.Rate, b.cfg.MaxConn = int64(c.rate), limit.MaxRequests(30)
+				b.startWith(limit.Wrap(b.net.open))
+				b.dropSized("large-1", c.large)
+				b.dropSized("large-2", c.large)
+				allowed := 2*time.Second + time.Duration(2*c.small*c.collectors)*time.Second/time.Duration(c.rate)
+				for i := range 3 { // the first file meets collectors that have not responded yet
+					b.advance(1300 * time.Millisecond)
+					b.dropSized(fmt.Sprint("small-", i), c.small)
+					b.advance(allowed)
+					for _, id := range collectors {
+						if got := b.net.offersTo(id); len(got) != i+1 || got[i].name != fmt.Sprint("small-", i) {
+							t.Fatalf("%s after small-%d was dropped, collector %s has %v", allowed, i, id, got)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+// dropSized is like drop for one file of the given size.
+func (b *fixture) dropSized(name string, size int) {
+	b.t.Helper()
+	if err := os.WriteFile(filepath.Join(b.dir, name), make([]byte, size), 0o644); err != nil {
+		b.t.Fatal(err)
+	}
+	b.ob.Rescan()
 }
 
 // distantLink is a link whose probes take a round trip, and whose requests can be cut.

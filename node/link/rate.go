@@ -23,8 +23,11 @@ const (
 	// Collectors abort requests that are too slow, so MaxRequests uses this value to keep a low
 	// rate from being divided among too many requests (max_conn allows 30 by default).
 	ratePerRequest = 512 << 10
-	// minRequests lets a small file and an urgent file overtake a large one at any rate.
-	minRequests = 3
+	// minRequests lets a batch, a file of medium size and an urgent file overtake a large file at any rate.
+	minRequests = 4
+	// longRequest is the time at the full rate, in seconds, from which a request counts as long. The
+	// batches of an uploader take up to two seconds, and their last file may add two more.
+	longRequest = 4
 
 	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly.
 	// Collectors of version 0.3.0 and earlier require 16 KiB/s.
@@ -45,12 +48,17 @@ const (
 //
 // If a collector rejects the rate as too slow, its link keeps to the limit on average: it waits for
 // the time that up to 1 MiB would take, and then sends that much at full speed.
-type RateLimit struct{ limiter *rate.Limiter }
+type RateLimit struct {
+	limiter *rate.Limiter
+	// longTurn has capacity 1 and is full while a long request waits for a burst. A short request thus
+	// waits behind one burst of the long requests, however many collectors receive large files.
+	longTurn chan struct{}
+}
 
 // NewRateLimit returns a limit of bytesPerSecond, which must be positive.
 func NewRateLimit(bytesPerSecond int64) *RateLimit {
 	burst := int(min(max(float64(bytesPerSecond)*rateBurst, minBurst), math.MaxInt32))
-	return &RateLimit{rate.NewLimiter(rate.Limit(bytesPerSecond), burst)}
+	return &RateLimit{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst), longTurn: make(chan struct{}, 1)}
 }
 
 // Wrap returns an Opener whose links share the limit.
@@ -67,17 +75,34 @@ func (r *RateLimit) MaxRequests(most int) int {
 // Delaying reports whether the limit is currently delaying files.
 func (r *RateLimit) Delaying() bool { return r.limiter.TokensAt(time.Now()) < 0 }
 
+// isLong reports whether a request of the given size is long.
+func (r *RateLimit) isLong(bytes int64) bool {
+	return float64(bytes) > longRequest*float64(r.limiter.Limit())
+}
+
 // wait returns when n bytes may be sent. It waits for one burst at a time, so that concurrent
-// requests take turns.
-func (r *RateLimit) wait(ctx context.Context, n int64) error {
+// requests take turns. All long requests share one turn.
+func (r *RateLimit) wait(ctx context.Context, n int64, long bool) error {
 	for n > 0 {
 		piece := min(n, int64(r.limiter.Burst()))
-		if err := r.limiter.WaitN(ctx, int(piece)); err != nil {
+		if err := r.waitBurst(ctx, int(piece), long); err != nil {
 			return err
 		}
 		n -= piece
 	}
 	return nil
+}
+
+func (r *RateLimit) waitBurst(ctx context.Context, n int, long bool) error {
+	if long {
+		select {
+		case r.longTurn <- struct{}{}:
+			defer func() { <-r.longTurn }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return r.limiter.WaitN(ctx, n)
 }
 
 // limitedLink is a Link that reads the bodies of its offers at a limited rate.
@@ -115,7 +140,7 @@ func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	}
 	offers = slices.Clone(offers)
 	for {
-		a := &allowance{ctx: ctx, limit: l.limit}
+		a := &allowance{ctx: ctx, limit: l.limit, total: total}
 		a.saved.Store(l.takeCredit(total))
 		at := l.abortedAt.Load()
 		saves := at != nil && time.Since(*at) < savingTime
@@ -147,6 +172,7 @@ func isTooSlow(r spool.Result) bool { return r.Err != nil && ErrorOf(r.Err).Code
 type allowance struct {
 	ctx      context.Context // of the call to Send
 	limit    *RateLimit
+	total    int64        // bytes of all offers
 	saved    atomic.Int64 // bytes that may be read without waiting; may be negative
 	exceeded atomic.Bool  // more was read than was saved
 	read     atomic.Int64 // bytes that were read
@@ -157,7 +183,7 @@ type allowance struct {
 // It returns no error if the context ends, because the request that follows then fails with the
 // context's error.
 func (a *allowance) save(n int64) {
-	if n = min(n, savedBytes); a.limit.wait(a.ctx, n) == nil {
+	if n = min(n, savedBytes); a.limit.wait(a.ctx, n, a.limit.isLong(a.total)) == nil {
 		a.saved.Add(n)
 	}
 }
@@ -195,9 +221,13 @@ func (b limitedBody) ReadAt(p []byte, offset int64) (int, error) {
 	n := int64(len(p))
 	if missing := min(n, -b.saved.Add(-n)); missing > 0 {
 		b.exceeded.Store(true)
-		if err := b.limit.wait(b.ctx, missing); err != nil {
+		// Wait for whole bursts. Otherwise each tiny file of a batch would wait behind a burst of a large file.
+		burst := int64(b.MaxRead())
+		ahead := max(0, min((burst-missing%burst)%burst, b.total-b.read.Load()-n))
+		if err := b.limit.wait(b.ctx, missing+ahead, b.limit.isLong(b.total)); err != nil {
 			return 0, err
 		}
+		b.saved.Add(missing + ahead)
 	}
 	b.read.Add(n)
 	b.end.Store(offset + n)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -55,7 +56,7 @@ func TestRateLimitIsSharedByAllLinks(t *testing.T) {
 }
 
 func TestLowRateAllowsFewRequests(t *testing.T) {
-	for perSecond, want := range map[int64]int{1e3: 3, 10e6: 19, 1e9: 30} {
+	for perSecond, want := range map[int64]int{1e3: 4, 10e6: 19, 1e9: 30} {
 		if got := NewRateLimit(perSecond).MaxRequests(30); got != want {
 			t.Errorf("%d bytes/s: %d requests, want %d", perSecond, got, want)
 		}
@@ -145,5 +146,26 @@ func TestAttemptWithoutAConnectionDoesNotUseUpTheRate(t *testing.T) {
 				t.Errorf("attempt %d took %s; want a wait: %t", i+1, took, step.waits)
 			}
 		}
+	})
+}
+
+// The batch needs one burst. It waits behind one burst of the large files, and not behind one for each file.
+func TestBatchOfTinyFilesWaitsForOneTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return readingLink{} })(Endpoint{})
+		offerOf := func(size int64) Offer {
+			return Offer{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}
+		}
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() { l.Send(t.Context(), []Offer{offerOf(20_000)}) })
+		}
+		time.Sleep(5 * time.Second)
+		began := time.Now()
+		l.Send(t.Context(), slices.Repeat([]Offer{offerOf(100)}, 10))
+		if took := time.Since(began); took < time.Second || took > 2100*time.Millisecond {
+			t.Errorf("1000 bytes took %s, want between 1 and 2 s", took)
+		}
+		wg.Wait()
 	})
 }

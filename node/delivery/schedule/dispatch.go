@@ -13,6 +13,10 @@ const eagerRequests = 4
 // maxOvertakes is the number of consecutive urgent requests after which waiting normal files get one.
 const maxOvertakes = 4
 
+// overtakeRatio is how many times smaller than the large file in flight a file of the large lane must
+// be to overtake it. Files of similar size keep their order and share one connection.
+const overtakeRatio = 8
+
 // Next starts the next request. ok is false if none may start now. The owner calls Next until then,
 // and again after any change to the schedule.
 //
@@ -115,7 +119,22 @@ func (s *Schedule[F]) takeFrom(c *class[F], freeDescriptors int) (files []F, des
 		c.smallWasLast = false
 		return c.large.take(1), 0
 	}
-	return nil, 0
+	return s.takeOvertaker(c), 0
+}
+
+// takeOvertaker returns a file of the large lane that may start beside the only large file in flight,
+// or nil. On a slow link, even a file of 2 KiB is in the large lane, and it would otherwise wait for
+// hours. The request leaves one slot for a batch and one for an urgent large file.
+func (s *Schedule[F]) takeOvertaker(c *class[F]) []F {
+	most := min(MaxBufferedSize, s.inFlight.largeBytes/overtakeRatio)
+	if s.inFlight.large != 1 || s.inFlight.large+2 >= s.maxRequests || most <= s.maxSmall {
+		return nil
+	}
+	i := slices.IndexFunc(c.large.files, func(f F) bool { return f.Size() <= most })
+	if i < 0 {
+		return nil
+	}
+	return c.large.takeAt(i)
 }
 
 // largeIsDue reports whether the next request must carry a large file. Without this rule, a steady

@@ -223,3 +223,30 @@ func TestBorrowIgnoresTheLimitAndIsNotMeasured(t *testing.T) {
 		t.Error("a second batch started without a free descriptor")
 	}
 }
+
+func TestMuchSmallerFileOvertakesInTheLargeLane(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		maxRequests int
+		sizes, want []int64
+	}{
+		{"one file overtakes at a time", 30, []int64{1 << 20, 1 << 20, 9000, 5000}, []int64{1 << 20, 9000}},
+		{"a similar file waits", 30, []int64{40_000, 9000}, []int64{40_000}},
+		{"a file above 64 KiB waits", 30, []int64{1 << 30, 70_000}, []int64{1 << 30}},
+		{"two slots stay free", 3, []int64{1 << 20, 9000}, []int64{1 << 20}},
+	} {
+		x := newFixture(c.maxRequests)
+		x.budget.set(minBudget)
+		x.applyBudget()
+		for _, size := range c.sizes {
+			x.add(1, size)
+		}
+		var got []int64
+		for _, r := range x.dispatch(epoch) {
+			got = append(got, totalSize(r.Files))
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: started files of %v bytes, want %v", c.name, got, c.want)
+		}
+	}
+}

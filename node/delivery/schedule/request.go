@@ -36,6 +36,7 @@ type inFlight struct {
 	small, large             int   // requests
 	urgentSmall, urgentLarge int   // how many of those requests are urgent
 	work                     int64 // of the requests for small files; see workOf
+	largeBytes               int64 // of the large files
 	files                    int   // small and large files
 	unbuffered               int   // small files that hold a descriptor
 	weight                   int64 // of the small files; see loadOf
@@ -50,6 +51,7 @@ func (t *inFlight) add(r inFlight, sign int) {
 	t.urgentSmall += sign * r.urgentSmall
 	t.urgentLarge += sign * r.urgentLarge
 	t.work += int64(sign) * r.work
+	t.largeBytes += int64(sign) * r.largeBytes
 	t.files += sign * r.files
 	t.unbuffered += sign * r.unbuffered
 	t.weight += int64(sign) * r.weight
@@ -67,7 +69,7 @@ func (s *Schedule[F]) loadOf(files []F) inFlight {
 		urgent = 1
 	}
 	if len(files) == 1 && files[0].Size() > s.maxSmall {
-		return inFlight{large: 1, urgentLarge: urgent, files: 1}
+		return inFlight{large: 1, urgentLarge: urgent, largeBytes: files[0].Size(), files: 1}
 	}
 	load := inFlight{small: 1, urgentSmall: urgent, files: len(files), work: workOf(len(files), totalSize(files))}
 	for _, f := range files {

@@ -40,7 +40,7 @@ type Batching uint8
 
 // The kinds of batching.
 const (
-	BatchingUnknown     Batching = iota // at most one small and one large file are in flight
+	BatchingUnknown     Batching = iota // only overtaking files start before the first response
 	BatchingUnsupported                 // single files, with the maximum number of requests
 	BatchingSupported
 )
