@@ -106,3 +106,59 @@ func TestSiteThatStartsOfflineSaysThatNoServerHasResponded(t *testing.T) {
 	w.centre.startReady()
 	w.await(in, files...)
 }
+
+// BenchmarkIdleSite reports the IP bytes of an idle site over ten minutes, including TCP keep-alives.
+// The result excludes the daily certificate. Use -benchtime 1x. A case takes up to 16 minutes and
+// only waits, so several may run at once.
+func BenchmarkIdleSite(b *testing.B) {
+	const window = 10 * time.Minute // a multiple of both heartbeats
+	for _, c := range []struct {
+		name      string
+		heartbeat time.Duration
+		tunnels   bool
+	}{{"1m-direct", time.Minute, false}, {"1m-tunnels", time.Minute, true}, {"5m-direct", 5 * time.Minute, false}, {"5m-tunnels", 5 * time.Minute, true}} {
+		b.Run(c.name, func(b *testing.B) {
+			w, out, in := startIdleSite(b, c.heartbeat, c.tunnels)
+			// The first heartbeat carries the last report of the start. The window begins between two exchanges.
+			<-time.After(c.heartbeat + 40*time.Second)
+			w.link.ResetCounts()
+			<-time.After(window)
+			counts := w.link.Counts()
+			b.Logf("%+v", counts)
+			b.ReportMetric(float64(counts.Bytes())*float64(24*time.Hour/window)/1e6, "MB/day")
+			b.ReportMetric(float64(counts.Up.Connects), "connects")
+			b.ReportMetric(0, "ns/op")
+			w.deliver(out, in, wan.Readings(0, 1)...) // a site that has lost contact would be cheap too
+		})
+	}
+}
+
+// startIdleSite starts a site that has two servers, an outbox and an inbox. It returns the spools
+// that carry files to the site.
+func startIdleSite(t testing.TB, heartbeat time.Duration, tunnels bool) (*wanWorld, *outbox, *inbox) {
+	t.Helper()
+	p := wan.Broadband()
+	p.NAT = tunnels
+	w := newWANWorld(t, p)
+	second := w.nodeOn(w.link.Centre, "second", "0.0.0.0:10098")
+	second.net.raft, second.net.gossip, second.net.advertise = 10097, 10096, wan.CentreAddress
+	withKey(w.keyFile, second)
+	joinVia(w.centre, second)
+	w.site.net.servers = append(w.site.net.servers, "https://"+wan.CentreAddress+":10098")
+	if heartbeat != time.Minute { // the default
+		w.site.net.heartbeat = heartbeat.String()
+	}
+	if tunnels {
+		w.site.net.options = append(w.site.net.options, "tunnel: true")
+	}
+	w.upstream()
+	out, in := w.downstream()
+	second.start()
+	w.start()
+	if tunnels {
+		for _, gateway := range []*node{w.centre, second} {
+			gateway.awaitBody("/v1/tunnels", w.site.status().NodeID)
+		}
+	}
+	return w, out, in
+}

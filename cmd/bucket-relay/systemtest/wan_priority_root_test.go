@@ -3,6 +3,7 @@
 package systemtest
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -79,6 +80,29 @@ func TestSmallFileOvertakesAtALowRate(t *testing.T) {
 	w.await(in, readings...)
 	checkOvertaken(t, in, large...)
 	w.site.kill()
+}
+
+// BenchmarkSmallFileAtALowRate reports the time from dropping a file without priority until it arrives,
+// while a large file uses all of a rate of 1 KB/s. Use -benchtime 1x.
+func BenchmarkSmallFileAtALowRate(b *testing.B) {
+	for _, size := range []int{200, 2000} {
+		b.Run(fmt.Sprint(size, "B"), func(b *testing.B) {
+			w := newWANWorld(b, wan.LTE())
+			out, in := w.upstream("rate: 1KB/s")
+			w.start()
+			w.drop(out, wan.Incompressible(0, 1<<20))
+			var delays []time.Duration
+			for _, file := range photos(7, size) {
+				<-time.After(3300 * time.Millisecond)
+				w.drop(out, file)
+				start := time.Now()
+				w.await(in, file)
+				delays = append(delays, time.Since(start))
+			}
+			reportDelays(b, delays)
+			w.site.kill() // a clean stop would wait for the large file
+		})
+	}
 }
 
 func TestBrokenConnectionRepeatsLittleOfABacklog(t *testing.T) {
