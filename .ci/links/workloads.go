@@ -108,21 +108,43 @@ func trickle(unit string, interval, window time.Duration) *workload {
 	}
 }
 
-// idle drops nothing. Its result is the IP bytes of the window, extrapolated to a day.
+// idle drops nothing. Its result is the rate of IP bytes, extrapolated to a day.
+//
+// The rate is the slope of a line fitted to the byte count. Dividing the total by the window would
+// underestimate it: the window begins just after a tool's first heartbeat, and ends before one.
 func idle(window time.Duration) *workload {
 	return &workload{
 		name: "idle", title: fmt.Sprintf("Idle for %.0f s", window.Seconds()), profile: wan.LTE(), class: steady,
 		format: func(r result) string { return fmt.Sprintf("%.2f MB per day", r.bytes/1e6) },
 		measure: func(b *testbed) (result, error) {
+			const samples = 600
+			var days, bytes []float64
 			b.link.ResetCounts()
-			if err := b.sleep(window); err != nil {
-				return result{}, err
+			begun := time.Now()
+			for i := range samples {
+				if err := b.sleep(time.Until(begun.Add(window * time.Duration(i+1) / samples))); err != nil {
+					return result{}, err
+				}
+				days, bytes = append(days, time.Since(begun).Hours()/24), append(bytes, float64(b.link.Counts().Bytes()))
 			}
-			perDay := float64(b.link.Counts().Bytes()) * 24 / window.Hours()
 			_, err := b.deliver(wan.Readings(1, 1)) // a tool that has stopped working must not win
-			return result{bytes: perDay}, err
+			return result{bytes: slope(days, bytes)}, err
 		},
 	}
+}
+
+// slope returns the slope of the least-squares line through the points (x[i], y[i]).
+func slope(x, y []float64) float64 {
+	var meanX, meanY, covariance, variance float64
+	for i := range x {
+		meanX, meanY = meanX+x[i], meanY+y[i]
+	}
+	meanX, meanY = meanX/float64(len(x)), meanY/float64(len(y))
+	for i := range x {
+		covariance += (x[i] - meanX) * (y[i] - meanY)
+		variance += (x[i] - meanX) * (x[i] - meanX)
+	}
+	return covariance / variance
 }
 
 func count(n int, noun string) string {
