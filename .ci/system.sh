@@ -29,10 +29,13 @@ mount_cgroups() {
 }
 
 # boot ROOT UNIT replaces this process with systemd, which starts UNIT and none of this machine's
-# services. It also needs new IPC, UTS and cgroup namespaces.
+# services. It also needs new IPC, UTS and cgroup namespaces. The copy shares this machine's kernel,
+# so its sysctls are read-only and its modprobe always fails.
 boot() {
   local root=$1
   mount -t sysfs -o ro sysfs "$root"/sys
+  mount --bind -o ro "$root"/proc/sys "$root"/proc/sys
+  ln -sf /bin/false "$root"/sbin/modprobe
   mount_cgroups "$root"/sys/fs/cgroup >/dev/null
   rm -rf "$root"/etc/systemd/system/*.wants
   ln -s /dev/null "$root"/etc/systemd/system/systemd-tmpfiles-setup.service # it would empty /tmp, where the checkout may be
