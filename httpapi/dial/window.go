@@ -22,8 +22,6 @@ const (
 	// maxUnheld is the size in bytes up to which a write never waits. Closing a TLS connection must
 	// not wait for the link.
 	maxUnheld = 256
-	// recordOverhead covers the header and the tag of a TLS record.
-	recordOverhead = 32
 )
 
 // window returns how many bytes may be on their way: what the link delivers in a round trip plus
@@ -38,21 +36,6 @@ func (s socketState) window(queued bool) int {
 		return 0
 	}
 	return max(int(window), segments*s.segment)
-}
-
-// RecordSize returns the most bytes that a caller should put into a unit that is useless until it is
-// complete, such as a TLS record. That is about a second of a slow link, and fills whole packets. The
-// result is 0 if the link is fast or unknown.
-func (c *Conn) RecordSize() int {
-	if c == nil {
-		return 0
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.windowLocked() == 0 {
-		return 0
-	}
-	return max(2, int(c.state.rate)/c.state.segment)*c.state.segment - recordOverhead
 }
 
 // windowLocked samples the socket and returns the window, or 0 if there is none. Only a connection with

@@ -64,7 +64,8 @@ func (ps *peers) get(address string) *peer {
 func (ps *peers) transport(cfg httpapi.DialConfig) *http.Transport {
 	if secure := cfg.Access.Secure; secure != nil {
 		cfg.Access.Secure = func(ctx context.Context, address string, dialTCP httpapi.Dial) (net.Conn, error) {
-			return ps.get(address).connect(ctx, address, dialTCP, secure)
+			conn, err := ps.get(address).connect(ctx, address, dialTCP, secure)
+			return limitRecords(conn), err
 		}
 	}
 	t := httpapi.NewTransport(cfg)
@@ -95,14 +96,31 @@ func (p *peer) connect(ctx context.Context, address string, dialTCP httpapi.Dial
 	if err != nil {
 		return nil, err
 	}
+	return p.compression.Wrap(conn, crossesWAN(conn)), nil
+}
+
+// limitRecords limits the TLS records of a distant connection. A compressed connection limits its frames
+// instead. conn may be nil.
+func limitRecords(conn net.Conn) net.Conn {
+	if _, compressed := compress.Unwrap(conn); compressed || !crossesWAN(conn) {
+		return conn
+	}
+	return dial.LimitRecords(conn)
+}
+
+// crossesWAN reports whether a connection is known to lead beyond the LAN.
+func crossesWAN(conn net.Conn) bool {
 	m := dial.Of(conn).Measure()
-	return p.compression.Wrap(conn, m.RoundTrip > 0 && !m.Near), nil
+	return m.RoundTrip > 0 && !m.Near
 }
 
 // checkConn closes a connection that access no longer allows. It also closes a pooled connection
 // that should be compressed but is not, and reports that. The transport then takes another one.
 func (p *peer) checkConn(c httptrace.GotConnInfo, access httpapi.Access) (outdated bool) {
 	conn, compressed := compress.Unwrap(c.Conn)
+	if limited, ok := conn.(*dial.RecordConn); ok {
+		conn = limited.NetConn()
+	}
 	access.Check(conn)
 	if outdated = c.Reused && !compressed && p.compression.Wanted(); outdated {
 		_ = conn.Close()

@@ -13,7 +13,7 @@ import (
 
 // newTunnelWorld is like newWANWorld, with a site behind NAT that has a tunnel. It also returns a second
 // member on the centre's host, which is not a server of the site.
-func newTunnelWorld(t *testing.T, p wan.Profile) (w *wanWorld, second *node) {
+func newTunnelWorld(t testing.TB, p wan.Profile) (w *wanWorld, second *node) {
 	t.Helper()
 	p.NAT = true
 	w = newWANWorld(t, p)

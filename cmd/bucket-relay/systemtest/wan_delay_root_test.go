@@ -4,15 +4,12 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
@@ -49,9 +46,10 @@ func (w *wanWorld) timeDelivery(out *outbox, in *inbox, name string) float64 {
 
 var bytesReceived = regexp.MustCompile(`bytes_received:(\d+)`)
 
-// mostReceived returns the most bytes that TCP has received on one of the centre's connections.
-func (w *wanWorld) mostReceived() (most int64) {
-	sockets, err := w.link.Centre.Command(w.t.Context(), "ss", "--tcp", "--info").Output()
+// mostReceived returns the most bytes that TCP has received on one connection of a host from the other
+// end of the link.
+func (w *wanWorld) mostReceived(host *wan.Host) (most int64) {
+	sockets, err := host.Command(w.t.Context(), "ss", "--tcp", "--info", "not", "dst", host.Address).Output()
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -73,7 +71,7 @@ func BenchmarkAlarmBehindALargeFile(b *testing.B) {
 			delays = append(delays, w.timeDelivery(out, in, fmt.Sprint("alarm-", i)))
 			<-time.After(7 * time.Second)
 		}
-		b.ReportMetric(float64(w.mostReceived())/time.Since(start).Seconds(), "large-B/s")
+		b.ReportMetric(float64(w.mostReceived(w.link.Centre))/time.Since(start).Seconds(), "large-B/s")
 		b.ReportMetric(delays[0], "first-s")
 		slices.Sort(delays)
 		b.ReportMetric(delays[len(delays)/2], "median-s")
@@ -96,38 +94,5 @@ func BenchmarkFileAfterARebinding(b *testing.B) {
 		slices.Sort(delays)
 		b.ReportMetric(delays[1], "median-s")
 		b.ReportMetric(delays[2], "max-s")
-	})
-}
-
-// cutUpload cuts an upload when the centre's TCP has received at least the given bytes of it. It
-// returns those bytes, and how many of them the collector has kept.
-func (w *wanWorld) cutUpload(out *outbox, in *inbox, after int64) (received, kept int64) {
-	before := w.mostReceived()
-	w.drop(out, wan.Incompressible(1, 4<<20))
-	nodetest.Within(w.t, waitLimit, "a part of the file", func() (bool, string) {
-		<-time.After(200 * time.Millisecond) // ss is a process
-		received = w.mostReceived() - before
-		return received >= after, fmt.Sprint(received, " bytes")
-	})
-	w.link.Silence()
-	received = w.mostReceived() - before
-	nodetest.Within(w.t, waitLimit, "the collector to keep the part", func() (bool, string) {
-		parts, err := filepath.Glob(filepath.Join(in.dir, ".relay", "stage", "*-*"))
-		for _, part := range parts {
-			if info, err := os.Stat(part); err == nil {
-				kept = max(kept, info.Size())
-			}
-		}
-		return kept > 0, fmt.Sprint(parts, err)
-	})
-	return received, kept
-}
-
-// BenchmarkCutUpload reports the bytes that reached the collector's machine and must be sent again.
-// Each run cuts at a random point.
-func BenchmarkCutUpload(b *testing.B) {
-	onSlowLinks(b, func(b *testing.B, w *wanWorld, out *outbox, in *inbox) {
-		received, kept := w.cutUpload(out, in, 140<<10+time.Now().UnixMicro()%(32<<10))
-		b.ReportMetric(float64(received-kept), "lost-B")
 	})
 }
