@@ -4,12 +4,13 @@ package systemtest
 
 import (
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// The test in this file waits for about two minutes, so the file's name keeps it out of `make root`. CI
-// runs it in the background, together with the full-length form of the other tests of the worst link.
+// The tests in this file wait for about two minutes, so the file's name keeps them out of `make root`. CI
+// runs them in the background, together with the full-length form of the other tests of the worst link.
 
 // TCP alone overflows this link's buffer with dozens of packets, which delays every other connection.
 func TestAlarmsOvertakeAnUploadOnTheWorstLink(t *testing.T) {
@@ -35,4 +36,26 @@ func TestAlarmsOvertakeAnUploadOnTheWorstLink(t *testing.T) {
 	t.Logf("after a rebinding, the alarm took %.1f s", w.timeDelivery(out, in, "alarm-2"))
 	checkOvertaken(t, in, video)
 	w.site.kill()
+}
+
+// A site behind NAT starts with nothing but its token. The member that sends and receives is not its gateway.
+func TestTunnelCrossesTheWorstLinkBothWays(t *testing.T) {
+	t.Parallel()
+	w, second := newTunnelWorld(t, wan.Worst())
+	downOut, downIn := w.connect(second, w.site, "down", nil)
+	upOut, upIn := w.connect(w.site, second, "up", nil)
+	startAll(w.centre, second)
+	began := time.Now()
+	w.site.start()
+	w.site.awaitCollector("up")
+	second.awaitCollector("down")
+	t.Logf("the site has registered after %v; %+v", time.Since(began), w.link.Counts())
+	files := append(wan.Readings(0, 3), wan.Incompressible(1, 10<<10))
+	w.drop(upOut, files...)
+	w.drop(downOut, files...)
+	w.await(upIn, files...)
+	w.await(downIn, files...)
+	upOut.awaitEmpty(waitLimit)
+	downOut.awaitEmpty(waitLimit)
+	t.Logf("all files have arrived after %v; %+v", time.Since(began), w.link.Counts())
 }
