@@ -37,6 +37,8 @@ type Dialer struct {
 	Access httpapi.Access
 	// Always sends all connections through a gateway. Otherwise only the connections to sites use one.
 	Always bool
+	// Outage returns an error while no gateway is usable. Dial then fails without traffic. It is optional.
+	Outage func() error
 
 	preferred atomic.Int32 // index of the gateway that last responded
 }
@@ -48,6 +50,11 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	}
 	if t.Access.Secure == nil || len(t.Servers) == 0 {
 		return nil, dialError(errors.New("a connection through a tunnel needs a token and the https:// address of a member"))
+	}
+	if t.Outage != nil {
+		if err := t.Outage(); err != nil {
+			return nil, dialError(errors.New(describe(outageError{err}))) // the cause does not concern the collector
+		}
 	}
 	failure, first := &gatewayError{}, int(t.preferred.Load())
 	for i := range t.Servers {
@@ -81,6 +88,7 @@ func connectAt(ctx context.Context, access httpapi.Access, server string, d dial
 type gatewayError struct {
 	causes    []string
 	rejection error // the last rejection by a gateway; may be nil
+	handshake bool  // an attempt failed after its TCP connection was open
 }
 
 func (e *gatewayError) add(server string, err error) {
@@ -90,6 +98,7 @@ func (e *gatewayError) add(server string, err error) {
 	} else if errors.Is(err, ErrOldServer) && e.rejection == nil {
 		e.rejection = err
 	}
+	e.handshake = e.handshake || !isDialError(err)
 	if !slices.Contains(e.causes, cause) {
 		e.causes = append(e.causes, cause)
 	}
@@ -100,4 +109,10 @@ func (e *gatewayError) Unwrap() error { return e.rejection }
 
 // Connected reports whether the attempt has cost a TLS handshake, so that it should be repeated
 // rarely on a metered link.
-func (e *gatewayError) Connected() bool { return e.rejection != nil }
+func (e *gatewayError) Connected() bool { return e.handshake }
+
+// outageError is the reason why no connection is attempted. It wraps the last error of a server.
+type outageError struct{ cause error }
+
+func (e outageError) Error() string { return "no server is usable: " + describe(e.cause) }
+func (e outageError) Unwrap() error { return e.cause }

@@ -45,6 +45,9 @@ type SiteConfig struct {
 	Endpoints *Endpoints
 	// Ready returns why the node cannot authenticate yet, or nil. It is optional.
 	Ready func() error
+	// Outage returns an error while no server is usable. The site then does not repeat a failed attempt.
+	// It is optional.
+	Outage func() error
 	// Resumed returns a channel that is closed when the link or the credentials may have changed. The
 	// site then tests its tunnels and ends its pauses. It is optional.
 	Resumed func() <-chan struct{}
@@ -77,6 +80,9 @@ func NewSite(cfg SiteConfig) *Site {
 	}
 	if cfg.Ready == nil {
 		cfg.Ready = func() error { return nil }
+	}
+	if cfg.Outage == nil {
+		cfg.Outage = func() error { return nil }
 	}
 	if cfg.Resumed == nil {
 		cfg.Resumed = func() <-chan struct{} { return nil }
@@ -145,12 +151,28 @@ func (l *gatewayLink) keepLoop(ctx context.Context) {
 			continue
 		}
 		l.setErr(err)
+		if l.pause(ctx, retries.next(err), resumed) {
+			retries = backoff{}
+		}
+	}
+}
+
+// pause waits for d, and then for the end of an outage. It returns early when resumed is closed, and
+// reports whether that happened.
+func (l *gatewayLink) pause(ctx context.Context, d time.Duration, resumed <-chan struct{}) (woken bool) {
+	for ; ; d = shortPause {
 		select {
 		case <-ctx.Done():
+			return false
 		case <-resumed:
-			retries = backoff{}
-		case <-time.After(retries.next(err)):
+			return true
+		case <-time.After(d):
 		}
+		err := l.site.cfg.Outage()
+		if err == nil {
+			return false
+		}
+		l.setErr(outageError{err})
 	}
 }
 
@@ -349,7 +371,7 @@ type backoff struct {
 // next returns the pause after err. Jitter spreads the sites that have lost the same gateway.
 func (b *backoff) next(err error) time.Duration {
 	limit := rejectedPause
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
+	if isDialError(err) {
 		limit = unreachablePause
 	}
 	if b.waited == nil {

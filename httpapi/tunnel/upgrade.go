@@ -222,6 +222,9 @@ func parseRoundTrip(text string) time.Duration {
 
 // describe returns the cause of an error for an operator.
 func describe(err error) string {
+	if outage, ok := errors.AsType[outageError](err); ok {
+		return outage.Error()
+	}
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
 		return cmp.Or(p.Detail, p.Title)
 	}
@@ -230,3 +233,9 @@ func describe(err error) string {
 
 // dialError marks err as a failure to connect, after which nothing was sent.
 func dialError(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
+
+// isDialError reports whether no TCP connection could be opened.
+func isDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}

@@ -61,7 +61,7 @@ func TestDailyBytesOfAQueueThatCannotDeliver(t *testing.T) {
 	}{
 		"no response":      {link.Error{Code: link.CodeUnreachable, Err: &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}}, nodetest.UnansweredBytes, 300_000},
 		"rejected token":   {link.Error{Code: link.CodeNoToken, Status: http.StatusUnauthorized}, 0, 400_000},
-		"failed handshake": {link.Error{Code: link.CodeUnreachable, Err: x509.UnknownAuthorityError{}}, nodetest.FailedHandshakeBytes, 1_300_000},
+		"failed handshake": {link.Error{Code: link.CodeUnreachable, Err: x509.UnknownAuthorityError{}}, nodetest.FailedHandshakeBytes, 450_000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

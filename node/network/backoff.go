@@ -20,13 +20,13 @@ const (
 	// The longest pauses of a client node, whose link may be metered. They depend on the cost of an
 	// attempt, so that a day of attempts takes less than 1 MB.
 	unreachablePause = time.Minute      // no connection: a few hundred bytes
-	rejectedPause    = 15 * time.Minute // a TLS handshake and a request: about 8 KB
+	rejectedPause    = 30 * time.Minute // a TLS handshake and a request: about 8 KB
 	// unavailablePause applies while the network has no leader. A new leader expects heartbeats soon.
 	unavailablePause = 30 * time.Second
 
 	// outageShare limits a pause beyond shortPause to this fraction of the time already waited, so a
-	// short outage is noticed to be over quickly.
-	outageShare = 10
+	// short outage is noticed to be over quickly. rejectedShare replaces it after an expensive attempt.
+	outageShare, rejectedShare = 10, 4
 )
 
 // backoff computes the pauses between failed attempts. The zero value is ready to use.
@@ -43,7 +43,11 @@ func (b *backoff) next(limit time.Duration) time.Duration {
 	if b.waited == nil {
 		b.waited = map[time.Duration]time.Duration{}
 	}
-	pause := min(minPause<<min(b.failures, 16), max(shortPause, b.waited[limit]/outageShare), limit)
+	grown := b.waited[limit] / outageShare
+	if limit == rejectedPause {
+		grown = b.waited[limit] / rejectedShare
+	}
+	pause := min(minPause<<min(b.failures, 16), max(shortPause, grown), limit)
 	b.failures++
 	b.waited[limit] += pause
 	if pause > shortPause {

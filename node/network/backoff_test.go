@@ -31,7 +31,7 @@ func TestBackoffDependsOnOutageAndCost(t *testing.T) {
 	}{
 		"short outage":   {true, errRefused, 45 * time.Second, 15, shortPause},
 		"unreachable":    {true, errRefused, day, 1500, 68 * time.Second},
-		"rejected token": {true, httpapi.ErrNoToken, day, 160, 17 * time.Minute},
+		"rejected token": {true, httpapi.ErrNoToken, day, 90, 34 * time.Minute},
 		"conflict":       {true, httpapi.ErrConflict, day, 17300, claimLifetime / 2},
 		"member":         {false, errRefused, day, 17300, shortPause},
 	} {

@@ -274,6 +274,18 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 	return c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
 }
 
+// Outage returns the cause if no server of a client node has been usable for half a minute or more, and
+// otherwise nil. Callers should then make no connection to a server. The node keeps trying, and Resumed
+// signals its success.
+func (n *Network) Outage() error {
+	if _, c := n.parts(); c != nil {
+		if err := c.follower.outage.Load(); err != nil {
+			return *err
+		}
+	}
+	return nil
+}
+
 // unlessOffline is like anyServer, for a request that is retried forever. During a long outage it
 // sends nothing, because the follower's attempts are enough to notice its end.
 func (c *client) unlessOffline(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {

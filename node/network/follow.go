@@ -43,13 +43,14 @@ type follower struct {
 	server  string       // the server of the last request
 	known   string       // the server of the last accepted response
 	failed  int          // consecutive failures
+	futile  int          // consecutive failures that any other request would have had too
 	backoff backoff
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
-	// outage is the last error once the servers have been unreachable, or have rejected the token, for
-	// about a minute. While it is set, requests that are retried forever are skipped to save traffic; see
-	// client.unlessOffline.
+	// outage is the last error once all servers have been unreachable, or have rejected the token, for half
+	// a minute or more. While it is set, requests that are retried forever are skipped to save traffic; see
+	// [Network.Outage].
 	outage    atomic.Pointer[error]
 	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or pause
 }
@@ -104,7 +105,7 @@ func (f *follower) attempt(ctx context.Context) {
 	case err == nil: // even if ctx has just ended, because the next poll may wait for minutes
 		f.recordSuccess()
 	case ctx.Err() == nil:
-		sleep(ctx, f.recordFailure(err))
+		sleep(ctx, f.recordFailure(err, len(servers)))
 	}
 }
 
@@ -114,11 +115,12 @@ func (f *follower) recordSuccess() {
 	if f.failed > 0 && f.watcher != nil {
 		f.resumed.fire()
 	}
-	f.failed, f.backoff = 0, backoff{}
+	f.failed, f.futile, f.backoff = 0, 0, backoff{}
 }
 
-// recordFailure reports a failed poll and returns the pause before the next one.
-func (f *follower) recordFailure(err error) time.Duration {
+// recordFailure reports a failed poll and returns the pause before the next one. servers is the number
+// of candidates.
+func (f *follower) recordFailure(err error, servers int) time.Duration {
 	if f.failed == 0 {
 		f.log.Debug("cannot update the table; using the last known table", "server", f.server, "err", err)
 		f.backoff.failures = 1 // the first pause is twice minPause
@@ -133,7 +135,11 @@ func (f *follower) recordFailure(err error) time.Duration {
 	}
 	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
 	pause := f.backoff.next(pauseLimit(f.watcher != nil, err))
-	if pause > shortPause && (isSilence(err) || errors.Is(err, httpapi.ErrNoNode) || errors.Is(err, httpapi.ErrNoToken)) {
+	if f.futile++; !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode) && !errors.Is(err, httpapi.ErrNoToken) {
+		f.futile = 0 // the server may still accept other requests
+		f.outage.Store(nil)
+	}
+	if pause > shortPause && f.futile >= servers {
 		f.outage.Store(&err)
 	}
 	return pause

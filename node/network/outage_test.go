@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -64,42 +66,89 @@ func failingRoute(cost int64, after time.Duration, err error) func(*testing.T, *
 	}
 }
 
-// The first day of an outage is the most expensive one. The node has a collector to register. Package
-// delivery has the test for a queue.
+// runSite opens the tunnels of a site, and connects to a collector five seconds after each failure, which
+// is more often than a queue does. It returns when ctx ends.
+func runSite(ctx context.Context, n *Network, servers []string, route dial.Route) {
+	access := httpapi.Access{Route: route, Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+		return dial(ctx, address)
+	}}
+	var site sync.WaitGroup
+	defer site.Wait()
+	site.Go(func() { tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: access, Outage: n.Outage}).Run(ctx) })
+	dialer := &tunnel.Dialer{Servers: servers, Access: access, Always: true, Outage: n.Outage}
+	for ; ctx.Err() == nil; sleep(ctx, 5*time.Second) {
+		_, _ = dialer.Dial(ctx, dial.Dialer{}, "collector.test:10100") // the route counts the attempt
+	}
+}
+
+// dailyBytes simulates a day of a client node with two servers and a collector to register.
+func dailyBytes(t *testing.T, newRoute func(*testing.T, *atomic.Int64) dial.Route, hasTunnel bool) int64 {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	id, err := datadir.OpenIdentity(dir, "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var bytes atomic.Int64
+	route, servers := newRoute(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
+	client := openClient(deps{
+		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
+		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: newHeartbeats(time.Minute), resumed: new(broadcast),
+	})
+	r := registrarIn(t, dir, 0, nil, newTableStore(fsm.Table{}))
+	r.network, r.beats = client, client.beats
+	stop := mustRun(t, r)
+	day, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+	defer cancel()
+	if hasTunnel {
+		runSite(day, &Network{client: client}, servers, route)
+	}
+	<-day.Done()
+	stop()
+	client.close()
+	client.clients.close()
+	return bytes.Load()
+}
+
+// The first day of an outage is the most expensive one. Package delivery has the test for a queue without a
+// tunnel.
 func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 	for name, c := range map[string]struct {
-		route func(*testing.T, *atomic.Int64) dial.Route
-		bytes int64
+		route            func(*testing.T, *atomic.Int64) dial.Route
+		direct, tunneled int64 // the most bytes
 	}{
-		"no response":      {failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}), 750_000},
-		"rejected token":   {rejectingRoute, 900_000},
-		"failed handshake": {failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{}), 850_000},
+		"no response":      {failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}), 750_000, 800_000},
+		"rejected token":   {rejectingRoute, 550_000, 800_000},
+		"failed handshake": {failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{}), 500_000, 650_000},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-				id, err := datadir.OpenIdentity(dir, "a")
-				if err != nil {
-					t.Fatal(err)
-				}
-				var bytes atomic.Int64
-				cfg := config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: []string{"http://server.test:10088"}}}
-				client := openClient(deps{
-					cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log,
-					clients: newClientPool(httpapi.Access{Route: c.route(t, &bytes)}), beats: newHeartbeats(time.Minute), resumed: new(broadcast),
+		for hasTunnel, limit := range map[bool]int64{false: c.direct, true: c.tunneled} {
+			t.Run(fmt.Sprintf("%s, tunnel %t", name, hasTunnel), func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					bytes := dailyBytes(t, c.route, hasTunnel)
+					if t.Logf("%d bytes", bytes); bytes > limit || bytes == 0 {
+						t.Errorf("want attempts of at most %d bytes", limit)
+					}
 				})
-				r := registrarIn(t, dir, 0, nil, newTableStore(fsm.Table{}))
-				r.network, r.beats = client, client.beats
-				stop := mustRun(t, r)
-				<-time.After(24 * time.Hour)
-				stop()
-				client.close()
-				client.clients.close()
-				if t.Logf("%d bytes", bytes.Load()); bytes.Load() > c.bytes || bytes.Load() == 0 {
-					t.Errorf("want attempts of at most %d bytes", c.bytes)
-				}
 			})
-		})
+		}
+	}
+}
+
+// One server is down, and the other responds although it cannot serve the table. It may still be a gateway.
+func TestServerThatRespondsPreventsAnOutage(t *testing.T) {
+	f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
+	f.watcher = new(watcher)
+	n := &Network{client: &client{follower: f}}
+	for range 100 {
+		f.recordFailure(errRefused, 2)
+	}
+	if n.Outage() == nil {
+		t.Fatal("no outage although both servers are down")
+	}
+	for i := range 100 {
+		f.recordFailure([]error{httpapi.ProblemOf(httpapi.ErrUnavailable), errRefused}[i%2], 2)
+		if err := n.Outage(); err != nil {
+			t.Fatalf("an outage after %d failures: %v", i+1, err)
+		}
 	}
 }

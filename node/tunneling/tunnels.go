@@ -25,6 +25,7 @@ type Network interface {
 	// Gateways returns the host:port of the admin API of each other live member, by node id.
 	Gateways() map[string]string
 	AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error
+	Outage() error
 	Resumed() <-chan struct{}
 	Reconnect()
 }
@@ -68,12 +69,12 @@ func New(cfg Config) *Tunnels {
 			Access: cfg.Outgoing, Authorize: cfg.Access.Authorize, Authenticates: keyring.IsClient,
 		})
 	case config.KindClient:
-		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Access: cfg.Outgoing, Always: settings.Tunnel}
+		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Access: cfg.Outgoing, Always: settings.Tunnel, Outage: cfg.Network.Outage}
 	}
 	if settings.Tunnel {
 		t.site = tunnel.NewSite(tunnel.SiteConfig{
 			NodeID: cfg.NodeID, Servers: settings.Servers, Access: cfg.Outgoing, Interval: settings.Heartbeat, Endpoints: t.endpoints,
-			Ready: cfg.Access.CertificateErr, Resumed: cfg.Network.Resumed, Logger: cfg.Logger.With("component", "tunnel"),
+			Ready: cfg.Access.CertificateErr, Outage: cfg.Network.Outage, Resumed: cfg.Network.Resumed, Logger: cfg.Logger.With("component", "tunnel"),
 		})
 	}
 	return t

@@ -28,6 +28,12 @@ const (
 	// maxMeteredReuse is shorter than the time for which an idle connection stays open, so the next
 	// attempt needs no handshake.
 	maxMeteredReuse = 9 * time.Minute
+
+	// A probe that fails after a TLS handshake costs ten times as much as a failed connect. Each such probe
+	// lengthens the delay by a quarter, up to maxMeteredHandshake. The length of the outage does not count,
+	// so one broken handshake after a long time without a link causes no long delay.
+	maxMeteredHandshake = 30 * time.Minute
+	handshakeGrowth     = 4
 )
 
 // Backoff returns the delay after the n-th consecutive failure. Its upper bound doubles from 250 ms
@@ -69,11 +75,12 @@ type Failure struct {
 
 // Breaker is a circuit breaker that limits requests to a failing collector.
 type Breaker struct {
-	rand     *rand.Rand
-	health   Health
-	failures int       // consecutive
-	since    time.Time // time of the first consecutive failure
-	until    time.Time // no request or probe starts before this time
+	rand           *rand.Rand
+	health         Health
+	failures       int           // consecutive
+	handshakeDelay time.Duration // after the last metered probe that cost a handshake
+	since          time.Time     // time of the first consecutive failure
+	until          time.Time     // no request or probe starts before this time
 }
 
 // Health returns the collector's state.
@@ -95,7 +102,7 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 		return
 	}
 	if !b.Open() || f.Progressed {
-		b.since, b.failures = now, 0
+		b.since, b.failures, b.handshakeDelay = now, 0, 0
 	}
 	b.health = Failing
 	if f.Unreachable {
@@ -106,17 +113,27 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 	if f.Unreachable || f.NotReady {
 		delay = b.jitter(min(max(share, minPoll), maxPoll))
 	}
-	if f.Metered && share > maxPoll {
-		limit := maxMeteredRetry
-		switch {
-		case f.Cheap:
-			limit = maxMeteredReuse
-		case f.Unreachable && !f.Connected:
-			limit = maxMeteredPoll
+	if f.Metered {
+		if metered := b.meteredDelay(f, share); metered > maxPoll {
+			delay = max(delay, b.jitter(metered))
 		}
-		delay = max(delay, b.jitter(min(share, limit)))
 	}
 	b.until = now.Add(max(delay, min(f.RetryAfter, MaxBackoff)))
+}
+
+// meteredDelay returns the delay that the cost of a failed attempt calls for. share is the delay for the
+// length of the outage.
+func (b *Breaker) meteredDelay(f Failure, share time.Duration) time.Duration {
+	switch {
+	case f.Cheap:
+		return min(share, maxMeteredReuse)
+	case f.Connected:
+		b.handshakeDelay = min(max(b.handshakeDelay+b.handshakeDelay/handshakeGrowth, maxPoll), maxMeteredHandshake)
+		return b.handshakeDelay
+	case f.Unreachable:
+		return min(share, maxMeteredPoll)
+	}
+	return min(share, maxMeteredRetry)
 }
 
 // Suspect marks the collector as unreachable on the strength of a hint, such as gossip. If it was

@@ -81,7 +81,7 @@ func TestAttemptsDuringALongOutage(t *testing.T) {
 		{"LAN", Failure{Unreachable: true}, 24 * time.Hour, 150_000, maxPoll},
 		{"short silence", Failure{Unreachable: true, Metered: true}, 20 * time.Second, 100, time.Second},
 		{"no connection", Failure{Unreachable: true, Metered: true}, 24 * time.Hour, 600, 5 * time.Minute},
-		{"failed handshake", Failure{Unreachable: true, Connected: true, Metered: true}, 24 * time.Hour, 350, 15 * time.Minute},
+		{"failed handshake", Failure{Unreachable: true, Connected: true, Metered: true}, 24 * time.Hour, 100, 30 * time.Minute},
 		{"rejected requests", Failure{Metered: true}, 24 * time.Hour, 250, 15 * time.Minute},
 		{"progress between cuts", Failure{Metered: true, Progressed: true}, time.Hour, 30_000, minBackoff},
 	} {
@@ -93,5 +93,17 @@ func TestAttemptsDuringALongOutage(t *testing.T) {
 		if attempts > c.attempts || longest > c.delay {
 			t.Errorf("%s: %d attempts up to %s apart, want at most %d and %s", c.name, attempts, longest, c.attempts, c.delay)
 		}
+	}
+}
+
+// A vehicle's link returns after a day, and the first probe fails after its handshake.
+func TestDelayStaysShortWhenALinkReturns(t *testing.T) {
+	b, now := &newFixture(1).Breaker, epoch
+	for ; now.Sub(epoch) < 24*time.Hour; now = b.Until() {
+		b.Fail(now, Failure{Unreachable: true, Metered: true})
+	}
+	b.Fail(now, Failure{Unreachable: true, Connected: true, Metered: true})
+	if delay := b.Until().Sub(now); delay > maxPoll {
+		t.Errorf("the next probe is due in %v", delay)
 	}
 }
