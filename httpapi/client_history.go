@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"time"
 )
 
 // HistoryPage returns up to limit of the node's own records, starting at the cursor "after". A node
@@ -66,11 +65,10 @@ func incomplete(err error) error {
 // stream sends a request and passes the body of a 200 response to read. Only the response's header has
 // a timeout, because both sides may take any time for the body.
 func (c *Client) stream(ctx context.Context, req clientRequest, read func(io.Reader) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timer := time.AfterFunc(req.wait+2*responseTimeout, func() { cancel(context.DeadlineExceeded) })
+	ctx, timer := withRequestTimer(ctx, req.wait+2*responseTimeout)
+	defer timer.stop()
 	resp, err := c.do(ctx, req)
-	timer.Stop()
+	timer.disarm()
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,12 @@ import (
 // The requests must use a transport from [NewTransport], one at a time. The timeout does not run
 // during name lookup and the TCP handshake, which have their own limits.
 func WithResponseTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, t := withRequestTimer(ctx, timeout)
+	return ctx, t.stop
+}
+
+// withRequestTimer implements [WithResponseTimeout], and returns the timer.
+func withRequestTimer(ctx context.Context, timeout time.Duration) (context.Context, *progressTimer) {
 	ctx, t := newProgressTimer(ctx, timeout)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { t.pause() },
@@ -25,7 +31,29 @@ func WithResponseTimeout(ctx context.Context, timeout time.Duration) (context.Co
 			t.follow(c.Conn, true)
 		},
 	})
-	return ctx, t.stop
+	return ctx, t
+}
+
+// WithLANTimeout returns a context for a series of requests that must end promptly on a LAN, and must
+// also work on a slow link. The context ends when timeout has passed since the first attempt to
+// connect, unless a connection has shown that the node is distant. Each request to a distant node
+// fails only after timeout without progress; see [WithResponseTime]. In both cases the request's error
+// is [context.DeadlineExceeded]. A name lookup has its own limit.
+func (c *Client) WithLANTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	start := sync.OnceFunc(func() {
+		timer := time.AfterFunc(timeout, func() {
+			if path := dial.Measured(c.hostPort); path.Near || path.RoundTrip == 0 {
+				cancel(context.DeadlineExceeded)
+			}
+		})
+		context.AfterFunc(ctx, func() { timer.Stop() })
+	})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		ConnectStart: func(_, _ string) { start() },
+		GotConn:      func(httptrace.GotConnInfo) { start() }, // a pooled connection
+	})
+	return WithResponseTime(traced, timeout), func() { cancel(nil) }
 }
 
 // CloseIfRetired closes a pooled connection that is probably dead (see [dial.Conn.Retired]) and
@@ -92,13 +120,19 @@ func (t *progressTimer) pause() {
 	t.start, t.assigned = time.Time{}, false
 }
 
+// stop ends the timer and cancels its context.
 func (t *progressTimer) stop() {
+	t.disarm()
+	t.cancel(nil)
+}
+
+// disarm ends the timer permanently, without canceling its context.
+func (t *progressTimer) disarm() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped = true; t.timer != nil {
 		t.timer.Stop()
 	}
-	t.cancel(nil)
 }
 
 func (t *progressTimer) onTimer() {

@@ -33,7 +33,8 @@ const (
 // Error returns the state's name. A check returns its state as an error after it has printed it.
 func (s checkState) Error() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[s] }
 
-// checkTimeout limits a check, so that a node that hangs is critical before the monitoring system gives up.
+// checkTimeout limits a check on a LAN, so that a hung or dead node is critical before Nagios kills the
+// check after 10 s. On a slow link it limits the time without progress.
 const checkTimeout = 8 * time.Second
 
 // checked is the result of status --check.
@@ -57,7 +58,7 @@ type backlog struct {
 
 // runCheck prints the state of a node, and returns it unless it is checkOK.
 func runCheck(ctx context.Context, c *call, warnAfter time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := c.node.WithLANTimeout(ctx, checkTimeout)
 	defer cancel()
 	state, result, err := checkNode(ctx, c.node, warnAfter)
 	switch {

@@ -2,6 +2,9 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -51,6 +54,20 @@ func TestStatusCheckCountsFilesThatWaitForATable(t *testing.T) {
 	if got := f.runAt(t, "status", "--check", "--json"); got.code != 1 || !strings.Contains(got.out, `"state": "WARNING"`) {
 		t.Errorf("got %+v", got)
 	}
+}
+
+// Each response is within the limit, but the three responses together exceed it.
+func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-time.After(checkTimeout * 3 / 4):
+			_, _ = io.WriteString(w, `{"name":"n1","ready":true,"status":"ok"}`)
+		case <-r.Context().Done():
+		}
+	}))
+	defer server.Close()
+	runLocal(t, "status", "--check", "--addr", server.URL).check(t, 2, "BUCKET-RELAY CRITICAL - no response from "+server.URL+" within 8s")
 }
 
 func TestStatusCheckWithoutANode(t *testing.T) {

@@ -1,0 +1,81 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http/httptrace"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// mustRoutedClient returns a client whose connections come from connect instead of the network.
+func mustRoutedClient(t *testing.T, connect func(context.Context, dial.Dialer) (net.Conn, error)) *Client {
+	t.Helper()
+	route := func(ctx context.Context, d dial.Dialer, _ string) (net.Conn, error) { return connect(ctx, d) }
+	c, err := NewClientWith(Access{Route: route}, "node.invalid")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestLANTimeoutEndsAConnectAfterASlowLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lookup, timeout = 5 * time.Second, 8 * time.Second
+		c := mustRoutedClient(t, func(ctx context.Context, d dial.Dialer) (net.Conn, error) {
+			time.Sleep(lookup)
+			httptrace.ContextClientTrace(ctx).ConnectStart("tcp", "")
+			select {
+			case <-time.After(d.Timeout):
+			case <-t.Context().Done():
+			}
+			return nil, context.DeadlineExceeded
+		})
+		ctx, cancel := c.WithLANTimeout(t.Context(), timeout)
+		defer cancel()
+		began := time.Now()
+		if _, err := c.Status(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != lookup+timeout {
+			t.Errorf("got %v after %s, want a timeout after %s", err, time.Since(began), lookup+timeout)
+		}
+	})
+}
+
+// Only the wait for the header counts towards the timeout of a streamed response.
+func TestStreamTimeout(t *testing.T) {
+	for name, tc := range map[string]struct {
+		connect, header, body time.Duration
+		want                  error
+	}{
+		"slow connect and header": {connect: 50 * time.Second, header: 50 * time.Second},
+		"slow body":               {body: time.Hour},
+		"hung node":               {header: time.Hour, want: context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := mustRoutedClient(t, func(context.Context, dial.Dialer) (net.Conn, error) {
+					time.Sleep(tc.connect)
+					client, server := net.Pipe()
+					go func() { _, _ = io.Copy(io.Discard, server) }()
+					go func() {
+						time.Sleep(tc.header)
+						_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\n\r\n") // the client may have given up
+						time.Sleep(tc.body)
+						_, _ = io.WriteString(server, `{"deliveries":[],"nodes":[]}`)
+						_ = server.Close()
+					}()
+					return client, nil
+				})
+				if _, err := c.History(t.Context(), HistoryFilter{}, nil); !errors.Is(err, tc.want) {
+					t.Errorf("got %v, want %v", err, tc.want)
+				}
+				time.Sleep(tc.header) // lets the server end
+			})
+		})
+	}
+}
