@@ -198,23 +198,61 @@ the collectors that are registered with each. The state is valid, revoked, or
 over (expired). Collectors stay registered after their token has expired, but
 receive no files.
 
+SITES names the sites that used the token at their last contact. A site's token
+that has not been used yet has no entry there.
+
 The list omits tokens that expired more than 30 days ago, and the tokens that
 nodes keep in their data directories for local commands.`,
 		Example: `  bucket-relay token ls
   bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
 	}, func(ctx context.Context, c *call) error {
 		all, err := c.node.Tokens(ctx)
-		return show(c, all, err, printTokens)
+		if err != nil {
+			return err
+		}
+		sites, _ := c.node.Sites(ctx) // an older member lists no sites
+		return show(c, newTokensReport(all, sites.Sites), nil, printTokens)
 	})
 }
 
-func printTokens(w io.Writer, all httpapi.TokenList) {
-	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS")
+// tokensReport is the response of GET /v1/tokens plus the sites that use each token.
+type tokensReport struct {
+	Tokens []usedToken `json:"tokens"`
+}
+
+type usedToken struct {
+	httpapi.Token
+	Sites []string `json:"sites,omitempty"` // sorted names
+}
+
+func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
+	users := map[string][]string{}
+	for _, s := range sites {
+		users[s.Token] = append(users[s.Token], s.Name)
+	}
+	report := tokensReport{make([]usedToken, len(all.Tokens))}
+	for i, t := range all.Tokens {
+		report.Tokens[i] = usedToken{t, users[t.ID]}
+	}
+	return report
+}
+
+func printTokens(w io.Writer, all tokensReport) {
+	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
 	for _, t := range all.Tokens {
 		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(expiryLayout),
-			tokenState(t.Expires, t.Revoked), strings.Join(t.Collectors, " "))
+			tokenState(t.Expires, t.Revoked), strings.Join(t.Collectors, " "), firstNames(t.Sites))
 	}
 	printOr(w, out, "there are no tokens")
+}
+
+// firstNames joins the first few names and counts the others, because a whole fleet may share one token.
+func firstNames(names []string) string {
+	const few = 3
+	if len(names) <= few {
+		return strings.Join(names, " ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:few], " "), len(names)-few)
 }
 
 const expiryLayout = "2006-01-02 15:04"

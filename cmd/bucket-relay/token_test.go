@@ -78,6 +78,19 @@ func TestTokenNewRejectsInvalidFlags(t *testing.T) {
 	}
 }
 
+func TestTokenListNamesTheSitesOfAToken(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/tokens": {`{"tokens":[{"id":"a1"},{"id":"b2"}]}`},
+		"GET /v1/sites":  {`{"sites":[` + strings.Repeat(`{"name":"shop","token":"a1"},`, 5) + `{"name":"van","token":"b2"}]}`},
+	})
+	if got := f.runAt(t, "token", "ls").out; !strings.Contains(got, "  shop shop shop and 2 more\nb2 ") || !strings.HasSuffix(got, "  van\n") {
+		t.Errorf("got\n%s", got)
+	}
+	if got := f.runAt(t, "token", "ls", "--json").out; strings.Count(got, `"shop"`) != 5 || !strings.Contains(got, `"id": "b2"`) {
+		t.Errorf("got\n%s", got)
+	}
+}
+
 func TestTokensAreListedAndRevoked(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/tokens": {`{"tokens":[
