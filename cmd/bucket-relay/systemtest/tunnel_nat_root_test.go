@@ -116,6 +116,40 @@ func (w *natWorld) run(n *node, env []string, args ...string) (string, error) {
 	return string(out), err
 }
 
+// flowPath is a flow of files from an outbox to inboxes, each of which must get every file.
+type flowPath struct {
+	out     *outbox
+	flow    *flow
+	readers []*reader
+}
+
+func startPath(t *testing.T, out *outbox, seed uint64, pace time.Duration, ins ...*inbox) flowPath {
+	p := flowPath{out: out, flow: startFlow(t, out, seed, pace)}
+	for _, in := range ins {
+		p.readers = append(p.readers, readInbox(t, in.dir, takeAll))
+	}
+	return p
+}
+
+type flowPaths []flowPath
+
+// awaitFiles waits until each inbox has received more files than were produced for it before the call.
+func (paths flowPaths) awaitFiles() {
+	for _, p := range paths {
+		for _, r := range p.readers {
+			r.await(waitLimit, p.flow.samples.made()+1)
+		}
+	}
+}
+
+// checkAll stops the flows and checks that every inbox has every file, once.
+func (paths flowPaths) checkAll(t *testing.T) {
+	t.Helper()
+	for _, p := range paths {
+		p.flow.checkAll(t, p.out, p.readers...)
+	}
+}
+
 // One site is behind masquerading, and the other can reach only a proxy. Files flow from the centre to
 // both, from one to the centre, and from site to site.
 func TestSitesBehindNATAndAProxyLoseNoFile(t *testing.T) {
@@ -138,26 +172,15 @@ func TestSitesBehindNATAndAProxyLoseNoFile(t *testing.T) {
 		t.Errorf("want only the admin API to listen at the site: %v\n%s", err, got)
 	}
 
-	type path struct {
-		out     *outbox
-		flow    *flow
-		readers []*reader
+	const pace = 20 * time.Millisecond
+	paths := flowPaths{
+		startPath(t, down, 1, pace, truck.inboxes[0], shop.inboxes[0]),
+		startPath(t, truck.outboxes[0], 2, pace, up),
+		startPath(t, shop.outboxes[0], 3, pace, truck.inboxes[1]),
 	}
-	start := func(out *outbox, seed uint64, ins ...*inbox) path {
-		p := path{out: out, flow: startFlow(t, out, seed, 20*time.Millisecond)}
-		for _, in := range ins {
-			p.readers = append(p.readers, readInbox(t, in.dir, takeAll))
-		}
-		return p
-	}
-	paths := []path{start(down, 1, truck.inboxes[0], shop.inboxes[0]), start(truck.outboxes[0], 2, up), start(shop.outboxes[0], 3, truck.inboxes[1])}
 	awaitFlow := func(after string) {
 		began := time.Now()
-		for _, p := range paths {
-			for _, r := range p.readers {
-				r.await(waitLimit, p.flow.samples.made()+1)
-			}
-		}
+		paths.awaitFiles()
 		t.Logf("all files flowed %v after %s", time.Since(began).Round(time.Millisecond), after)
 	}
 	awaitFlow("the start")
@@ -170,9 +193,7 @@ func TestSitesBehindNATAndAProxyLoseNoFile(t *testing.T) {
 		w.hosts.in(w.hosts.names[router], "sh", "-ec", fmt.Sprintf("ip addr flush dev eth0; ip addr add %s/24 dev eth0", w.hosts.ip(100+router)))
 	}
 	awaitFlow("the public addresses changed")
-	for _, p := range paths {
-		p.flow.checkAll(t, p.out, p.readers...)
-	}
+	paths.checkAll(t)
 	if strings.Contains(shop.output(), "s3cret") {
 		t.Error("the log has the proxy's password")
 	}
@@ -214,6 +235,24 @@ func TestNodesAndCommandsUseAProxy(t *testing.T) {
 		_, missing := os.Stat(filepath.Join(in.dir, name))
 		if fails := c.failure != ""; fails != (err != nil) || fails != (missing != nil) || !strings.Contains(out, c.failure) {
 			t.Errorf("%s: %v, %v\n%s", name, err, missing, out)
+		}
+	}
+
+	// The router forwards nothing, so only the proxy can carry these queries.
+	mayRead := "BUCKET_RELAY_TOKEN_FILE=" + w.token(w.keyFile, "read")
+	for name, c := range map[string]struct {
+		env, args []string
+		want      string
+		fails     bool
+	}{
+		"flag":         {args: []string{"status", "--json", "--proxy", proxyURL}, want: `"name": "hub1"`},
+		"environment":  {env: proxyEnv(proxyURL), args: []string{"members", "--proxy", "env"}, want: "\nshop "},
+		"variable":     {env: []string{"BUCKET_RELAY_PROXY=" + proxyURL}, args: []string{"spools"}, want: "inbox up"},
+		"without-user": {args: []string{"status", "--proxy", "http://" + routerAddress + ":3128"}, want: "requires a user name and password", fails: true},
+	} {
+		out, err := w.run(shop, append(c.env, mayRead), append(c.args, atHub)...)
+		if c.fails != (err != nil) || !strings.Contains(out, c.want) {
+			t.Errorf("query, %s: %v\n%s", name, err, out)
 		}
 	}
 }
