@@ -1804,6 +1804,8 @@ components:
       properties:
         steps: { type: array, items: { $ref: '#/components/schemas/Step' }, description: 'past events in time order, then current locations' }
         nodes: { type: array, items: { $ref: '#/components/schemas/TracedNode' }, description: 'sorted by name' }
+        sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'Has the last reports of at most 10 sites that the trace involves, without their spools and queues. The site that the request names comes first, and then the sites with the worst status.' }
+        more_sites: { type: integer, description: 'Counts the involved sites that `sites` omits.' }
     TracedNode:
       description: 'Describes a node that a trace queried or failed to query.'
       type: object

@@ -77,6 +77,11 @@ type TracedNode struct {
 type Trace struct {
 	Steps []Step       `json:"steps"` // past events in time order, then current locations
 	Nodes []TracedNode `json:"nodes"` // sorted by name
+	// Sites has the last reports of at most 10 sites that the trace involves, without their spools and
+	// queues. The site that the request names comes first, and then the sites with the worst status.
+	Sites []Site `json:"sites,omitempty"`
+	// MoreSites counts the involved sites that Sites omits.
+	MoreSites int `json:"more_sites,omitempty"`
 }
 
 // maxTracedName exceeds the length in bytes of any name or id.
@@ -143,4 +148,16 @@ func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, err
 // site's name or node id.
 func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
 	return get[Trace](ctx, c, "/v1/trace?"+url.Values{"name": {name}, "site": {site}}.Encode())
+}
+
+// WorstSiteFirst orders sites for a list that is cut short: by descending severity of their status, then
+// by descending backlog, and then by name.
+func WorstSiteFirst(a, b Site) int {
+	switch x, y := spool.Status(a.Status), spool.Status(b.Status); {
+	case x.WorseThan(y):
+		return -1
+	case y.WorseThan(x):
+		return 1
+	}
+	return cmp.Or(cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
 }

@@ -41,21 +41,79 @@ which uploaders reach it, the node that runs it, and its state:
   absent         It has missed three heartbeats; the time since the last one is
                  shown. Its files wait until it returns or is removed.
 
-For a collector on a site, the site's version, last contact, token and status
-follow. 'bucket-relay sites' also shows its backlog.`,
+For a collector on a site, the site's version, last contact, backlog, oldest
+file, token expiry and status follow. Up to 10 sites that only send are listed
+on standard error, worst first.
+
+With --json, each collector has the name of its node in node_name, and the field
+sites has the last reports of all sites.`,
 		Example: `  bucket-relay collectors
   bucket-relay collectors rm json_consumer_1`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}, func(ctx context.Context, c *call) error {
 		table, err := c.node.Clusters(ctx, 0, 0)
-		return show(c, table, err, func(w io.Writer, table httpapi.Clusters) {
-			members, _ := c.node.Members(ctx) // see nodeNames
-			printCollectors(w, table, members)
-		})
+		if err != nil {
+			return err
+		}
+		members, _ := c.node.Members(ctx) // see nodeNames
+		if c.json {
+			return c.printJSON(newCollectorsReport(table, members))
+		}
+		printCollectors(c.stdout, table, members)
+		printSendingSites(c.stderr, members.Sites) // standard output has one line per collector
+		return nil
 	})
 	cmd.AddCommand(newCollectorsRemove())
 	return cmd
+}
+
+// collectorsReport is the response of GET /v1/clusters plus the names of the nodes and the reports of
+// the sites.
+type collectorsReport struct {
+	httpapi.Clusters
+	Named map[string]namedCluster `json:"clusters"` // hides the embedded field
+	Sites []httpapi.Site          `json:"sites,omitempty"`
+}
+
+type namedCluster struct {
+	httpapi.Cluster
+	Collectors []namedCollector `json:"collectors"`
+}
+
+type namedCollector struct {
+	httpapi.ClusterCollector
+	NodeName string `json:"node_name,omitempty"`
+}
+
+func newCollectorsReport(table httpapi.Clusters, members httpapi.Members) collectorsReport {
+	report, names := collectorsReport{Clusters: table, Named: map[string]namedCluster{}, Sites: members.Sites}, namesOf(members)
+	for name, cluster := range table.Clusters {
+		collectors := make([]namedCollector, len(cluster.Collectors))
+		for i, m := range cluster.Collectors {
+			collectors[i] = namedCollector{m, names[m.Node]}
+		}
+		report.Named[name] = namedCluster{cluster, collectors}
+	}
+	return report
+}
+
+// maxSendingSites limits the sites without a collector that the command collectors prints.
+const maxSendingSites = 10
+
+// printSendingSites prints the sites that have outboxes and no collector.
+func printSendingSites(w io.Writer, sites []httpapi.Site) {
+	isInbox := func(s httpapi.Spool) bool { return s.Kind == httpapi.KindInbox }
+	sites = slices.DeleteFunc(slices.Clone(sites), func(s httpapi.Site) bool {
+		return len(s.Collectors) > 0 || len(s.Spools) == 0 || slices.ContainsFunc(s.Spools, isInbox)
+	})
+	if len(sites) == 0 {
+		return
+	}
+	slices.SortFunc(sites, httpapi.WorstSiteFirst)
+	shown := min(len(sites), maxSendingSites)
+	fmt.Fprintln(w, "\nsites that only send:")
+	printSomeSites(w, sites[:shown], len(sites)-shown)
 }
 
 // nodeNames maps node ids to names. The map is empty if the node cannot list members, as in a static

@@ -1,9 +1,35 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
+
+func TestCollectorsOutputStaysCompatibleWithScripts(t *testing.T) {
+	sender := `{"name":"van","node_id":"van-id","spools":[{"name":"out","kind":"outbox"}]},`
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/clusters": {twoClusters},
+		"GET /v1/members":  {`{"members":[],"sites":[` + strings.Repeat(sender, 12) + `{"name":"shop","node_id":"id-2","collectors":["i1"]}]}`},
+	})
+	got := f.runAt(t, "collectors")
+	got.checkStderr(t, "sites that only send", "\nvan ", "and 2 more sites")
+	if strings.Contains(got.out, "van") {
+		t.Errorf("standard output has a line that is not a collector:\n%s", got.out)
+	}
+	var table, printed httpapi.Clusters
+	if err := errors.Join(json.Unmarshal([]byte(twoClusters), &table), json.Unmarshal([]byte(f.runAt(t, "collectors", "--json").out), &printed)); err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(table, printed); diff != "" {
+		t.Errorf("the JSON differs from the table (-want +got):\n%s", diff)
+	}
+}
 
 func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 	handedOver := strings.Replace(twoClusters, "id-2", "id-3", 1)

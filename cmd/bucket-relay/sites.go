@@ -70,20 +70,25 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD",
 		console.Right+"TOKEN", "STATUS")
 	for _, s := range sites {
-		backlog, dead, age := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead), "-"
+		backlog, dead := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead)
 		if s.Version == "" {
 			backlog, dead = "-", "-"
 		}
-		if s.Oldest != nil {
-			age = console.Age(max(0, time.Since(*s.Oldest)))
-		}
-		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, age, dead, tokenLeft(s), conditionText(s.Condition()))
+		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, oldestAge(s), dead, tokenLeft(s), conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)
 	}
 	return t
 }
 
 func sinceContact(s httpapi.Site) string { return console.Age(max(0, time.Since(s.LastContact))) }
+
+// oldestAge returns the age of the oldest file in a site's backlog.
+func oldestAge(s httpapi.Site) string {
+	if s.Oldest == nil {
+		return "-"
+	}
+	return console.Age(max(0, time.Since(*s.Oldest)))
+}
 
 // tokenLeft returns the time until a site's token expires.
 func tokenLeft(s httpapi.Site) string {
@@ -99,10 +104,28 @@ func tokenLeft(s httpapi.Site) string {
 // describeSite summarizes a site in one line, for the commands that list more than sites.
 func describeSite(s httpapi.Site) string {
 	text := fmt.Sprintf("site, version %s, last contact %s ago", cmp.Or(s.Version, "unknown"), sinceContact(s))
-	if s.TokenExpires != nil && time.Until(*s.TokenExpires) > 0 {
+	if s.Version != "" {
+		text += fmt.Sprintf(", backlog %d", s.Backlog)
+	}
+	if s.Oldest != nil {
+		text += ", oldest " + oldestAge(s)
+	}
+	switch {
+	case s.TokenExpires == nil:
+	case time.Until(*s.TokenExpires) > 0:
 		text += ", token expires in " + tokenLeft(s)
+	default:
+		text += ", token expired"
 	}
 	return text + "; " + conditionText(s.Condition())
+}
+
+// printSomeSites prints a table of sites, and the number of further sites that the table omits.
+func printSomeSites(w io.Writer, sites []httpapi.Site, omitted int) {
+	sitesTable(sites).Print(w)
+	if omitted > 0 {
+		fmt.Fprintf(w, "and %s; 'bucket-relay sites' lists all sites\n", console.Count(omitted, "more site", "more sites"))
+	}
 }
 
 func siteNames(ctx context.Context, c *httpapi.Client) ([]string, error) {

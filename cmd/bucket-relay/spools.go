@@ -112,6 +112,8 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 	for _, n := range spools.Nodes {
 		state := ""
 		switch {
+		case n.Error != "" && n.Site != nil:
+			state = "unknown: " + n.Error + "; " + describeSite(*n.Site)
 		case n.Error != "":
 			state = "unknown: " + n.Error
 		case n.Site != nil:

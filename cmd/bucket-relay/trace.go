@@ -35,7 +35,9 @@ files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
 A site with a tunnel is queried only if an event names it. Use --site for a file
-that has not left a site, or that went from one site to another.
+that has not left a site, or that went from one site to another. A second table
+has the last reports of up to 10 sites that the trace involves, worst first.
+'bucket-relay sites --help' explains its columns.
 
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. To see where a file would be sent, use
@@ -87,7 +89,14 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 		addRemedy(t, s.Remedy)
 	}
 	t.Print(w)
+	if len(found.Sites) > 0 {
+		fmt.Fprintln(w)
+		printSomeSites(w, found.Sites, found.MoreSites)
+	}
 }
+
+// maxFailedNodes limits the nodes whose errors a trace prints, because a file may go to thousands of sites.
+const maxFailedNodes = 10
 
 // printTraceGaps prints to standard error why the trace may be incomplete.
 func (c *call) printTraceGaps(found httpapi.Trace) {
@@ -98,7 +107,13 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 		}
 		defer fmt.Fprintln(c.stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another client node or a static node, run this command there")
 	}
+	failed := 0
 	for _, n := range found.Nodes {
+		if n.Error != "" {
+			if failed++; failed > maxFailedNodes {
+				continue
+			}
+		}
 		printf := func(format string, args ...any) {
 			fmt.Fprintf(c.stderr, "%s %s\n", console.Printable(n.Name), console.Printable(fmt.Sprintf(format, args...)))
 		}
@@ -121,6 +136,9 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 		if n.More {
 			printf("has older events that are not shown")
 		}
+	}
+	if failed > maxFailedNodes {
+		fmt.Fprintf(c.stderr, "results from %s are missing or incomplete; --json lists all nodes\n", console.Count(failed-maxFailedNodes, "more node", "more nodes"))
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -31,6 +32,17 @@ func TestTraceDescribesEachStep(t *testing.T) {
 	got.checkStderr(t, "n1 failed to record 7 events\n", "n1 has older events that are not shown\n", "no results from n3: it does not answer in time\n")
 	if !f.received("GET /v1/trace?name=" + url.QueryEscape("a&b=c #1.json")) {
 		t.Errorf("received %q", f.requests)
+	}
+}
+
+func TestTraceToAThousandSitesIsShort(t *testing.T) {
+	nodes := strings.Repeat(`{"name":"shop","error":"not queried"},`, 1000)
+	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[{"node":"n1","step":"taken","name":"a"}],
+		"nodes":[` + nodes + `{"name":"n1","more":true}],"sites":[{"name":"shop","status":"ok"}],"more_sites":999}`}})
+	got := f.runAt(t, "trace", "a")
+	got.checkStderr(t, "results from 990 more nodes", "n1 has older events")
+	if all := got.out + got.err; strings.Count(all, "\n") > 20 || !strings.Contains(got.out, "and 999 more sites") {
+		t.Errorf("got\n%s", all)
 	}
 }
 

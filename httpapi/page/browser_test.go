@@ -81,6 +81,25 @@ func TestPageLayouts(t *testing.T) {
 	}
 }
 
+func TestPageShowsAllFiguresOfASite(t *testing.T) {
+	b, s, now := pagetest.Open(t), newFleetNetwork(1000), time.Now()
+	s.sites[0] = httpapi.Site{
+		Name: "van", NodeID: "van-id", Version: "v9.8.7", LastContact: now.Add(-3 * time.Hour), Backlog: 4321, Oldest: new(now.Add(-5 * time.Hour)),
+		TokenExpires: new(now.Add(100 * time.Hour)), Status: httpapi.StatusStuck, Reason: "no route",
+	}
+	const figures = `stuck\s+van\s+3 h ago\s+v9.8.7\s+4,321 files queued, oldest 5 h\s+in 4 d\s+no route`
+	addr := s.serve(t, nil)
+	b.Visit(addr, 1280, 800)
+	press(b, ".tabs", "Sites")
+	b.Want("the figures in the list", text("#sites", figures))
+	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'prices.csv'; document.querySelector('#search button').click()`))
+	b.Want("the figures in the trace", text("#trace-sites", figures))
+	b.Want("the counts of the omitted sites", text("#trace-nodes", `involves 999 more sites.*from 991 more nodes`))
+	b.Want("a short list of notes", `document.querySelectorAll('#trace-nodes li').length === 12`)
+	b.Shot("fleet-trace")
+	b.WantClean(addr)
+}
+
 // An operator with 1,000 sites groups and filters them. A site is queried only on request.
 func TestPageWithAThousandSites(t *testing.T) {
 	b, s := pagetest.Open(t), newFleetNetwork(1000)

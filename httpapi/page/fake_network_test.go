@@ -82,6 +82,12 @@ func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trac
 			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_b", Reason: "its node is unreachable"},
 		}
 	}
+	if name == "prices.csv" { // a file that went to all sites
+		out.Sites, out.MoreSites = s.sites[:1], len(s.sites)-1
+		for _, site := range s.sites {
+			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: site.Name, Error: "not queried"})
+		}
+	}
 	return out
 }
 

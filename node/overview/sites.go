@@ -7,8 +7,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// fewSites is the number of sites up to which a trace without steps names those that it could not query.
-const fewSites = 10
+const (
+	// fewSites is the number of sites up to which a trace without steps names the sites that it could not query.
+	fewSites = 10
+	// maxReportedSites limits the reports of sites in one trace, because a file may go to thousands of sites.
+	maxReportedSites = 10
+)
 
 // withSiteSpools adds the spools of all sites, as of their last reports, so that no request crosses a
 // metered link. A site replaces the entry that its collectors have caused.
@@ -55,12 +59,46 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 	return append(slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool { return unrelated[n.NodeID] && n.Error != "" }), added...)
 }
 
-// mentionsOf returns a function that reports whether a step of the trace mentions a site.
+// addSiteReports adds the last reports of the sites that a step mentions, and of the site with the node
+// id "named".
+func addSiteReports(t *httpapi.Trace, sites []httpapi.Site, named string) {
+	var first, others []httpapi.Site
+	isMentioned := mentionsOf(*t)
+	for _, s := range sites {
+		if s.Spools, s.Sends = nil, nil; s.NodeID == named {
+			first = append(first, s)
+		} else if isMentioned(s) {
+			others = append(others, s)
+		}
+	}
+	slices.SortFunc(others, httpapi.WorstSiteFirst)
+	all := append(first, others...)
+	t.Sites = all[:min(len(all), maxReportedSites)]
+	t.MoreSites += len(all) - len(t.Sites)
+}
+
+// nameSites names the nodes that are listed only by their node ids.
+func nameSites(nodes []httpapi.TracedNode, sites []httpapi.Site) {
+	for i, n := range nodes {
+		if n.Name != n.NodeID {
+			continue
+		}
+		if site, found := findSite(sites, n.NodeID); found {
+			nodes[i].Name = site.Name
+		}
+	}
+}
+
+// mentionsOf returns a function that reports whether a site has reported a step of the trace, or is
+// mentioned in a step.
 func mentionsOf(t httpapi.Trace) func(httpapi.Site) bool {
-	peers, collectors := map[string]bool{}, map[string]bool{}
+	peers, collectors, reporters := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, step := range t.Steps {
 		_, collector, _ := httpapi.CutQueueName(step.Queue)
-		peers[step.Peer], collectors[collector] = true, true
+		peers[step.Peer], collectors[collector], reporters[step.Node] = true, true, true
+	}
+	for _, n := range t.Nodes {
+		peers[n.NodeID] = peers[n.NodeID] || reporters[n.Name]
 	}
 	return func(s httpapi.Site) bool {
 		return peers[s.Name] || peers[s.NodeID] || slices.ContainsFunc(s.Collectors, func(id string) bool { return collectors[id] })

@@ -29,7 +29,14 @@ func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trac
 		}
 		return c.Trace(ctx, name, !o.cfg.IsClient)
 	})
+	sites := o.cfg.Network.Sites()
 	for _, resp := range responses {
+		if o.cfg.IsClient && resp.err == nil {
+			resp.value.Steps = stepsOfOthers(resp.value, o.cfg.NodeID)
+			if name != "" {
+				sites, out.MoreSites = sitesFromServer(ctx, resp, out.Steps)
+			}
+		}
 		out.Steps = append(out.Steps, resp.value.Steps...)
 		switch {
 		case resp.err == nil && (coversAll || len(resp.value.Nodes) > 0):
@@ -38,11 +45,12 @@ func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trac
 			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure()})
 		}
 	}
-	sites := o.cfg.Network.Sites()
 	if name != "" { // the page polls the latest events
 		o.traceSites(ctx, &out, name, sites, site)
+		addSiteReports(&out, sites, site)
 	}
 	out.Nodes = withInvolvedSites(out, sites, site)
+	nameSites(out.Nodes, sites)
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	out.Nodes = involvedNodes(out)
 	namePeers(out)
@@ -51,6 +59,35 @@ func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trac
 		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
 	}
 	return out
+}
+
+// stepsOfOthers returns the steps of a server's response without the steps of the node with the given id.
+// The server queries the calling site too if an event names that site.
+func stepsOfOthers(t httpapi.Trace, nodeID string) []httpapi.Step {
+	i := slices.IndexFunc(t.Nodes, func(n httpapi.TracedNode) bool { return n.NodeID == nodeID })
+	if i < 0 {
+		return t.Steps
+	}
+	return slices.DeleteFunc(t.Steps, func(s httpapi.Step) bool { return s.Node == t.Nodes[i].Name })
+}
+
+// sitesFromServer returns the sites that a client node needs for its trace, and the number of involved
+// sites that the result omits. No member records a file that goes from site to site, so the server's
+// response may lack a peer of the node's own steps. Only then does the list of all sites cross the link.
+func sitesFromServer(ctx context.Context, server response[httpapi.Trace], own []httpapi.Step) (sites []httpapi.Site, omitted int) {
+	known := map[string]bool{}
+	for _, n := range server.value.Nodes {
+		known[n.NodeID] = n.Error == ""
+	}
+	for _, s := range server.value.Sites {
+		known[s.NodeID] = true
+	}
+	if slices.ContainsFunc(own, func(s httpapi.Step) bool { return s.Peer != "" && !known[s.Peer] }) {
+		if all, err := server.Client.Sites(httpapi.WithResponseTime(ctx, queryTimeout)); err == nil { // otherwise the trace shows node ids
+			return all.Sites, 0
+		}
+	}
+	return server.value.Sites, server.value.MoreSites
 }
 
 // uniqueNodes removes duplicate nodes and prefers an entry without an error. A node that others report

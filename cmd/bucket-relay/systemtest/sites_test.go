@@ -119,6 +119,67 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	})
 }
 
+// The shop has a collector, and the van only sends. Each has delivered one file and has a backlog of three.
+func TestCommandsShowAllFiguresOfASite(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub := w.member("hub", w.netInbox("centre", "c"))
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	for name, inboxes := range map[string][]any{"shop": {w.netInbox("till", "tills")}, "van": nil} {
+		id, token := hub.recordedToken("--site", name, "--send", "c", "--collect", "tills", "--expires", "100h")
+		good, bad := w.outbox(name+"-good", "c"), w.outbox(name+"-bad", "forbidden")
+		site := w.site(name+"-host", token, []*node{hub}, append(inboxes, good, bad)...)
+		site.startReady()
+		site.awaitCollector("centre")
+		newProducer(t, good.dir, newSamples(1)).rename(name+".json", []byte("{}"))
+		newProducer(t, bad.dir, newSamples(1)).drop(3)
+		good.awaitEmpty(waitLimit)
+		hub.awaitMatch("token ls", `(?m)^`+id+` .* `+name+`$`)
+	}
+	version := hub.awaitSite("van", "reported", func(s httpapi.Site) bool { return s.Version != "" }).Version
+
+	const age = `(\d+m)?\d+s`
+	row := `(?m)^NAME +` + regexp.QuoteMeta(version) + ` +` + age + ` +3 +` + age + ` +0 +4d[34]h +stuck: `
+	line := `site, version ` + regexp.QuoteMeta(version) + `, last contact ` + age + ` ago, backlog 3, oldest ` + age + `, token expires in 4d[34]h; stuck: `
+	for _, c := range []struct{ site, command, pattern string }{
+		{"shop", "members", row},
+		{"van", "members", row},
+		{"shop", "collectors", `(?m)^till +tills +\S+ +NAME +active, external; ` + line},
+		{"van", "collectors", row},
+		{"shop", "spools --all", `(?m)^node NAME +` + line},
+		{"van", "spools --all", `(?m)^node NAME +` + line},
+		{"shop", "trace shop.json", row},
+		{"van", "trace van.json", row},
+	} {
+		hub.awaitMatch(c.command, strings.Replace(c.pattern, "NAME", c.site, 1))
+		nodetest.Within(t, waitLimit, "the figures of "+c.site+" in the JSON of "+c.command, func() (bool, string) {
+			text, _ := hub.cli(append(strings.Fields(c.command), "--json")...)
+			return slices.ContainsFunc(sitesIn(text), func(s httpapi.Site) bool {
+				return s.Name == c.site && s.Version == version && !s.LastContact.IsZero() && s.Backlog == 3 && s.Oldest != nil &&
+					s.Status == httpapi.StatusStuck && s.TokenExpires != nil
+			}), text
+		})
+	}
+	hub.awaitMatch("collectors --json", `"node_name": "shop"`)
+	if text, _ := hub.cli("trace", "van.json"); strings.Contains(text, "shop") {
+		t.Errorf("the trace lists a site that it does not involve:\n%s", text)
+	}
+}
+
+// sitesIn returns the sites in the JSON output of a command, or nil if the command has failed.
+func sitesIn(text string) []httpapi.Site {
+	var document struct {
+		Sites []httpapi.Site
+		Nodes []struct{ Site httpapi.Site }
+	}
+	_ = json.NewDecoder(strings.NewReader(text)).Decode(&document) // standard error may follow
+	for _, n := range document.Nodes {
+		document.Sites = append(document.Sites, n.Site)
+	}
+	return document.Sites
+}
+
 // raftWrites returns the index of the last command that a member of an open network has applied.
 func (n *node) raftWrites() string {
 	_, metrics := n.httpGet("/metrics")

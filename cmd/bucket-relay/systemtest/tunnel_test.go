@@ -113,6 +113,34 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 	out.awaitEmpty(waitLimit)
 }
 
+// No member records a file that goes from site to site. A member does record a file that it receives, and
+// then queries the sending site, which must not list its own steps twice.
+func TestTraceAtASiteNamesOtherSites(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub, key := w.member("hub", w.netInbox("centre", "up")), w.networkKey("key")
+	withKey(key, hub)
+	hub.startReady()
+	across, up := w.outbox("across", "across"), w.outbox("up", "up")
+	truck := w.site("truck-host", w.siteToken(key, "truck", "read", "send:across", "send:up"), []*node{hub}, across, up)
+	shop := w.site("shop", w.siteToken(key, "shop", "read", "collect:across"), []*node{hub}, w.netInbox("till", "across"))
+	startAll(truck, shop)
+	truck.awaitCollectors("till", "centre")
+	for _, out := range []*outbox{across, up} {
+		newProducer(t, out.dir, newSamples(1)).rename(out.name+".txt", []byte("text"))
+	}
+
+	truck.awaitMatch("trace across.txt", `to collector till on shop\n`, `(?m)^shop .* ok$`)
+	shop.awaitMatch("trace across.txt", `, from truck\n`, `(?m)^truck .* ok$`)
+	if text, _ := shop.cli("trace", "across.txt"); strings.Contains(text, truck.status().NodeID) {
+		t.Errorf("the trace shows a node id:\n%s", text)
+	}
+	hub.awaitMatch("trace up.txt", `truck +up.txt +was taken`, `truck +up.txt +was delivered`)
+	if text, _ := truck.cli("trace", "up.txt"); strings.Count(text, "was taken") != 1 || !strings.Contains(text, "was published") {
+		t.Errorf("want each step once:\n%s", text)
+	}
+}
+
 // No member records a file that a site sends to itself.
 func TestThreatHistoryListsASiteUnderItsTokensName(t *testing.T) {
 	t.Parallel()

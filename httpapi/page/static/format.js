@@ -57,9 +57,12 @@ export function setNodeTime(time) {
   nodeAhead = Date.parse(time) - Date.now();
 }
 
+// secondsSince returns the seconds that have passed since a time. The result is negative for a future time.
+export const secondsSince = (time) => (Date.now() + nodeAhead - Date.parse(time)) / 1000;
+
 // relative formats a time as "3 min ago" or "in 5 d".
 export function relative(time) {
-  const seconds = (Date.now() + nodeAhead - Date.parse(time)) / 1000;
+  const seconds = secondsSince(time);
   if (Math.abs(seconds) < 5) return 'just now';
   return seconds > 0 ? `${duration(seconds)} ago` : `in ${duration(-seconds)}`;
 }

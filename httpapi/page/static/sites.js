@@ -11,6 +11,13 @@ import { state } from './state.js';
 
 const STATUSES = ['stuck', 'silent', 'waiting', 'ok'];
 
+export const siteHeading = () => heading('Site', 'Last contact', 'Version', 'Backlog', 'Token expiry');
+
+// siteCells returns the cells of a row of page/sites.json.
+export const siteCells = (s) => cells(s, s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
+  join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+  s.token_expires ? el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires)) : '');
+
 export function siteList() {
   let group = '';
   const choose = (name) => {
@@ -25,10 +32,8 @@ export function siteList() {
     query: () => ({ filter: state.filter, by: by.value, group }),
     id: (s) => s.id,
     make: () => expandable(siteBody),
-    update: (e, s) => e.show(s, ...cells(s, s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
-      join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
-      s.token_expires ? el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires)) : '')),
-    heading: heading('Site', 'Last contact', 'Version', 'Backlog', 'Token expiry'),
+    update: (e, s) => e.show(s, ...siteCells(s)),
+    heading: siteHeading(),
     empty: 'No sites.',
     received(response) {
       if (group && !response.total) choose(''); // the group no longer exists

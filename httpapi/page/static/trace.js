@@ -2,7 +2,11 @@
 
 import { call } from './api.js';
 import { el, message, when } from './dom.js';
-import { count, localize, timestamp } from './format.js';
+import { count, localize, secondsSince, timestamp } from './format.js';
+import { siteCells, siteHeading } from './sites.js';
+
+// The number of nodes whose errors are shown. A file may go to thousands of sites.
+const MAX_FAILED_NODES = 10;
 
 const box = document.querySelector('#trace');
 
@@ -33,10 +37,11 @@ let searches = 0;
 async function find(name) {
   const search = ++searches;
   const title = document.querySelector('#trace-title');
-  const steps = document.querySelector('#steps'), notes = document.querySelector('#trace-nodes');
+  const steps = document.querySelector('#steps'), sites = document.querySelector('#trace-sites'), notes = document.querySelector('#trace-nodes');
   box.hidden = false;
   title.textContent = `Searching for ${name} …`;
   steps.replaceChildren();
+  sites.replaceChildren();
   notes.replaceChildren();
   let found;
   try {
@@ -48,8 +53,25 @@ async function find(name) {
   if (search !== searches) return; // a newer search has replaced this one
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
-  notes.replaceChildren(...found.nodes.map((n) => nodeNote(n, found.steps.length)).filter(Boolean).map((text) => el('li', {}, text)));
+  if (found.sites) sites.replaceChildren(siteHeading(), ...found.sites.map(siteLine));
+  notes.replaceChildren(...traceNotes(found).map((text) => el('li', {}, text)));
   box.focus();
+}
+
+// siteLine draws a site of a trace like a row in the list of sites.
+function siteLine(s) {
+  const status = s.silent && s.status !== 'stuck' ? 'silent' : s.status;
+  return el('div', { className: 'cells' }, ...siteCells({ ...s, status, files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
+}
+
+// traceNotes describes what a trace omits.
+function traceNotes(found) {
+  const omitted = new Set(found.nodes.filter((n) => n.error).slice(MAX_FAILED_NODES));
+  return [
+    found.more_sites && `The trace involves ${count(found.more_sites, 'more site')}.`,
+    ...found.nodes.filter((n) => !omitted.has(n)).map((n) => nodeNote(n, found.steps.length)),
+    omitted.size && `The results from ${count(omitted.size, 'more node')} are missing or incomplete.`,
+  ].filter(Boolean);
 }
 
 // stepLine draws one step. It includes the file's name if that differs from the searched name.
