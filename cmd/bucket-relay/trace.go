@@ -35,9 +35,9 @@ files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
 A site with a tunnel is queried only if an event names it. Use --site for a file
-that has not left a site, or that went from one site to another. A second table
-has the last reports of up to 10 sites that the trace involves, worst first.
-'bucket-relay sites --help' explains its columns.
+that has not left a site, or that went from one site to another. A second table,
+on standard error, has the last reports of up to 10 sites that the trace
+involves, worst first. 'bucket-relay sites --help' explains its columns.
 
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
 and 2 if the search failed. To see where a file would be sent, use
@@ -68,6 +68,10 @@ and 2 if the search failed. To see where a file would be sent, use
 			return searchError{err}
 		}
 		c.printTraceGaps(found)
+		if len(found.Sites) > 0 && !c.json { // standard output has only the steps, because scripts parse it
+			fmt.Fprintln(c.stderr)
+			printSomeSites(c.stderr, found.Sites, found.MoreSites)
+		}
 		return failUnless(len(found.Steps) > 0, nil)
 	})
 }
@@ -89,10 +93,6 @@ func printTrace(w io.Writer, found httpapi.Trace) {
 		addRemedy(t, s.Remedy)
 	}
 	t.Print(w)
-	if len(found.Sites) > 0 {
-		fmt.Fprintln(w)
-		printSomeSites(w, found.Sites, found.MoreSites)
-	}
 }
 
 // maxFailedNodes limits the nodes whose errors a trace prints, because a file may go to thousands of sites.

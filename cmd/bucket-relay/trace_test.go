@@ -40,8 +40,8 @@ func TestTraceToAThousandSitesIsShort(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{"steps":[{"node":"n1","step":"taken","name":"a"}],
 		"nodes":[` + nodes + `{"name":"n1","more":true}],"sites":[{"name":"shop","status":"ok"}],"more_sites":999}`}})
 	got := f.runAt(t, "trace", "a")
-	got.checkStderr(t, "results from 990 more nodes", "n1 has older events")
-	if all := got.out + got.err; strings.Count(all, "\n") > 20 || !strings.Contains(got.out, "and 999 more sites") {
+	got.checkStderr(t, "results from 990 more nodes", "n1 has older events", "and 999 more sites")
+	if all := got.out + got.err; strings.Count(all, "\n") > 20 || strings.Contains(got.out, "shop") {
 		t.Errorf("got\n%s", all)
 	}
 }

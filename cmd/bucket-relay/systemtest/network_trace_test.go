@@ -79,7 +79,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
 	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from n4`, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from n4: ") ||
-		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || strings.Count(errText, "\n") != 1 {
+		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || !regexp.MustCompile(`^.*\n\nSITE .*\nn4 .*\n`).MatchString(errText) {
 		t.Errorf("warning for a file from a client node: %q", errText)
 	}
 
