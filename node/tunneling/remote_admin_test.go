@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -37,8 +36,8 @@ func TestThreatSiteServesItsAdminAPIOnlyToMembers(t *testing.T) {
 		}
 		return key.ID()
 	}
-	site := mustStartSite(t, text)
-	name := keyring.NameOf(certify(site.cfg.Access.Guard().Identity))
+	site := mustStartSite(t, ring)
+	name := keyring.NameOf(certify(site.cfg.Access.Guard().Identity)) // replaces the network key with a site's credentials
 	otherSite := new(keyring.Identity)
 	certify(otherSite)
 	tokenHolder, _, err := keyring.FromToken(text)
@@ -75,15 +74,11 @@ func (emptyNetwork) IsRevoked(string) bool               { return false }
 
 // mustStartSite starts a site that has network.remote_admin and no server. Its admin API requires the
 // right that the path of the request names.
-func mustStartSite(t *testing.T, token string) *Tunnels {
+func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
 	t.Helper()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	id, err := datadir.OpenIdentity(dir, "site")
-	if err != nil {
-		t.Fatal(err)
-	}
 	control, err := access.Open(access.Config{
-		Name: "site", DataDir: dir, Identity: id, Settings: access.Settings{Security: config.Security{Token: config.Secret(token)}}, Logger: log,
+		Name: "site", DataDir: dir, Settings: access.Settings{Security: config.Security{Keys: ring}}, Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
