@@ -79,9 +79,22 @@ type SiteRecord struct {
 	TokenName    string    `json:"token_name,omitempty"` // the name that the token was issued for
 	TokenExpires time.Time `json:"token_expires,omitzero"`
 
+	// Claim is for the name that the site asks for: the name in its token, or else in its report.
+	Claim SiteClaim `json:"claim,omitzero"`
+	// TokenClaim is for the name in the site's token. A member may omit both claims.
+	TokenClaim SiteClaim `json:"token_claim,omitzero"`
+
 	Beats map[string]SiteBeat `json:"beats,omitempty"` // by collector id
 	// Report is omitted if the recipient already has it.
 	Report *StoredReport `json:"report,omitempty"`
+}
+
+// SiteClaim says since when a site has asked for a name without interruption.
+type SiteClaim struct {
+	Name  string    `json:"name,omitempty"` // in lower case; omitted while the site has no name
+	Since time.Time `json:"since"`
+	// After is the start of the site's previous claim. Claims that began no later than that have ended.
+	After time.Time `json:"after,omitzero"`
 }
 
 // SiteBeat is the last heartbeat of a site's collector.

@@ -73,28 +73,29 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 		return true
 	}
 	e = b.touchLocked(c.NodeID)
-	if e.TokenName != c.Caller.Site {
-		signal(b.urgent)
-	}
 	e.EveryMS, e.Address, e.Server = c.Every.Milliseconds(), c.Address, b.server
 	e.Token, e.TokenName, e.TokenExpires = c.Caller.Token, c.Caller.Site, c.Caller.Expires
 	if c.Report != nil {
 		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
 	}
+	b.updateClaimsLocked(e)
 	return c.Serial != "" && (e.Report == nil || e.Report.Serial != c.Serial)
 }
 
-// RecordBeat records the heartbeat of a site's collector. replicated is the time of its last heartbeat in
-// raft's log. RecordBeat returns false if the book is full.
-func (b *Book) RecordBeat(node string, collector fsm.CollectorID, every time.Duration, replicated time.Time) bool {
+// RecordBeat records the heartbeat of a site's collector, which repeats its registration. replicated is the
+// time of its last heartbeat in raft's log. RecordBeat returns false if the book is full, or if the site has
+// a token and is not listed. Only a poll lists such a site, because a registration does not say whether its
+// token names a site and is therefore limited.
+func (b *Book) RecordBeat(put fsm.CollectorPut, replicated time.Time) bool {
+	node, collector := put.Node, put.ID
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if e := b.entries[node]; (e == nil || e.Removed) && !b.hasRoomLocked(node, httpapi.Caller{}) {
+	if e := b.entries[node]; (e == nil || e.Removed) && (put.Token != "" || !b.hasRoomLocked(node, httpapi.Caller{})) {
 		return false
 	}
 	e := b.touchLocked(node)
 	if e.Report == nil {
-		e.EveryMS = max(e.EveryMS, every.Milliseconds())
+		e.EveryMS = max(e.EveryMS, put.EveryMS)
 	}
 	if _, known := e.Beats[string(collector)]; !known && len(e.Beats) >= maxBeats {
 		return false
@@ -103,7 +104,7 @@ func (b *Book) RecordBeat(node string, collector fsm.CollectorID, every time.Dur
 		e.Beats = map[string]httpapi.SiteBeat{}
 	}
 	at := laterThan(laterThan(e.Contact, replicated), e.Beats[string(collector)].At)
-	e.Beats[string(collector)] = httpapi.SiteBeat{At: at, EveryMS: every.Milliseconds()}
+	e.Beats[string(collector)] = httpapi.SiteBeat{At: at, EveryMS: put.EveryMS}
 	return true
 }
 
@@ -133,7 +134,8 @@ func (b *Book) Remove(node string) {
 	defer b.mu.Unlock()
 	if e := b.entries[node]; e != nil && !e.Removed {
 		b.touchLocked(node)
-		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true}
+		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true, Claim: e.Claim, TokenClaim: e.TokenClaim}
+		b.updateClaimsLocked(e)
 		signal(b.urgent)
 	}
 }
@@ -201,6 +203,7 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 		b.recordChangeLocked(e)
 		b.setReportLocked(e, r.Report)
 	}
+	b.mergeClaimsLocked(e, old, r)
 }
 
 // since returns the records that have changed after the given serial, the current serial, and a channel

@@ -159,18 +159,18 @@ func TestThreatNamedTokenCannotFillTheBook(t *testing.T) {
 }
 
 func TestThreatHeartbeatDoesNotLiftTheLimitOfAToken(t *testing.T) {
-	b, named := newBook(), 0
+	b := newBook()
 	for i := range 2 * maxPerNamedToken {
-		b.RecordBeat(fmt.Sprint("node", i), "c1", time.Minute, time.Time{})
-		b.RecordContact(contactOf(fmt.Sprint("node", i), "", "shop"))
-	}
-	for _, s := range b.List(Surroundings{}) {
-		if s.Token != "" {
-			named++
+		c := contactOf(fmt.Sprint("node", i), "", "shop")
+		put := fsm.CollectorPut{Node: c.NodeID, ID: "c1", EveryMS: 60_000, Token: c.Caller.Token}
+		b.RecordBeat(put, time.Time{})
+		b.RecordContact(c)
+		if got, want := b.RecordBeat(put, time.Time{}), i < maxPerNamedToken; got != want { // raft takes the others
+			t.Errorf("the heartbeat of %s was recorded: %v", c.NodeID, got)
 		}
 	}
-	if named != maxPerNamedToken {
-		t.Errorf("%d sites have the token", named)
+	if got := len(b.List(Surroundings{})); got != maxPerNamedToken {
+		t.Errorf("%d sites are listed", got)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestHeartbeatsCountDespiteAClockThatIsAhead(t *testing.T) {
 		b, ahead, last := newBook(), time.Now().Add(time.Hour), time.Time{}
 		for range 3 {
 			time.Sleep(time.Second)
-			b.RecordBeat("a", "c1", time.Minute, ahead)
+			b.RecordBeat(fsm.CollectorPut{Node: "a", ID: "c1", EveryMS: 60_000}, ahead)
 			beats := map[fsm.CollectorID]fsm.Beat{"c1": {Last: ahead, Every: time.Second}, "legacy": {Last: ahead}}
 			b.UpdateBeats(beats)
 			if got := beats["c1"]; !got.Last.After(last) || !got.Last.After(ahead) || got.Every != time.Minute || beats["legacy"].Last != ahead {

@@ -5,7 +5,7 @@
 // names and conditions. [Book.ShareLoop] sends the changes to other members, so that each of them knows
 // all sites. [Book.SaveLoop] keeps the records in <data_dir>/sites.json:
 //
-//	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","report":{…}}]}
+//	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","claim":{…},"report":{…}}]}
 //
 // The package does not authenticate sites and does not change the table. Package network connects it to
 // the polls, to gossip and to raft.

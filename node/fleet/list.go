@@ -1,10 +1,8 @@
 package fleet
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -56,57 +54,6 @@ func (b *Book) listed(now time.Time) []entry {
 		}
 	}
 	return entries
-}
-
-// assignNames sorts the entries by their right to a name, and returns a unique name for each. All members
-// get the same result from the same records.
-//
-// A name from a token beats a name from a configuration. Among tokens the newest node wins, because it
-// has replaced the others. Among configurations the oldest node wins, so that a newcomer cannot take over
-// a name.
-func assignNames(entries []entry, reserved []string) []string {
-	slices.SortFunc(entries, func(x, y entry) int {
-		switch {
-		case x.TokenName != "" && y.TokenName != "":
-			return cmp.Or(y.FirstSeen.Compare(x.FirstSeen), cmp.Compare(x.NodeID, y.NodeID))
-		case x.TokenName != "" || y.TokenName != "":
-			return cmp.Compare(y.TokenName, x.TokenName)
-		}
-		return cmp.Or(x.FirstSeen.Compare(y.FirstSeen), cmp.Compare(x.NodeID, y.NodeID))
-	})
-	taken := make(map[string]bool, 2*len(entries))
-	for _, name := range reserved {
-		taken[strings.ToLower(name)] = true
-	}
-	for _, e := range entries {
-		taken[strings.ToLower(e.NodeID)] = true
-	}
-	names := make([]string, len(entries))
-	for i, e := range entries {
-		name := e.claimedName()
-		switch {
-		case name == "":
-			name = e.NodeID
-		case taken[strings.ToLower(name)]:
-			name += "~" + e.NodeID[:min(len(e.NodeID), 8)] // no claimed name contains a tilde
-			if taken[strings.ToLower(name)] {
-				name += e.NodeID[min(len(e.NodeID), 8):]
-			}
-		}
-		names[i], taken[strings.ToLower(name)] = name, true
-	}
-	return names
-}
-
-// claimedName returns the name in the site's token, or else in its report, or else "".
-func (e entry) claimedName() string {
-	switch {
-	case fsm.CheckIdent(e.TokenName) == nil:
-		return e.TokenName
-	case e.Report != nil:
-		return e.Report.Name
-	}
-	return ""
 }
 
 // site converts the entry, except for its condition and its collectors.

@@ -139,7 +139,7 @@ func (m *member) absorbHeartbeat(ctx context.Context, b fsm.CollectorPut) (httpa
 	old, listed := table.Clusters[b.Cluster].Collector(b.ID)
 	// A member outside raft has no token ids in its table, so it forwards a heartbeat with a token to the leader.
 	same := listed && old.External && old.Node == b.Node && old.Address == b.Address && old.Port == b.Port && old.Token == b.Token
-	if !same || !m.sites.RecordBeat(b.Node, b.ID, time.Duration(b.EveryMS)*time.Millisecond, m.peer.FSM().Beat(b.ID).Last) {
+	if !same || !m.sites.RecordBeat(b, m.peer.FSM().Beat(b.ID).Last) {
 		return httpapi.Registered{}, false
 	}
 	return httpapi.Registered{ID: string(old.ID), Port: old.Port, Index: table.Index}, m.sharesHeartbeats()

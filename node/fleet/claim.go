@@ -1,0 +1,149 @@
+package fleet
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// assignNames sorts the entries by their right to a name, and returns a unique name for each. All members
+// get the same result from the same records.
+//
+// A name from a token beats a name from a configuration. Among tokens the newest claim wins, because its
+// node has replaced the others. Among configurations the oldest claim wins, so that no site can take over
+// a name.
+func assignNames(entries []entry, reserved []string) []string {
+	slices.SortFunc(entries, func(x, y entry) int {
+		switch {
+		case x.TokenName != "" && y.TokenName != "":
+			return cmp.Or(y.TokenClaim.Since.Compare(x.TokenClaim.Since), cmp.Compare(x.NodeID, y.NodeID))
+		case x.TokenName != "" || y.TokenName != "":
+			return cmp.Compare(y.TokenName, x.TokenName)
+		}
+		return cmp.Or(x.Claim.Since.Compare(y.Claim.Since), cmp.Compare(x.NodeID, y.NodeID))
+	})
+	taken := make(map[string]bool, 2*len(entries))
+	for _, name := range reserved {
+		taken[strings.ToLower(name)] = true
+	}
+	for _, e := range entries {
+		taken[strings.ToLower(e.NodeID)] = true
+	}
+	names := make([]string, len(entries))
+	for i, e := range entries {
+		name, _ := claimedName(e.SiteRecord)
+		switch {
+		case name == "":
+			name = e.NodeID
+		case taken[strings.ToLower(name)]:
+			name += "~" + e.NodeID[:min(len(e.NodeID), 8)] // no claimed name contains a tilde
+			if taken[strings.ToLower(name)] {
+				name += e.NodeID[min(len(e.NodeID), 8):]
+			}
+		}
+		names[i], taken[strings.ToLower(name)] = name, true
+	}
+	return names
+}
+
+// claimedName returns the name in the site's token, or else in its report. known is false if the record
+// has neither. A removed site is known to have no name.
+func claimedName(r httpapi.SiteRecord) (name string, known bool) {
+	switch {
+	case fsm.CheckIdent(r.TokenName) == nil:
+		return r.TokenName, true
+	case r.Report != nil:
+		return r.Report.Name, true
+	}
+	return "", r.Removed
+}
+
+// tokenName returns the name in the site's token. known is false if the record has only heartbeats.
+func tokenName(r httpapi.SiteRecord) (name string, known bool) {
+	return r.TokenName, r.Token != "" || r.TokenName != "" || r.Removed
+}
+
+// claimKind describes one of the two claims in a record.
+type claimKind struct {
+	name  func(httpapi.SiteRecord) (name string, known bool)
+	field func(*httpapi.SiteRecord) *httpapi.SiteClaim
+}
+
+var claimKinds = []claimKind{
+	{claimedName, func(r *httpapi.SiteRecord) *httpapi.SiteClaim { return &r.Claim }},
+	{tokenName, func(r *httpapi.SiteRecord) *httpapi.SiteClaim { return &r.TokenClaim }},
+}
+
+// updateClaimsLocked starts a new claim if a contact or a removal has changed the site's name. The new claim
+// is later than all known claims to that name, even if this member's clock is behind.
+func (b *Book) updateClaimsLocked(e *entry) {
+	for _, kind := range claimKinds {
+		claim := kind.field(&e.SiteRecord)
+		name, known := kind.name(e.SiteRecord)
+		if !known || !claim.Since.IsZero() && strings.EqualFold(claim.Name, name) {
+			continue
+		}
+		since := e.Contact
+		if name != "" {
+			for _, other := range b.entries {
+				if rival := kind.field(&other.SiteRecord); strings.EqualFold(rival.Name, name) {
+					since = laterThan(since, rival.Since)
+				}
+			}
+		}
+		*claim = combineClaims(name, since, *claim)
+		signal(b.urgent)
+	}
+}
+
+// mergeClaimsLocked sets the claims of an entry that was merged from this member's record and another
+// member's record.
+func (b *Book) mergeClaimsLocked(e *entry, own, other httpapi.SiteRecord) {
+	for _, kind := range claimKinds {
+		before, received := *kind.field(&own), *kind.field(&other)
+		if name, known := kind.name(other); known && received.Since.IsZero() { // from a member or a file without claims
+			switch {
+			case other.Removed:
+				received = httpapi.SiteClaim{Since: other.Contact}
+			case own.NodeID == "" || other.FirstSeen.Before(own.FirstSeen): // this member cannot have seen a change
+				received = httpapi.SiteClaim{Name: name, Since: other.FirstSeen}
+			}
+		}
+		merged := before
+		if name, known := kind.name(e.SiteRecord); known {
+			merged = combineClaims(name, e.Contact, before, received)
+		}
+		if *kind.field(&e.SiteRecord) = merged; !merged.Since.Equal(before.Since) || !merged.After.Equal(before.After) {
+			b.recordChangeLocked(e)
+			signal(b.urgent)
+		}
+	}
+}
+
+// combineClaims returns a site's claim to its current name. The claim begins with the earliest of the given
+// claims that no other name has interrupted. If there is none, it begins at "now".
+func combineClaims(name string, now time.Time, claims ...httpapi.SiteClaim) httpapi.SiteClaim {
+	out := httpapi.SiteClaim{Name: strings.ToLower(name)}
+	for _, c := range claims {
+		interrupted := c.After
+		if !strings.EqualFold(c.Name, name) {
+			interrupted = c.Since
+		}
+		if interrupted.After(out.After) {
+			out.After = interrupted
+		}
+	}
+	for _, c := range claims {
+		if c.Since.After(out.After) {
+			out.Since = earlier(out.Since, c.Since)
+		}
+	}
+	if out.Since.IsZero() {
+		out.Since = laterThan(now, out.After)
+	}
+	return out
+}
