@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -28,6 +29,13 @@ const (
 	// Ending a poll early costs a TLS handshake. A site does so up to earlyBurst times in quick
 	// succession, and then once per earlyInterval.
 	earlyBurst, earlyInterval = 4, 2 * time.Hour
+
+	// The allowances of a site, in bytes per heartbeat interval and in bytes that it can save up. At a
+	// heartbeat of a minute, they add up to 0.2 MB a day.
+	figuresPerInterval, figuresBurst = 110, 4 << 10
+	statusPerInterval, statusBurst   = 25, 16 << 10
+	// reportOverhead estimates the bytes of the headers that a report adds to a poll.
+	reportOverhead = 100
 )
 
 // Reporter decides which polls of a site carry its report. It is not safe for concurrent use.
@@ -40,12 +48,19 @@ type Reporter struct {
 	serial    string    // identifies last; "" if the next poll must carry a report
 	connected time.Time // when the site last reached a server after a start or a failure
 	early     *rate.Limiter
+	// Any change may use the allowance for figures. A new status has its own allowance too, so that a
+	// growing backlog cannot delay it.
+	figures, status allowance
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval. current returns the site's
 // state, and must not block.
 func NewReporter(interval time.Duration, current func() httpapi.SiteReport) *Reporter {
-	return &Reporter{interval: interval, current: current, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst)}
+	return &Reporter{
+		interval: interval, current: current, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		figures: allowance{perByte: interval / figuresPerInterval, burst: figuresBurst},
+		status:  allowance{perByte: interval / statusPerInterval, burst: statusBurst},
+	}
 }
 
 // Connected records that the site is about to poll a server for the first time, or after a failure.
@@ -54,16 +69,16 @@ func (r *Reporter) Connected() { r.connected = time.Now() }
 // Resend makes the next poll carry a report, because a member has asked for it.
 func (r *Reporter) Resend() { r.serial = "" }
 
-// Attach adds the serial of the site's report to a poll, and the report itself if it has changed. It
-// shortens the poll to the heartbeat interval. If the poll is lost, the member notices the unknown serial
-// in the next one.
+// Attach adds the serial of the site's report to a poll, and the report itself if it has changed and
+// the site's allowance permits it. It shortens the poll to the heartbeat interval. If the poll is lost, the
+// member notices the unknown serial in the next one.
 func (r *Reporter) Attach(w *httpapi.Watch) {
 	now, next := time.Now(), r.current()
 	elapsed := now.Sub(r.lastAt)
 	same := func(a, b httpapi.SiteState) bool {
 		return sameFigures(a, b, elapsed) && (elapsed < rewordIntervals*r.interval || a.Reason == b.Reason && a.Remedy == b.Remedy)
 	}
-	if r.serial == "" || !sameReport(r.last, next, same) {
+	if r.serial == "" || !sameReport(r.last, next, same) && r.spend(now, next) {
 		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
 		w.Report = &next
 	}
@@ -74,18 +89,50 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 }
 
 // AwaitUrgent returns true when the site has become stuck or has recovered since its last report, and a
-// poll that ends at the given time should not delay that news. It returns false when ctx ends, or when
-// the poll is about to end anyway.
+// poll that ends at the given time should not delay that news. The next poll then carries a report.
+// AwaitUrgent returns false when ctx ends, or when the poll is about to end anyway.
 func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 	for time.Until(pollEnds) > 2*checkInterval {
 		if sleep(ctx, checkInterval); ctx.Err() != nil {
 			return false
 		}
 		if (r.current().Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck) && r.early.Allow() {
+			r.Resend()
 			return true
 		}
 	}
 	return false
+}
+
+// spend charges a changed report to an allowance. It returns false if the report must wait.
+func (r *Reporter) spend(now time.Time, next httpapi.SiteReport) bool {
+	body, _ := json.Marshal(next) // a report has only strings and integers
+	size := len(body) + reportOverhead
+	return r.figures.spend(now, size) || !sameStatuses(r.last, next) && r.status.spend(now, size)
+}
+
+// allowance limits the average bytes of reports. Unlike a rate.Limiter, it admits a report of any size, and
+// then waits until that report is paid for.
+type allowance struct {
+	perByte time.Duration
+	burst   int       // the most bytes that can be saved up
+	paid    time.Time // when the reports so far are paid for
+}
+
+func (a *allowance) spend(now time.Time, bytes int) bool {
+	if a.paid.After(now) {
+		return false
+	}
+	if full := now.Add(-time.Duration(a.burst) * a.perByte); a.paid.Before(full) {
+		a.paid = full
+	}
+	a.paid = a.paid.Add(time.Duration(bytes) * a.perByte)
+	return true
+}
+
+// sameStatuses reports whether the site and its spools have the same statuses in both reports.
+func sameStatuses(a, b httpapi.SiteReport) bool {
+	return a.Status == b.Status && slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool { return x.Name == y.Name && x.Status == y.Status })
 }
 
 func sameReport(a, b httpapi.SiteReport, same func(a, b httpapi.SiteState) bool) bool {

@@ -3,6 +3,7 @@ package fleet
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,33 +47,94 @@ func TestReportIsSentOnlyAfterAChange(t *testing.T) {
 	})
 }
 
-// The polls of an idle site take about 0.7 of the budget of 1 MB a day.
-func TestStuckSiteReportsWithinTheIdleBudget(t *testing.T) {
+// day is the result of simulateDay.
+type day struct {
+	bytes   int // of all reports, with their headers
+	longest int // the most minutes for which the members had outdated counts or an outdated status
+	last    httpapi.SiteReport
+}
+
+// simulateDay polls once a minute for a day. spools returns the site's spools in a given minute.
+func simulateDay(t *testing.T, spools func(minute int) []httpapi.Spool) (d day) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		r := NewReporter(time.Minute, func() httpapi.SiteReport {
-			age := time.Since(began)
-			out := httpapi.Spool{
-				Name: "out", Kind: httpapi.KindOutbox, Queued: 9, OldestS: age.Seconds(), Status: httpapi.StatusStuck,
-				Reason: fmt.Sprintf("unreachable for %v%s", age, strings.Repeat(".", 200)), Remedy: strings.Repeat(".", 200),
-			}
-			st := httpapi.Status{Name: "truck-17"}
-			st.SetCondition(out.Condition())
-			return ReportOf(st, []httpapi.Spool{out})
-		})
-		bytes, last := 0, ""
-		for range 24 * 60 {
+		var current httpapi.SiteReport
+		r, outdated := NewReporter(time.Minute, func() httpapi.SiteReport { return current }), 0
+		for minute := range 24 * 60 {
+			all, st := spools(minute), httpapi.Status{Name: "truck-17", Version: "0.4.0"}
+			st.SetCondition(all[0].Condition())
+			current = ReportOf(st, all)
 			if w := pollOf(r); w.Report != nil {
 				body, err := json.Marshal(w.Report)
 				if err != nil {
 					t.Fatal(err)
 				}
-				bytes, last = bytes+len(body), w.Report.Reason
+				d.bytes, d.last = d.bytes+len(body)+100, *w.Report
 			}
+			if outdated++; d.last.Files == current.Files && d.last.Status == current.Status {
+				outdated = 0
+			}
+			d.longest = max(d.longest, outdated)
 			time.Sleep(time.Minute)
 		}
-		if bytes > 200_000 || !strings.Contains(last, "for 23h") {
-			t.Errorf("%d bytes of reports a day; the last reason is %q", bytes, last)
+	})
+	t.Logf("%d bytes of reports; outdated for at most %d minutes", d.bytes, d.longest)
+	return d
+}
+
+// outboxOf returns an outbox. Unless it is ok, it has a long reason that changes with the age.
+func outboxOf(status string, files, ageInMinutes int) httpapi.Spool {
+	age := time.Duration(ageInMinutes) * time.Minute
+	out := httpapi.Spool{
+		Name: "out", Kind: httpapi.KindOutbox, Queued: files, OldestS: age.Seconds(), Status: status,
+		Targets: []httpapi.Target{{Cluster: "tracking", Queued: files}},
+	}
+	if status != httpapi.StatusOK {
+		out.Reason, out.Remedy = fmt.Sprintf("unreachable for %v%s", age, strings.Repeat(".", 200)), strings.Repeat(".", 200)
+	}
+	return out
+}
+
+// The polls of an idle site take about 0.7 of its budget of 1 MB a day, or 1.4 of 2 MB with two tunnels. For a
+// site that sends a reading a minute, the limit is 160 of the 1,200 bytes that a reading may cost.
+func TestDailyBytesOfReports(t *testing.T) {
+	const ok, waiting, stuck = httpapi.StatusOK, httpapi.StatusWaiting, httpapi.StatusStuck
+	for name, c := range map[string]struct {
+		outbox            func(minute int) httpapi.Spool
+		outboxes, longest int
+	}{
+		"stuck":                       {func(m int) httpapi.Spool { return outboxOf(stuck, 9, m) }, 1, 0},
+		"stuck with a growing queue":  {func(m int) httpapi.Spool { return outboxOf(stuck, m+1, m) }, 1, 15},
+		"waiting with growing queues": {func(m int) httpapi.Spool { return outboxOf(waiting, m+1, m) }, 16, 90},
+		"flapping":                    {func(m int) httpapi.Spool { return outboxOf([]string{ok, stuck}[m%2], m+1, m) }, 1, 15},
+		"a reading a minute":          {func(m int) httpapi.Spool { return outboxOf(ok, m%2, 0) }, 1, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := simulateDay(t, func(m int) []httpapi.Spool { return slices.Repeat([]httpapi.Spool{c.outbox(m)}, c.outboxes) })
+			if d.bytes > 160*24*60 || d.longest > c.longest {
+				t.Errorf("want at most 230,400 bytes and %d minutes", c.longest)
+			}
+			if name == "stuck" && !strings.Contains(d.last.Reason, "for 23h") {
+				t.Errorf("the last reason is %q", d.last.Reason)
+			}
+		})
+	}
+}
+
+func TestGrowingBacklogDoesNotDelayANewStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		status, minute := httpapi.StatusWaiting, 0
+		r := NewReporter(time.Minute, func() httpapi.SiteReport {
+			return ReportOf(httpapi.Status{}, []httpapi.Spool{outboxOf(status, minute+1, minute)})
+		})
+		for _, next := range []string{httpapi.StatusStuck, httpapi.StatusWaiting, httpapi.StatusOK} {
+			for end := minute + 60; minute < end; minute++ {
+				pollOf(r)
+				time.Sleep(time.Minute)
+			}
+			if status = next; pollOf(r).Report == nil {
+				t.Errorf("the status %s was not reported at once", status)
+			}
 		}
 	})
 }
@@ -112,13 +174,17 @@ func TestReportSumsAllSpoolsAndKeepsTheWorst(t *testing.T) {
 
 func TestOnlyStuckAndRecoveredEndAPollEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		state := httpapi.SiteState{Status: httpapi.StatusOK}
+		state := httpapi.SiteState{Status: httpapi.StatusOK, Reason: strings.Repeat(".", 400)}
 		r := NewReporter(time.Minute, func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} })
 		endsEarly := func(status string) bool {
 			end := time.Now().Add(pollOf(r).Wait)
 			state.Status = status
 			state.Files++
-			return r.AwaitUrgent(t.Context(), end)
+			urgent := r.AwaitUrgent(t.Context(), end)
+			if urgent && pollOf(r).Report == nil {
+				t.Error("a poll was ended for a report that was not sent")
+			}
+			return urgent
 		}
 		if endsEarly(httpapi.StatusOK) || endsEarly(httpapi.StatusWaiting) || !endsEarly(httpapi.StatusStuck) || !endsEarly(httpapi.StatusOK) {
 			t.Fatalf("wrong result for the status %s", state.Status)
