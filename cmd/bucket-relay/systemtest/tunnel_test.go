@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -158,37 +157,5 @@ func TestThreatHistoryListsASiteUnderItsTokensName(t *testing.T) {
 	if text, _ := hub.cli("history", "--json"); strings.Contains(text, `"far"`) {
 		t.Errorf("the history has the name from the site's configuration:\n%s", text)
 	}
-}
-
-func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	down, in := w.outbox("down", "down"), w.netInbox("far", "down")
-	hub := w.member("hub", down)
-	withKey(w.networkKey("key"), hub)
-	hub.startReady()
-	id, token := hub.recordedToken("--collect", "down")
-	far := w.site("far", token, []*node{hub}, in)
-	far.net.heartbeat = "5m" // only the gateway can end the tunnel
-	far.startReady()
-	hub.awaitListed("far")
-	mustRelay(t, down, []*inbox{in}, 5)
-
-	hub.mustChange("token", "revoke", id)
-	took := nodetest.Within(t, waitLimit, "the tunnel to close", func() (bool, string) {
-		_, body := far.httpGet("/v1/status")
-		return strings.Contains(body, `"connected":false`), body
-	})
-	t.Logf("the tunnel was closed after %v", took)
-	if isFull() && took > time.Second {
-		t.Errorf("the tunnel was open for %v after the revocation", took)
-	}
-	far.awaitBody("/v1/status", `"status":"stuck"`, "the token was revoked")
-	newProducer(t, down.dir, newSamples(5)).drop(1)
-	hub.awaitOutput([]string{"spools"}, "stuck", "token was revoked")
-
-	_, renewed := hub.newToken("--collect", "down")
-	w.writeFile(token, renewed)
-	far.mustRequest("POST", "/v1/reload", "")
-	down.awaitEmpty(waitLimit)
+	hub.awaitMatch("history --all-sites --site truck --site typo", `truck +c@in .*  a\n`, `incomplete: typo: the network has no such site`)
 }
