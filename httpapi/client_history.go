@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 )
 
 // HistoryPage returns up to limit of the node's own records, starting at the cursor "after". A node
@@ -22,7 +23,11 @@ func (c *Client) HistoryPage(ctx context.Context, f HistoryFilter, after string,
 // node covers the request. It stops if visit returns an error. A node of version 0.3.0 or older
 // returns ErrNotFound.
 func (c *Client) History(ctx context.Context, f HistoryFilter, visit func(Delivery) error) (nodes []HistoryNode, err error) {
-	err = c.stream(ctx, clientRequest{method: http.MethodGet, path: "/v1/history?" + f.values().Encode()}, func(body io.Reader) error {
+	q := f.values()
+	if len(f.Sites) > 0 {
+		q.Set("site", strings.Join(f.Sites, ","))
+	}
+	err = c.stream(ctx, clientRequest{method: http.MethodGet, path: "/v1/history?" + q.Encode()}, func(body io.Reader) error {
 		dec := json.NewDecoder(body)
 		if err := wantTokens(dec, json.Delim('{'), "deliveries", json.Delim('[')); err != nil {
 			return err

@@ -44,6 +44,8 @@ type HistoryNode struct {
 	Missed int64 `json:"missed,omitempty"`
 	// Gap says why records of this node may be missing. It is omitted if none are.
 	Gap string `json:"gap,omitempty"`
+	// Skipped is set for a site that was not queried, to spare its link. The parameter `site` includes it.
+	Skipped bool `json:"skipped,omitempty"`
 }
 
 // History is the response to GET /v1/history. It is streamed, so the deliveries come first.
@@ -66,7 +68,15 @@ type HistoryFilter struct {
 	Since, Until time.Time // Since is inclusive, and Until is exclusive
 	Match        string    // a [spool.Pattern] for the name, or for the name in the inbox
 	Cluster      string
+	// Sites has the names or node ids of sites that must be queried, or [AllSites]. It does not apply to a page.
+	Sites []string
 }
+
+// AllSites in [HistoryFilter.Sites] stands for all sites that have a collector.
+const AllSites = "*"
+
+// maxHistorySites limits the sites that a request names.
+const maxHistorySites = 100
 
 // MaxHistoryPage is the most deliveries in a [HistoryPage].
 const MaxHistoryPage = 2000
@@ -87,6 +97,9 @@ func (f HistoryFilter) Check() error {
 	}
 	if err := fsm.CheckIdent(f.Cluster); err != nil && f.Cluster != "" {
 		return fmt.Errorf("cluster %.100q: %w", f.Cluster, err)
+	}
+	if len(f.Sites) > maxHistorySites || slices.Contains(f.Sites, "") {
+		return fmt.Errorf("site: want at most %d names, none of them empty", maxHistorySites)
 	}
 	return checkPeriod(f.Since, f.Until)
 }
@@ -124,6 +137,9 @@ func (a *admin) historyQuery(r *http.Request, others ...string) (f HistoryFilter
 		}
 	}
 	f.Match, f.Cluster = q.Get("match"), q.Get("cluster")
+	if q.Has("site") {
+		f.Sites = strings.Split(q.Get("site"), ",")
+	}
 	for key, to := range map[string]*time.Time{"since": &f.Since, "until": &f.Until} {
 		if *to, err = time.Parse(time.RFC3339, q.Get(key)); err != nil && q.Has(key) {
 			return f, nil, badQuery("%s %.40q: want a time such as 2026-07-01T00:00:00Z, with a plus sign written as %%2B", key, q.Get(key))
@@ -142,7 +158,7 @@ const trailerGaps = "Relay-History-Gaps"
 const historyFlushInterval = 200 * time.Millisecond
 
 func (a *admin) history(w http.ResponseWriter, r *http.Request) error {
-	f, q, err := a.historyQuery(r, "format")
+	f, q, err := a.historyQuery(r, "site", "format")
 	if err != nil {
 		return err
 	}

@@ -94,6 +94,7 @@ func TestInvalidHistoryQueriesNameTheCause(t *testing.T) {
 	for query, want := range map[string]string{
 		"?since=yesterday": "want a time", "?match=[": "unclosed", "?cluster=a/b": "cluster", "?format=xls": "json or csv", "?name=a": "unknown parameter",
 		"?since=2026-01-02T00:00:00Z&until=2026-01-01T00:00:00Z": "period is empty", "/page?limit=0": "from 1 to",
+		"?site=": "none of them empty", "/page?site=a": "unknown parameter",
 	} {
 		resp := request(h, http.MethodGet, "/v1/history"+query, "localhost", nil)
 		if body := mustRead(t, resp); resp.StatusCode != http.StatusBadRequest || !strings.Contains(body, want) {

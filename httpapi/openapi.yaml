@@ -133,6 +133,7 @@ paths:
         - { name: until, in: query, schema: { type: string, format: date-time }, description: Only deliveries before this time }
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
+        - { name: site, in: query, schema: { type: string }, description: 'Also query these sites: up to 100 names or node ids, separated by commas. * stands for all sites with a collector. Without it, sites are queried only if at most 10 collect' }
         - { name: format, in: query, schema: { type: string, enum: [json, csv], default: json }, description: The format of the response }
       responses:
         '200':
@@ -1245,6 +1246,7 @@ components:
         since: { type: string, format: date-time, description: 'The time from which the node''s history is complete. It is omitted if that is unknown.' }
         missed: { type: integer, format: int64, description: 'Counts the events that the node could not record and that may belong to the period.' }
         gap: { type: string, description: 'Says why records of this node may be missing. It is omitted if none are.' }
+        skipped: { type: boolean, description: 'Set for a site that was not queried, to spare its link. The parameter `site` includes it.' }
     HistoryPage:
       description: 'The response to GET /v1/history/page: a part of one node''s own records. A delivery between two nodes has a record on both.'
       type: object
@@ -1559,6 +1561,14 @@ components:
       properties:
         at: { type: string, format: date-time }
         every_ms: { type: integer, format: int64 }
+    SiteClaim:
+      description: 'Says since when a site has asked for a name without interruption.'
+      type: object
+      required: [since]
+      properties:
+        name: { type: string, description: 'in lower case; omitted while the site has no name' }
+        since: { type: string, format: date-time }
+        after: { type: string, format: date-time, description: 'The start of the site''s previous claim. Claims that began no later than that have ended.' }
     SiteList:
       description: 'The response to GET /v1/sites.'
       type: object
@@ -1589,6 +1599,8 @@ components:
         token: { type: string, description: 'id of the token' }
         token_name: { type: string, description: 'the name that the token was issued for' }
         token_expires: { type: string, format: date-time }
+        claim: { $ref: '#/components/schemas/SiteClaim' }
+        token_claim: { $ref: '#/components/schemas/SiteClaim' }
         beats: { type: object, additionalProperties: { $ref: '#/components/schemas/SiteBeat' }, description: 'by collector id' }
         report: { $ref: '#/components/schemas/StoredReport' }
     SiteRecords:

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +30,11 @@ The settings history_size and history_keep limit each node's history. The
 command names on standard error each node whose history does not cover the
 period or that did not respond. With --strict, the exit code is then 1.
 
+Members record all deliveries to and from members. A delivery to a site from
+any other sender is listed only if that site is queried. If more than 10 sites
+collect, they are queried only with --site or --all-sites, because their links
+may be metered. With --cluster, only the sites of that cluster count.
+
 In CSV output, a name that a spreadsheet would take for a formula, a number or a
 date gets a leading apostrophe. Use --json for the exact names.`,
 		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
@@ -39,13 +45,19 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 	period := periodFlags(cmd, "delivered")
 	cmd.Flags().StringVar(&f.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select deliveries to this cluster")
+	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
+	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
 	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
 	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
 	noCompletion(cmd, "match")
+	completeFlag(cmd, "site", completeFromNode(siteNames))
 	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		if f.Since, f.Until, err = period(); err != nil {
 			return err
+		}
+		if *allSites {
+			f.Sites = append(f.Sites, httpapi.AllSites)
 		}
 		if err := f.Check(); err != nil {
 			return usageError{err}
@@ -92,18 +104,35 @@ func warnOfUnknownCluster(ctx context.Context, c *call, name string) {
 // it prints from when the list is complete.
 func printHistoryGaps(w io.Writer, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) {
 	var youngest httpapi.HistoryNode
+	var skipped []string
 	for _, n := range nodes {
-		if n.Gap != "" {
+		if n.Skipped {
+			skipped = append(skipped, console.Printable(n.Name))
+		} else if n.Gap != "" {
 			fmt.Fprintf(w, "the list may be incomplete: %s: %s\n", console.Printable(n.Name), console.Printable(n.Gap))
 		}
 		if n.Since != nil && (youngest.Since == nil || n.Since.After(*youngest.Since)) {
 			youngest = n
 		}
 	}
+	printSkippedSites(w, skipped)
 	if f.Since.IsZero() && youngest.Since != nil {
 		fmt.Fprintf(w, "the history of %s begins at %s UTC, so earlier deliveries may be missing\n",
 			console.Printable(youngest.Name), youngest.Since.UTC().Format(time.DateTime))
 	}
+}
+
+// printSkippedSites prints one line for the sites that were not queried, because there may be thousands.
+func printSkippedSites(w io.Writer, names []string) {
+	const shown = 5
+	if len(names) == 0 {
+		return
+	}
+	list := strings.Join(names[:min(len(names), shown)], ", ")
+	if len(names) > shown {
+		list += fmt.Sprintf(" and %d more (--json lists all)", len(names)-shown)
+	}
+	fmt.Fprintf(w, "the list may be incomplete: these sites were not queried: %s; add --site NAME or --all-sites\n", list)
 }
 
 // historyTable prints deliveries as they arrive. Its columns widen when a longer value appears, and the

@@ -20,6 +20,8 @@ const (
 	minHistoryPage  = 50
 	// pageResponseTime is how long a node may work on a page. Time on the link does not count.
 	pageResponseTime = 2 * queryTimeout
+	// maxSiteQueries limits the sites that are queried at the same time.
+	maxSiteQueries = 32
 )
 
 // History implements [httpapi.Historian]. Safe for concurrent use.
@@ -39,11 +41,13 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		defer cancel()
 		others, oneIsEnough := h.overview.cfg.Network.Others()
 		var sources []audit.Source
-		var behindServer []httpapi.HistoryNode
+		var unqueried []httpapi.HistoryNode // the nodes behind a server, or the sites that are left out
 		if oneIsEnough {
-			next, stop := iter.Pull(fromServer(ctx, others, f, &behindServer))
+			next, stop := iter.Pull(fromServer(ctx, others, f, &unqueried))
 			defer stop()
 			sources, others = append(sources, next), nil
+		} else {
+			others, unqueried = h.selectNodes(ctx, others, f)
 		}
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
@@ -53,7 +57,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 				return
 			}
 		}
-		nodes = append(nodes, behindServer...)
+		nodes = append(nodes, unqueried...)
 	}
 	return all, func() []httpapi.HistoryNode {
 		return sortByName(slices.Clone(nodes), func(n httpapi.HistoryNode) (name, id string) { return n.Name, n.NodeID })
@@ -79,12 +83,15 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 		page, err := h.Page(ctx, f, after, limit)
 		return page, response[httpapi.HistoryPage]{err: err}.failure()
 	})
+	slots := make(chan struct{}, maxSiteQueries)
 	for i, other := range others {
 		isSite := other.Client == nil
-		if isSite {
-			other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
-		}
 		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
+			if isSite {
+				slots <- struct{}{}
+				defer func() { <-slots }()
+				other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
+			}
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
 				return c.HistoryPage(ctx, f, after, limit)
 			})

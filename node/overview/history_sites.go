@@ -1,0 +1,84 @@
+package overview
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+// maxUnnamedSites is the number of collecting sites up to which a history queries them without being
+// asked to. Each query costs a TLS handshake on a link that may be metered.
+const maxUnnamedSites = 10
+
+// selectNodes returns the nodes that a member queries for a history, and an entry with a gap for each
+// site that it leaves out or does not know.
+func (h *History) selectNodes(ctx context.Context, others []network.Other, f httpapi.HistoryFilter) (queried []network.Other, omitted []httpapi.HistoryNode) {
+	var collecting []network.Other
+	for _, other := range others {
+		if other.IsSite || other.NodeID != "" && strings.HasPrefix(other.Name, network.NodeOfPrefix) {
+			collecting = append(collecting, other)
+		} else {
+			queried = append(queried, other)
+		}
+	}
+	named, omitted := h.namedSites(collecting, f.Sites)
+	if len(collecting) > maxUnnamedSites && f.Cluster != "" {
+		collecting = h.collectorsOf(ctx, f.Cluster, collecting)
+	}
+	queriesAll := len(collecting) <= maxUnnamedSites || slices.Contains(f.Sites, httpapi.AllSites)
+	for _, site := range collecting {
+		switch {
+		case hasNode(named, site.NodeID):
+		case queriesAll:
+			queried = append(queried, site)
+		default:
+			omitted = append(omitted, httpapi.HistoryNode{Name: site.Name, NodeID: site.NodeID, Skipped: true,
+				Gap: fmt.Sprintf("was not queried, because more than %d sites collect; use --site or --all-sites", maxUnnamedSites)})
+		}
+	}
+	return append(queried, named...), omitted
+}
+
+// namedSites returns each site that has one of the names or node ids, and an entry with a gap for each
+// unknown name. A collecting site may be missing from the list of sites.
+func (h *History) namedSites(collecting []network.Other, names []string) (named []network.Other, unknown []httpapi.HistoryNode) {
+	sites := h.overview.Sites()
+	for _, name := range names {
+		site, listed := findSite(sites, name)
+		other := network.Other{Name: site.Name, NodeID: site.NodeID, IsSite: true, Why: "the site cannot be queried from here; run the command on its host"}
+		if i := slices.IndexFunc(collecting, func(o network.Other) bool { return o.NodeID == name }); i >= 0 {
+			other, listed = collecting[i], true
+		}
+		switch {
+		case name == httpapi.AllSites:
+		case !listed:
+			unknown = append(unknown, httpapi.HistoryNode{Name: name, Gap: "the network has no such site; `bucket-relay sites` lists the sites"})
+		case !hasNode(named, other.NodeID):
+			named = append(named, other)
+		}
+	}
+	return named, unknown
+}
+
+// collectorsOf returns the sites that collect for a cluster. It returns all sites if the table lacks the
+// cluster, because the history outlives a removed cluster.
+func (h *History) collectorsOf(ctx context.Context, name string, sites []network.Other) []network.Other {
+	table, err := h.overview.Clusters(ctx, 0, 0)
+	cluster, listed := table.Clusters[name]
+	if err != nil || !listed {
+		return sites
+	}
+	collects := make(map[string]bool, len(cluster.Collectors))
+	for _, c := range cluster.Collectors {
+		collects[c.Node] = true
+	}
+	return slices.DeleteFunc(sites, func(site network.Other) bool { return !collects[site.NodeID] })
+}
+
+func hasNode(nodes []network.Other, id string) bool {
+	return slices.ContainsFunc(nodes, func(o network.Other) bool { return o.NodeID == id })
+}
