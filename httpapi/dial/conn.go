@@ -15,8 +15,6 @@ const (
 	// MinProgress is how many received bytes count as progress. A peer cannot keep a connection
 	// open by sending single bytes.
 	MinProgress = 256
-	// maxPatience limits how far a slow link lengthens a timeout.
-	maxPatience = 2 * time.Minute
 	// checksPerStall is how often per stall timeout a connection with pending data is sampled.
 	checksPerStall = 10
 	// maxCheckInterval keeps the samples fresh for other connections if the stall timeout is long.
@@ -24,15 +22,6 @@ const (
 	// assumedRate, in bytes per second, estimates when written data has reached a distant peer if
 	// the kernel does not report it.
 	assumedRate = 1 << 10
-	// patientResends is the number of retransmission timeouts that covers a packet that is lost twice,
-	// because TCP doubles its timeout each time.
-	patientResends = 4
-	// stallResends replaces it for unacknowledged data on an established connection. After two losses, a
-	// new connection is as quick as the next retransmission, and it also cures a NAT rebinding.
-	stallResends = 2
-	// establishedAfter is the age from which a connection counts as established. A younger one has just
-	// shown that the path works.
-	establishedAfter = 15 * time.Second
 )
 
 // Conn is a connection from a [Dialer]. It fails if its peer stops acknowledging data, which TCP
@@ -49,7 +38,7 @@ type Conn struct {
 	stall    time.Duration // 0 for no limit
 	paths    *paths
 	peer     *peer
-	openedAt time.Time // zero for a relayed connection
+	openedAt time.Time
 
 	mu         sync.Mutex  // guards the fields below
 	near       bool        // once set, it stays set
@@ -156,7 +145,7 @@ func (c *Conn) Remaining(timeout time.Duration, start time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sampleLocked()
-	return c.remainingLocked(timeout, patientResends, start)
+	return c.remainingLocked(timeout, c.patienceLocked(), start)
 }
 
 // Pending reports whether written data has not reached the peer yet. The connection fails by itself
@@ -275,11 +264,7 @@ func (c *Conn) check() {
 		c.watchdog.Reset(c.checkInterval())
 		return
 	}
-	resends := patientResends
-	if c.observed && c.relay == nil && latest(c.busySince, c.progressAt).Sub(c.openedAt) >= establishedAfter {
-		resends = stallResends
-	}
-	if left := c.remainingLocked(c.stall, resends, c.busySince); left > 0 {
+	if left := c.remainingLocked(c.stall, c.stallPatienceLocked(), c.busySince); left > 0 {
 		c.watchdog.Reset(min(left, c.checkInterval()))
 		return
 	}
@@ -339,16 +324,6 @@ func (c *Conn) measurementLocked() Measurement {
 func (c *Conn) isNearLocked() bool { return c.near && !c.isFarBeyond() }
 
 func (c *Conn) pendingLocked() bool { return c.writers > 0 || c.state.pending }
-
-// remainingLocked implements Remaining. On a slow link it waits for the given number of retransmission
-// timeouts.
-func (c *Conn) remainingLocked(timeout time.Duration, resends int, start time.Time) time.Duration {
-	if !c.near || c.state.smoothed >= congested {
-		resend := max(c.state.retransmitTimeout(), c.state.least+c.paths.queueDelay())
-		timeout = max(timeout+c.state.least, min(time.Duration(resends)*resend, maxPatience))
-	}
-	return max(timeout, c.relayedPatience()) - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
-}
 
 func (c *Conn) retireOthersLocked(start time.Time) {
 	since := latest(start, c.heardAt)

@@ -52,7 +52,7 @@ func Through(conn net.Conn, r Relay) *Conn {
 	socket, now := socketOf(conn), time.Now()
 	c := &Conn{
 		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: machine, peer: machine.relayedPeer(r.Address),
-		progressAt: now, heardAt: now,
+		openedAt: now, progressAt: now, heardAt: now,
 	}
 	if c.state, c.observed = readSocket(socket); !c.observed {
 		c.state.least = Of(conn).Measure().RoundTrip
