@@ -118,5 +118,5 @@ func TestBrokenConnectionRepeatsLittleOfABacklog(t *testing.T) {
 	w.awaitUpBytes(wan.TotalBytes(backlog) * 9 / 10)
 	w.link.Rebind()
 	w.await(in, backlog...)
-	w.checkUpBytes(1.6, backlog...)
+	w.checkUpBytes(1.45, backlog...) // two seconds of the link add 0.21; headers, handshakes and retransmissions add the rest
 }
