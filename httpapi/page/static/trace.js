@@ -114,8 +114,9 @@ export function recentList() {
       list.replaceChildren(el('li', {}, `Cannot load the recent files: ${err.message}`));
     }
   }
+  const limit = el('p', { className: 'soft' }, 'If more than 10 sites collect, the download lacks the files that went from site to site. "bucket-relay history --all-sites" lists them.');
   return {
-    element: el('div', {}, el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: refresh }, 'Refresh'), download), list),
+    element: el('div', {}, el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: refresh }, 'Refresh'), download), limit, list),
     load: () => list.firstChild || refresh(),
     reset() {},
   };
