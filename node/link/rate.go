@@ -28,6 +28,9 @@ const (
 	// longRequest is the time at the full rate, in seconds, from which a request counts as long. The
 	// batches of an uploader take up to two seconds, and their last file may add two more.
 	longRequest = 4
+	// maxTurnWait is how long a long request waits for the shared turn before it takes its own. A collector
+	// on the LAN aborts a body after 10 s without progress.
+	maxTurnWait = 2500 * time.Millisecond
 
 	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly.
 	// Collectors of version 0.3.0 and earlier require 16 KiB/s.
@@ -51,7 +54,7 @@ const (
 type RateLimit struct {
 	limiter *rate.Limiter
 	// longTurn has capacity 1 and is full while a long request waits for a burst. A short request thus
-	// waits behind one burst of the long requests, however many collectors receive large files.
+	// waits behind one burst of the long requests, unless they have waited for maxTurnWait.
 	longTurn chan struct{}
 }
 
@@ -98,6 +101,7 @@ func (r *RateLimit) waitBurst(ctx context.Context, n int, long bool) error {
 		select {
 		case r.longTurn <- struct{}{}:
 			defer func() { <-r.longTurn }()
+		case <-time.After(maxTurnWait):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -13,13 +13,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// readingLink reads every body at once, like an infinitely fast collector.
+// readingLink reads every body as fast as the limit permits, like an infinitely fast collector.
 type readingLink struct{ Link }
 
 func (readingLink) Send(_ context.Context, offers []Offer) []spool.Result {
 	results := make([]spool.Result, len(offers))
 	for i, o := range offers {
-		results[i].Receipt.Size, results[i].Err = io.Copy(io.Discard, io.NewSectionReader(o.Body, 0, o.Size))
+		piece := make([]byte, o.Body.(PacedBody).MaxRead())
+		results[i].Receipt.Size, results[i].Err = io.CopyBuffer(struct{ io.Writer }{io.Discard}, io.NewSectionReader(o.Body, 0, o.Size), piece)
 	}
 	return results
 }
@@ -157,7 +158,7 @@ func TestBatchOfTinyFilesWaitsForOneTurn(t *testing.T) {
 			return Offer{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}
 		}
 		var wg sync.WaitGroup
-		for range 4 {
+		for range 3 {
 			wg.Go(func() { l.Send(t.Context(), []Offer{offerOf(20_000)}) })
 		}
 		time.Sleep(5 * time.Second)
@@ -167,5 +168,47 @@ func TestBatchOfTinyFilesWaitsForOneTurn(t *testing.T) {
 			t.Errorf("1000 bytes took %s, want between 1 and 2 s", took)
 		}
 		wg.Wait()
+	})
+}
+
+// timedBody records the longest pause between two reads.
+type timedBody struct {
+	last    time.Time
+	longest time.Duration
+}
+
+func (b *timedBody) ReadAt(p []byte, _ int64) (int, error) {
+	if !b.last.IsZero() {
+		b.longest = max(b.longest, time.Since(b.last))
+	}
+	b.last = time.Now()
+	return len(p), nil
+}
+
+// A collector aborts a body after 10 s without progress.
+func TestStreamOfSmallFilesDoesNotStallLargeOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return readingLink{} })(Endpoint{})
+		ctx, cancel := context.WithCancel(t.Context())
+		var small, large sync.WaitGroup
+		for range 3 {
+			small.Go(func() {
+				for ctx.Err() == nil {
+					l.Send(ctx, []Offer{{Arrival: spool.Arrival{Size: 2048}, Body: bytes.NewReader(make([]byte, 2048))}})
+				}
+			})
+		}
+		for range 4 {
+			large.Go(func() {
+				body := new(timedBody)
+				l.Send(ctx, []Offer{{Arrival: spool.Arrival{Size: 100_000}, Body: body}})
+				if body.longest >= 10*time.Second || body.longest == 0 {
+					t.Errorf("the longest pause of a large file was %v", body.longest)
+				}
+			})
+		}
+		large.Wait()
+		cancel()
+		small.Wait()
 	})
 }
