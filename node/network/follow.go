@@ -21,6 +21,8 @@ const (
 	// responseTime is how long a server may take to process a request before the next server is tried.
 	// The HTTP client adds the delay of the link.
 	responseTime = 3 * time.Second
+	// minFutile is the number of failed polls from which an outage may begin.
+	minFutile = 5
 
 	noResponseYet = "no server has responded yet"
 )
@@ -43,7 +45,7 @@ type follower struct {
 	server  string       // the server of the last request
 	known   string       // the server of the last accepted response
 	failed  int          // consecutive failures
-	futile  int          // consecutive failures that any other request would have had too
+	futile  futileRun
 	backoff backoff
 
 	obstacle  obstacle             // why the table cannot be followed
@@ -115,7 +117,7 @@ func (f *follower) recordSuccess() {
 	if f.failed > 0 && f.watcher != nil {
 		f.resumed.fire()
 	}
-	f.failed, f.futile, f.backoff = 0, 0, backoff{}
+	f.failed, f.futile, f.backoff = 0, futileRun{}, backoff{}
 }
 
 // recordFailure reports a failed poll and returns the pause before the next one. servers is the number
@@ -134,15 +136,34 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 		reason = noResponseYet
 	}
 	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
-	pause := f.backoff.next(pauseLimit(f.watcher != nil, err))
-	if f.futile++; !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode) && !errors.Is(err, httpapi.ErrNoToken) {
-		f.futile = 0 // the server may still accept other requests
+	limit := pauseLimit(f.watcher != nil, err)
+	pause := f.backoff.next(limit)
+	if f.futile.add(err, limit) >= max(servers, minFutile) && pause > shortPause {
+		f.outage.Store(&err)
+	} else {
 		f.outage.Store(nil)
 	}
-	if pause > shortPause && f.futile >= servers {
-		f.outage.Store(&err)
-	}
 	return pause
+}
+
+// futileRun counts the consecutive failed polls that any other request would have had too.
+type futileRun struct {
+	count int
+	limit time.Duration // the longest pause after these failures
+}
+
+// add records a failure with the given longest pause, and returns the length of the run. A different pause
+// starts a new run. Otherwise the long pause for one server would delay all connections to another.
+func (r *futileRun) add(err error, limit time.Duration) int {
+	switch {
+	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode) && !errors.Is(err, httpapi.ErrNoToken):
+		r.count = 0 // the server may still accept other requests
+	case limit != r.limit:
+		r.count, r.limit = 1, limit
+	default:
+		r.count++
+	}
+	return r.count
 }
 
 // next returns the server to poll. It keeps the last server while that server responds and is

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -134,21 +135,28 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 	}
 }
 
-// One server is down, and the other responds although it cannot serve the table. It may still be a gateway.
-func TestServerThatRespondsPreventsAnOutage(t *testing.T) {
-	f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
-	f.watcher = new(watcher)
-	n := &Network{client: &client{follower: f}}
-	for range 100 {
-		f.recordFailure(errRefused, 2)
-	}
-	if n.Outage() == nil {
-		t.Fatal("no outage although both servers are down")
-	}
-	for i := range 100 {
-		f.recordFailure([]error{httpapi.ProblemOf(httpapi.ErrUnavailable), errRefused}[i%2], 2)
-		if err := n.Outage(); err != nil {
-			t.Fatalf("an outage after %d failures: %v", i+1, err)
+// An outage blocks the tunnels to all servers until the next poll, which may be half an hour away.
+func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
+	busy, hung := httpapi.ProblemOf(httpapi.ErrUnavailable), context.DeadlineExceeded
+	for name, c := range map[string]struct {
+		failures []error
+		servers  int
+		want     bool
+	}{
+		"both are down":                {slices.Repeat([]error{errRefused}, 100), 2, true},
+		"both hang":                    {slices.Repeat([]error{hung}, 100), 2, true},
+		"one responds":                 {slices.Repeat([]error{busy, errRefused}, 50), 2, false},
+		"one responds again":           {append(slices.Repeat([]error{errRefused}, 100), busy), 2, false},
+		"one is down, and one hangs":   {slices.Repeat([]error{errRefused, hung}, 50), 2, false},
+		"a timeout after other errors": {append(slices.Repeat([]error{busy}, 100), hung), 1, false},
+	} {
+		f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
+		f.watcher = new(watcher)
+		for _, err := range c.failures {
+			f.recordFailure(err, c.servers)
+		}
+		if err := (&Network{client: &client{follower: f}}).Outage(); (err != nil) != c.want {
+			t.Errorf("%s: the outage is %v", name, err)
 		}
 	}
 }

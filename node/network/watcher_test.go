@@ -160,7 +160,7 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	}
 	d.cfg.Network.Servers = []string{server.url}
 	c := newClient(d)
-	c.follower.failed = 1
+	c.follower.failed, c.follower.futile = 1, futileRun{minFutile, rejectedPause}
 	attemptsUntil(&c.follower.backoff, true, httpapi.ErrNoToken, 24*time.Hour)
 	c.start()
 	t.Cleanup(func() { c.close(); c.clients.close() })
