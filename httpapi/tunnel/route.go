@@ -71,7 +71,7 @@ func (g *Gateway) Dial(ctx context.Context, d dial.Dialer, address string) (net.
 		conn, err = g.open(ctx, d, to, false)
 	}
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
-		err = &gatewayError{causes: []string{describe(p)}, rejection: p}
+		err = &gatewayError{causes: []string{describe(p)}, rejection: p} // no handshake has crossed a slow link
 	}
 	if err != nil {
 		return nil, dialError(err)

@@ -73,7 +73,7 @@ func stepsOfOthers(t httpapi.Trace, nodeID string) []httpapi.Step {
 
 // sitesFromServer returns the sites that a client node needs for its trace, and the number of involved
 // sites that the result omits. No member records a file that goes from site to site, so the server's
-// response may lack a peer of the node's own steps. Only then does the list of all sites cross the link.
+// response may lack a peer of the node's own steps. The list of all sites crosses the link only if a peer is unknown.
 func sitesFromServer(ctx context.Context, server response[httpapi.Trace], own []httpapi.Step) (sites []httpapi.Site, omitted int) {
 	known := map[string]bool{}
 	for _, n := range server.value.Nodes {

@@ -36,6 +36,10 @@ const (
 	handshakeGrowth     = 4
 )
 
+// quickRetries limits the delays after [Breaker.EndBackoff]. The signal may come early: the heartbeat of a
+// returning site arrives before its tunnel is open.
+var quickRetries = [...]time.Duration{3 * time.Second, 6 * time.Second, 15 * time.Second, 45 * time.Second}
+
 // Backoff returns the delay after the n-th consecutive failure. Its upper bound doubles from 250 ms
 // to MaxBackoff. The delay is drawn from the upper half of the range, so that senders do not retry
 // in step. An n below 1 counts as 1.
@@ -77,10 +81,11 @@ type Failure struct {
 type Breaker struct {
 	rand           *rand.Rand
 	health         Health
-	failures       int           // consecutive
-	handshakeDelay time.Duration // after the last metered probe that cost a handshake
-	since          time.Time     // time of the first consecutive failure
-	until          time.Time     // no request or probe starts before this time
+	failures       int             // consecutive
+	handshakeDelay time.Duration   // after the last metered probe that cost a handshake
+	quick          []time.Duration // the rest of quickRetries
+	since          time.Time       // time of the first consecutive failure
+	until          time.Time       // no request or probe starts before this time
 }
 
 // Health returns the collector's state.
@@ -114,7 +119,11 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 		delay = b.jitter(min(max(share, minPoll), maxPoll))
 	}
 	if f.Metered {
-		if metered := b.meteredDelay(f, share); metered > maxPoll {
+		metered := b.meteredDelay(f, share)
+		if len(b.quick) > 0 {
+			metered, b.quick = min(metered, b.quick[0]), b.quick[1:]
+		}
+		if metered > maxPoll {
 			delay = max(delay, b.jitter(metered))
 		}
 	}
@@ -145,8 +154,11 @@ func (b *Breaker) Suspect(now time.Time) {
 	b.health = Unreachable
 }
 
-// EndBackoff makes the next probe or trial request due at once, and restarts the doubling.
-func (b *Breaker) EndBackoff(now time.Time) { b.failures, b.until = min(b.failures, 1), now }
+// EndBackoff makes the next probe or trial request due at once, and restarts the doubling. On a metered link,
+// the attempts of the next minute follow quickly.
+func (b *Breaker) EndBackoff(now time.Time) {
+	b.failures, b.until, b.quick = min(b.failures, 1), now, quickRetries[:]
+}
 
 // Reset marks the collector as healthy.
 func (b *Breaker) Reset() { *b = Breaker{rand: b.rand} }

@@ -107,3 +107,26 @@ func TestDelayStaysShortWhenALinkReturns(t *testing.T) {
 		t.Errorf("the next probe is due in %v", delay)
 	}
 }
+
+// The table shows that a site has returned, but its tunnel opens 20 s later.
+func TestEarlySignalIsFollowedByQuickProbes(t *testing.T) {
+	for _, f := range []Failure{{Unreachable: true, Metered: true}, {Unreachable: true, Connected: true, Metered: true}} {
+		b := &newFixture(1).Breaker
+		failUntil := func(from, until time.Time) {
+			for now := from; now.Before(until); now = b.Until() {
+				b.Fail(now, f)
+			}
+		}
+		signal := epoch.Add(24 * time.Hour)
+		failUntil(epoch, signal)
+		b.EndBackoff(signal)
+		failUntil(signal, signal.Add(20*time.Second))
+		if next := b.Until().Sub(signal); next > 70*time.Second {
+			t.Errorf("%+v: the next probe is %v after the signal", f, next)
+		}
+		failUntil(b.Until(), signal.Add(2*time.Minute))
+		if next := b.Until().Sub(signal); next < 3*time.Minute {
+			t.Errorf("%+v: the probes stay frequent; the next is %v after the signal", f, next)
+		}
+	}
+}
