@@ -53,6 +53,9 @@ type entry struct {
 	heard time.Time // the last contact, by the monotonic clock
 	// The values of Book.serial at the last change of the record, and of its report.
 	changedAt, reportedAt uint64
+	// lastReport outlives a removal. If the site's server hears from it before the removal arrives, that
+	// server lists the site again without repeating the report.
+	lastReport *httpapi.StoredReport
 }
 
 // NewBook returns an empty book for the member with the given name.
@@ -190,7 +193,7 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 			signal(b.urgent)
 		}
 		if e.Report = nil; !r.Removed {
-			e.Report, e.FirstSeen = old.Report, earlier(old.FirstSeen, r.FirstSeen)
+			e.Report, e.FirstSeen = e.lastReport, earlier(old.FirstSeen, r.FirstSeen)
 		}
 	case r.Contact.Equal(old.Contact):
 		e.Silent = e.Silent || r.Silent
@@ -289,7 +292,7 @@ func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
 	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version {
 		signal(b.urgent)
 	}
-	e.Report, e.reportedAt = next, b.serial
+	e.Report, e.lastReport, e.reportedAt = next, next, b.serial
 }
 
 func (b *Book) recordChangeLocked(e *entry) {

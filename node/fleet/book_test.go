@@ -320,3 +320,23 @@ func TestVersion1OfTheFileIsRead(t *testing.T) {
 		t.Errorf("got %+v and %+v", s, beats)
 	}
 }
+
+// The site's next heartbeat reaches its server before the removal does. That server does not repeat the
+// report, because the report has not changed.
+func TestRunningSiteKeepsItsFiguresAfterARemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, other, contact := newBook(), newBook(), contactOf("a", "van", "van")
+		server.RecordContact(contact)
+		records, sent, _ := server.since(0)
+		other.Merge(records)
+		other.Remove("a")
+		time.Sleep(time.Second)
+		contact.Report = nil
+		server.RecordContact(contact)
+		records, _, _ = server.since(sent)
+		other.Merge(records)
+		if sites := other.List(Surroundings{}); len(sites) != 1 || sites[0].Version != "1.0" {
+			t.Errorf("the sites are %+v, want the van with its report", sites)
+		}
+	})
+}
