@@ -48,7 +48,7 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
 	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
 	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
-	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
+	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if a node did not respond, was skipped, or has no history back to --since")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
 	noCompletion(cmd, "match")
 	completeFlag(cmd, "site", completeFromNode(siteNames))

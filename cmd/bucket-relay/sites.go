@@ -42,7 +42,7 @@ of an older version sends no reports, and is listed under its node id.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, or whose token expires within 14 days")
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, claim the name of another node, or whose token expires within 14 days")
 	cmd.AddCommand(newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
@@ -63,7 +63,8 @@ func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error
 }
 
 func isUntroubled(s httpapi.Site) bool {
-	return s.Condition().OK() && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
+	sharesName := strings.Contains(s.Name, "~")
+	return s.Condition().OK() && !sharesName && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {

@@ -96,7 +96,7 @@ func (e entry) condition(s httpapi.Site, around Surroundings, now time.Time) spo
 	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
 	renew := "give the site a new token and reload it; " + retire
 	if e.TokenName != "" {
-		renew = fmt.Sprintf("run `bucket-relay invite %s` with the site's --send and --collect, and then `bucket-relay join --renew` at the site; %s", e.TokenName, retire)
+		renew = fmt.Sprintf("run `bucket-relay invite %s` with the site's --send and --collect, and then `bucket-relay join --renew` and `bucket-relay reload` at the site; %s", e.TokenName, retire)
 	}
 	if _, revoked := slices.BinarySearch(around.Table.Revoked, e.Token); revoked {
 		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), renew)

@@ -173,8 +173,8 @@ func (o *obstacle) set(reason string, err error) {
 }
 
 // RemedyToken is the remedy for a client node whose token is rejected.
-const RemedyToken = "correct the cause that is reported, or create a token on a member with 'bucket-relay token new', put it in network.token_file and reload; " +
-	"the new token replaces the current one, so give it every scope that this node needs"
+const RemedyToken = "correct the cause that is reported, or replace the token and reload. For an invited site, repeat 'bucket-relay invite' on a member and run " +
+	"'bucket-relay join --renew' here. Otherwise put a token from 'bucket-relay token new' in network.token_file, with every scope that this node needs"
 
 // RemedyProxy is the remedy for a client node whose proxy denies its connections.
 const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"

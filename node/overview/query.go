@@ -73,6 +73,8 @@ func (resp response[T]) failure() string {
 		return ""
 	case errors.Is(resp.err, httpapi.ErrNotFound), errors.Is(resp.err, httpapi.ErrMethod):
 		return "runs an older version that does not support this request"
+	case rejected != nil && errors.Is(rejected, httpapi.ErrUnreachable): // from the gateway of a site
+		return "is unreachable: " + rejected.Detail
 	case rejected != nil:
 		return "rejected the request: " + cmp.Or(rejected.Detail, rejected.Title)
 	case errors.Is(resp.err, context.DeadlineExceeded):

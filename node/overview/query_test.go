@@ -20,6 +20,8 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 			<-r.Context().Done()
 		case "refused":
 			httpapi.WriteProblem(w, r, httpapi.ErrForbidden)
+		case "offline":
+			httpapi.WriteProblem(w, r, httpapi.ErrUnreachable)
 		default: // like an older version without this route
 			httpapi.WriteProblem(w, r, httpapi.ErrNotFound)
 		}
@@ -30,7 +32,7 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for name, want := range map[string]string{"old": "older version", "refused": "rejected the request: ", "silent": "not respond in time"} {
+	for name, want := range map[string]string{"old": "older version", "refused": "rejected the request: ", "silent": "not respond in time", "offline": "is unreachable"} {
 		a := queryOne(t.Context(), network.Other{Client: c, Lost: true}, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 			return c.Trace(ctx, name, true)
 		})

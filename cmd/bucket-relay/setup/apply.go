@@ -123,7 +123,7 @@ func (p Plan) renewal() ([]file, error) {
 	case p.IsMember() || cfg.Security.TokenFile == "":
 		return nil, fmt.Errorf("only a site's token can be renewed, which needs a site's invitation and network.token_file in %s", p.ConfigFile)
 	case cfg.Name != p.Name:
-		return nil, fmt.Errorf("the invitation is for %s, but %s configures the node %s", p.Name, p.ConfigFile, cfg.Name)
+		return nil, fmt.Errorf("the invitation is for %s, but %s configures the node %s; to rename the site, change the setting name first", p.Name, p.ConfigFile, cfg.Name)
 	}
 	_, token := p.secret()
 	old, err := readRegular(cfg.Security.TokenFile)

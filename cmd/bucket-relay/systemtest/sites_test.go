@@ -89,6 +89,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	nodes[1].awaitMatch("members", `(?m)^van +\S+ +\S+ +1 +\S+ +0 +\S+ +stuck: `, `(?m)^shop .* ok$`, `(?m)^van~[0-9a-f]{8} `)
 	nodes[2].awaitMatch("collectors", `(?m)^till +shop +\S+ +shop +active`)
 	nodes[2].awaitMatch("spools --all", `node van +site, version .*; stuck`, `outbox bad +1 `, `node shop +site`)
+	nodes[1].awaitMatch("sites --problems", `(?m)^van~[0-9a-f]{8} `)
 	nodes[2].awaitMatch("trace route.json", `, from van\n`)
 	if text, err := nodes[1].cli("sites", "rm", "nobody"); err == nil || !strings.Contains(text, `no site "nobody"`) {
 		t.Errorf("removing an unknown site: %v\n%s", err, text)
