@@ -31,11 +31,21 @@ func (c *Conn) RecordSize() int {
 	defer c.mu.Unlock()
 	switch {
 	case c.relay != nil && c.relay.Beyond >= slowBeyond: // the rate behind the intermediary is unknown
-		return minRecordSegments*typicalSegment - 2*recordOverhead // a tunnel wraps each record in another
+		return minRecordSegments*(typicalSegment-recordOverhead) - recordOverhead
 	case c.windowLocked() == 0:
 		return 0
 	}
-	return max(minRecordSegments, int(c.state.rate)/c.state.segment)*c.state.segment - recordOverhead
+	return max(minRecordSegments, int(c.state.rate)/c.state.segment)*c.payloadLocked() - recordOverhead
+}
+
+// payloadLocked returns how many written bytes fill a packet. A tunnel wraps each write in another record,
+// which must not spill into a tiny packet. The kernel counts every packet as full when it estimates the rate,
+// so tiny packets would enlarge the window.
+func (c *Conn) payloadLocked() int {
+	if c.relay != nil {
+		return max(c.state.segment-recordOverhead, 2*recordOverhead)
+	}
+	return c.state.segment
 }
 
 // RecordConn is a TLS connection whose records have at most [Conn.RecordSize] bytes.

@@ -15,7 +15,7 @@ const (
 	relayedRoundTrips = 16
 	// relayedWrite limits one write to a distant intermediary, which forwards a TLS record only when it
 	// is complete. At 16 kbit/s this size takes 2 s. A full TLS record fits in four writes.
-	relayedWrite = 4200
+	relayedWrite = 3 * (typicalSegment - recordOverhead)
 )
 
 // Route opens a connection to address, which is host:port, in place of d.Dial. It may connect

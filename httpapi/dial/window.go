@@ -78,6 +78,6 @@ func (c *Conn) admit(wanted int) (n int, pause time.Duration) {
 		return wanted, 0
 	}
 	segment := c.state.segment
-	room := max(0, window-undelivered(c.socket, c.state)+segment/2) / segment * segment
+	room := max(0, window-undelivered(c.socket, c.state)+segment/2) / segment * c.payloadLocked()
 	return min(wanted, room), min(max(c.state.least/16, time.Millisecond), 100*time.Millisecond)
 }

@@ -26,3 +26,17 @@ func TestWindowIsWhatTheLinkDeliversSoon(t *testing.T) {
 		}
 	}
 }
+
+// Each layer of TLS adds 22 bytes to a write. A few bytes beyond a full packet would cost another packet.
+func TestWritesThroughATunnelFillWholePackets(t *testing.T) {
+	t.Parallel()
+	const segment, tlsOverhead = 1448, 22
+	state := socketState{least: 500 * time.Millisecond, rate: 8000, segment: segment}
+	c := &Conn{observed: true, stall: testStall, queued: true, state: state, relay: &Relay{}}
+	admitted, _ := c.admit(1 << 20)
+	for name, size := range map[string]int{"record": c.RecordSize() + tlsOverhead, "window": admitted, "longest write": relayedWrite} {
+		if last := (size + tlsOverhead) % segment; last != 0 && last < segment*3/4 {
+			t.Errorf("%s: the last packet has %d bytes", name, last)
+		}
+	}
+}
