@@ -11,6 +11,10 @@ import (
 const (
 	// spareAfter is how long a file is in flight before a spare connection is worth its handshake.
 	spareAfter = 5 * time.Second
+	// spareSoon replaces it for a file of spareSoonFrom bytes or more. The handshakes then finish before the
+	// upload has filled the link's queue. The delay leaves an idle connection to the upload.
+	spareSoon     = 500 * time.Millisecond
+	spareSoonFrom = 1 << 20
 	// spareEvery is shorter than the time after which an idle connection is closed.
 	spareEvery = 5 * time.Minute
 	// spareRoundTrip is the round trip from which opening a connection delays a file noticeably.
@@ -43,14 +47,18 @@ func (l *spareLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	var keeper sync.WaitGroup
 	defer keeper.Wait()
 	defer done()
-	keeper.Go(func() { l.keepSpareLoop(sending) })
+	first := spareAfter
+	if offers[0].Size >= spareSoonFrom {
+		first = spareSoon
+	}
+	keeper.Go(func() { l.keepSpareLoop(sending, first) })
 	return l.Link.Send(ctx, offers)
 }
 
-// keepSpareLoop probes the collector until ctx ends. A probe opens a connection if none is idle, and
-// leaves it open.
-func (l *spareLink) keepSpareLoop(ctx context.Context) {
-	for pause := spareAfter; ; pause = spareEvery {
+// keepSpareLoop probes the collector until ctx ends, starting after the delay first. A probe opens a
+// connection if none is idle, and leaves it open.
+func (l *spareLink) keepSpareLoop(ctx context.Context, first time.Duration) {
+	for pause := first; ; pause = spareEvery {
 		select {
 		case <-ctx.Done():
 			return

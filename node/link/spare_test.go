@@ -35,7 +35,8 @@ func TestSpareConnectionIsKeptOnlyWhereItSavesTime(t *testing.T) {
 	}{
 		"slow file":   {slowLink{takes: time.Minute}, 1 << 20, time.Second, 1},
 		"long upload": {slowLink{takes: 12 * time.Minute}, 1 << 20, time.Second, 3},
-		"quick file":  {slowLink{takes: time.Second}, 1 << 20, time.Second, 0},
+		"quick file":  {slowLink{takes: time.Second}, 100 << 10, time.Second, 0},
+		"large file":  {slowLink{takes: time.Second}, 1 << 20, time.Second, 1},
 		"small file":  {slowLink{takes: time.Minute}, 100, time.Second, 0},
 		"near":        {slowLink{takes: time.Minute}, 1 << 20, 60 * time.Millisecond, 0},
 		"Node.js":     {slowLink{takes: time.Minute, legacy: true}, 1 << 20, time.Second, 0},

@@ -79,6 +79,26 @@ func BenchmarkAlarmBehindALargeFile(b *testing.B) {
 	})
 }
 
+// BenchmarkAlarmBehindANewUpload drops an alarm while the second connection may still be opening, and another
+// one when it is open.
+func BenchmarkAlarmBehindANewUpload(b *testing.B) {
+	for _, route := range []string{"direct", "tunnel"} {
+		b.Run(route, func(b *testing.B) {
+			w := newRebindingWorld(b, wan.GPRS(), route == "tunnel")
+			out, in := w.upstream()
+			w.start()
+			w.deliver(out, in, wan.Readings(0, 1)...)
+			w.drop(out, wan.Incompressible(1, 4<<20))
+			<-time.After(8 * time.Second)
+			b.ReportMetric(w.timeDelivery(out, in, "early"), "early-s")
+			<-time.After(20 * time.Second)
+			b.ReportMetric(w.timeDelivery(out, in, "later"), "later-s")
+			b.ReportMetric(0, "ns/op")
+			w.site.kill()
+		})
+	}
+}
+
 func BenchmarkFileAfterARebinding(b *testing.B) {
 	onSlowLinks(b, func(b *testing.B, w *wanWorld, out *outbox, in *inbox) {
 		var delays []float64
