@@ -89,7 +89,7 @@ func (c *collector) setGossip(down bool, now time.Time) {
 	switch {
 	case down:
 		if !breaker.Open() {
-			c.failure = &link.Error{Code: codeGossip, Detail: "gossip reports its node as failed"}
+			c.failure = &link.Error{Code: codeGossip, Detail: "the members have lost contact with its node"}
 		}
 		breaker.Suspect(now)
 	case c.failureCode() == codeGossip: // gossip was the only evidence of a failure

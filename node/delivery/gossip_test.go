@@ -223,7 +223,7 @@ func TestStatusOfADownCollector(t *testing.T) {
 		b.unreachable("a")
 		b.start()
 		b.up.SetDown(down("a"))
-		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "gossip reports its node as failed") {
+		if st := b.status("a"); st.State != StateBackoff || !strings.Contains(st.Condition.Reason, "lost contact with its node") {
 			t.Errorf("before the first probe: %s (%s)", st.State, st.Condition.Reason)
 		}
 		b.drop("one")

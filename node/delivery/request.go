@@ -28,6 +28,7 @@ type request struct {
 	node            string
 	legacy          bool
 	hasEarlierMarks bool
+	failure         *link.Error // nil unless the request is a trial
 
 	// Set by send:
 	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
@@ -41,7 +42,7 @@ func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period
 	c := &to.collector
 	return &request{
 		Request: scheduled, from: from, to: to, period: period,
-		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks,
+		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks, failure: c.failure,
 	}
 }
 
@@ -81,7 +82,7 @@ func (r *request) send() {
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
 		}
-		f.flagged = o.PossibleDuplicate
+		f.flagged, o.Body = o.PossibleDuplicate, r.watchRecovery(o)
 		offers = append(offers, o)
 	}
 	if len(offers) > 0 {
