@@ -60,10 +60,14 @@ type backlog struct {
 func runCheck(ctx context.Context, c *call, warnAfter time.Duration) error {
 	ctx, cancel := c.node.WithLANTimeout(ctx, checkTimeout)
 	defer cancel()
+	began := time.Now()
 	state, result, err := checkNode(ctx, c.node, warnAfter)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		state, result, err = checkCritical, checked{Summary: fmt.Sprintf("no response from %s within %s", c.node.Addr(), checkTimeout)}, nil
+		state, result, err = checkCritical, checked{
+			Summary: fmt.Sprintf("no response from %s within %s", c.node.Addr(), time.Since(began).Truncate(time.Second)),
+			Remedy:  "check the node and the link to it",
+		}, nil
 	case errors.Is(err, httpapi.ErrNoNode) && isUnreachable(err):
 		state, result, err = checkCritical, checked{Summary: err.Error(), Remedy: "check that the node is running"}, nil
 	}
@@ -129,7 +133,7 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 		if s.Kind != httpapi.KindOutbox {
 			continue
 		}
-		b.Files += s.Queued
+		b.Files += s.Queued + s.InFlight
 		for _, w := range s.Waiting {
 			if c := w.Condition(); !c.OK() && !c.Since.IsZero() {
 				consider(time.Since(c.Since).Seconds(), "the outbox "+s.Name, c)

@@ -67,7 +67,10 @@ func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	runLocal(t, "status", "--check", "--addr", server.URL).check(t, 2, "BUCKET-RELAY CRITICAL - no response from "+server.URL+" within 8s")
+	got := runLocal(t, "status", "--check", "--addr", server.URL)
+	if got.code != 2 || !strings.HasPrefix(got.out, "BUCKET-RELAY CRITICAL - no response from "+server.URL+" within ") || !strings.Contains(got.out, "\nremedy: ") {
+		t.Errorf("exit code %d: %s", got.code, got.out)
+	}
 }
 
 func TestStatusCheckWithoutANode(t *testing.T) {
