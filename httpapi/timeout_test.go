@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"net/http/httptrace"
 	"testing"
 	"testing/synctest"
@@ -61,8 +63,10 @@ func TestStreamTimeout(t *testing.T) {
 				c := mustRoutedClient(t, func(context.Context, dial.Dialer) (net.Conn, error) {
 					time.Sleep(tc.connect)
 					client, server := net.Pipe()
-					go func() { _, _ = io.Copy(io.Discard, server) }()
 					go func() {
+						if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil { // the client rejects an earlier response
+							t.Error(err)
+						}
 						time.Sleep(tc.header)
 						_, _ = io.WriteString(server, "HTTP/1.1 200 OK\r\n\r\n") // the client may have given up
 						time.Sleep(tc.body)
