@@ -97,7 +97,7 @@ func versity(t testing.TB, root string, options ...string) *Server {
 	s := newS3Server(t, root, address)
 	s.uploads = func() int {
 		found, _ := filepath.Glob(filepath.Join(s.Root, ".sgwtmp", "multipart", "*", "*")) // the pattern is valid
-		return len(found)
+		return len(slices.DeleteFunc(found, func(dir string) bool { return !isOpenUpload(dir) }))
 	}
 	return s
 }
