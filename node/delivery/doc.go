@@ -18,6 +18,8 @@
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).
 //
+// After a broken connection, an upload that makes progress shows that its collector is healthy (recovery.go).
+//
 // An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
 //
 // [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
