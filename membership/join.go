@@ -3,11 +3,8 @@ package membership
 import (
 	"errors"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -78,12 +75,13 @@ func (p *Pool) findNodes(tries int) (alone bool) {
 	if len(live) > 0 {
 		targets = pick(missing(append(found, parseAll(gone)...), live))
 	}
+	began := time.Now()
 	errs := p.join(targets)
 	problem = errors.Join(problem, errors.Join(errs...))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.recordForeignLocked(found, targets, errs)
+	p.recordForeignLocked(found, targets, errs, began)
 	reason := ""
 	if alone = p.table.reachable() == 0; alone && problem != nil {
 		reason = "no other node found: " + errorLine(problem)
@@ -119,45 +117,6 @@ func (p *Pool) join(targets []netip.AddrPort) []error {
 	}
 	wg.Wait()
 	return errs
-}
-
-// recordForeignLocked records which seeds belong to another network. A seed stays recorded while it
-// is briefly unreachable, so that its restart does not change this node's status.
-func (p *Pool) recordForeignLocked(seeds, targets []netip.AddrPort, errs []error) {
-	if p.foreignSeeds == nil {
-		p.foreignSeeds = make(map[netip.AddrPort]time.Time)
-	}
-	for i, target := range targets {
-		switch {
-		// Compare the text, because memberlist does not wrap the error from NotifyMerge and
-		// errors.Is would not find it.
-		case errs[i] != nil && strings.Contains(errs[i].Error(), errOtherNetwork.Error()) && slices.Contains(seeds, target):
-			p.foreignSeeds[target] = time.Now()
-		case errs[i] == nil || time.Since(p.foreignSeeds[target]) > refusalRetention:
-			delete(p.foreignSeeds, target)
-		}
-	}
-	live, _ := p.table.addresses()
-	maps.DeleteFunc(p.foreignSeeds, func(seed netip.AddrPort, at time.Time) bool {
-		return live[seed.String()] || !slices.Contains(seeds, seed) && time.Since(at) > refusalRetention
-	})
-}
-
-// ForeignSeeds returns the sorted addresses of the seeds that belong to another network.
-func (p *Pool) ForeignSeeds() (addresses []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.foreignSeeds) == 0 {
-		return nil
-	}
-	live, _ := p.table.addresses()
-	for seed := range p.foreignSeeds {
-		if !live[seed.String()] {
-			addresses = append(addresses, seed.String())
-		}
-	}
-	slices.Sort(addresses)
-	return addresses
 }
 
 // missing returns the targets that are not live members, without duplicates.

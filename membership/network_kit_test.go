@@ -75,6 +75,13 @@ func (n *fakeNetwork) SetName(name string, ips ...string) {
 	}
 }
 
+// Alias makes the pool at addr reachable at a second address, as on a host with two interfaces.
+func (n *fakeNetwork) Alias(second, addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.ends[netip.MustParseAddrPort(second)] = n.ends[netip.MustParseAddrPort(addr)]
+}
+
 // Cut drops traffic from one address to another, in that direction only. An address is a host:port,
 // or a host for all its ports. Data dropped from a stream is never retransmitted, so its reader
 // waits until its deadline.

@@ -37,7 +37,7 @@ type Pool struct {
 	table        *table
 	meta         []byte // of table.self, encoded
 	refused      refusals
-	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when a join last failed for that reason
+	foreignSeeds map[netip.AddrPort]time.Time // seeds of another network, and when each was last rejected
 	aloneReason  string                       // why no other node was found; empty if one was, or there is none to try
 	changed      chan struct{}
 }
