@@ -1,0 +1,53 @@
+# Tests of the alerts for sites. .ci/alerts runs them with promtool. Two members export each site.
+rule_files: [../deploy/alerts.yaml]
+
+tests:
+  - name: a site is silent only if no member has contact
+    interval: 1m
+    input_series:
+      - { series: 'relay_site_silent{job="relay", instance="n1", site="gone"}', values: 1x30 }
+      - { series: 'relay_site_silent{job="relay", instance="n2", site="gone"}', values: 1x30 }
+      - { series: 'relay_site_silent{job="relay", instance="n1", site="moved"}', values: 1x30 }
+      - { series: 'relay_site_silent{job="relay", instance="n2", site="moved"}', values: 0x30 }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: RelaySiteSilent, exp_alerts: [] }
+      - eval_time: 16m
+        alertname: RelaySiteSilent
+        exp_alerts:
+          - exp_labels: { job: relay, site: gone, severity: warning }
+            exp_annotations:
+              summary: The site gone has no contact with the network.
+              manual: deploy/manual/metrics.md#relaysitesilent
+
+  - name: a stuck site causes one alert, and a waiting site none
+    interval: 1m
+    input_series:
+      - { series: 'relay_site_status{job="relay", instance="n1", site="full", status="stuck"}', values: 1x30 }
+      - { series: 'relay_site_status{job="relay", instance="n2", site="full", status="stuck"}', values: 1x30 }
+      - { series: 'relay_site_status{job="relay", instance="n1", site="slow", status="waiting"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: RelaySiteStuck, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: RelaySiteStuck
+        exp_alerts:
+          - exp_labels: { job: relay, site: full, severity: critical }
+            exp_annotations:
+              summary: The site full is stuck and needs an operator.
+              manual: deploy/manual/metrics.md#relaysitestuck
+
+  # The test's clock starts at 0. The tokens expire after 13 days (1123200) or a year (31536000).
+  - name: a token expires soon unless a member has seen its renewal
+    interval: 1m
+    input_series:
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n1", site="old"}', values: 1123200x30 }
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n2", site="old"}', values: 1123200x30 }
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n1", site="renewed"}', values: 1123200x30 }
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n2", site="renewed"}', values: 31536000x30 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RelaySiteTokenExpires
+        exp_alerts:
+          - exp_labels: { job: relay, site: old, severity: warning }
+            exp_annotations:
+              summary: The token of site old has expired or expires within 14 days.
+              manual: deploy/manual/metrics.md#relaysitetokenexpires
