@@ -28,14 +28,14 @@ const (
 // of handshakes. roundTrip returns the round trip to an address, or 0 if it is unknown.
 func WithSpare(open Opener, roundTrip func(address string) time.Duration) Opener {
 	return func(to Endpoint) Link {
-		return &spareLink{Link: open(to), isFar: func() bool { return roundTrip(to.Address) >= spareRoundTrip }}
+		return &spareLink{Link: open(to), roundTrip: func() time.Duration { return roundTrip(to.Address) }}
 	}
 }
 
 type spareLink struct {
 	Link
-	isFar   func() bool
-	keeping sync.Mutex // held during a probe, so that concurrent files do not open a connection each
+	roundTrip func() time.Duration
+	keeping   sync.Mutex // held during a probe, so that concurrent files do not open a connection each
 }
 
 // Send implements Link.
@@ -58,13 +58,17 @@ func (l *spareLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 // keepSpareLoop probes the collector until ctx ends, starting after the delay first. A probe opens a
 // connection if none is idle, and leaves it open.
 func (l *spareLink) keepSpareLoop(ctx context.Context, first time.Duration) {
-	for pause := first; ; pause = spareEvery {
+	for pause := first; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
-		if l.isFar() && !l.Capabilities().Legacy && l.keeping.TryLock() {
+		roundTrip := l.roundTrip()
+		if pause = spareEvery; roundTrip == 0 {
+			pause = spareSoon // the first connection is still opening
+		}
+		if roundTrip >= spareRoundTrip && !l.Capabilities().Legacy && l.keeping.TryLock() {
 			_ = l.Probe(ctx) // the file in flight shows whether the collector is healthy
 			l.keeping.Unlock()
 		}

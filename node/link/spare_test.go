@@ -51,3 +51,20 @@ func TestSpareConnectionIsKeptOnlyWhereItSavesTime(t *testing.T) {
 		})
 	}
 }
+
+// The first connection to a distant collector takes longer to open than spareSoon.
+func TestSpareConnectionFollowsTheFirstMeasurement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slow, connected := &slowLink{takes: 3 * time.Second}, time.Now().Add(2*time.Second)
+		open := WithSpare(func(Endpoint) Link { return slow }, func(string) time.Duration {
+			if time.Now().Before(connected) {
+				return 0
+			}
+			return time.Second
+		})
+		open(Endpoint{}).Send(t.Context(), []Offer{{Arrival: spool.Arrival{Size: 1 << 20}}})
+		if slow.probes != 1 {
+			t.Errorf("%d probes, want 1", slow.probes)
+		}
+	})
+}
