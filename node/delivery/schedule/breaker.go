@@ -120,7 +120,7 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 	}
 	if f.Metered {
 		metered := b.meteredDelay(f, share)
-		if len(b.quick) > 0 {
+		if len(b.quick) > 0 && (f.Unreachable || f.Cheap) { // other attempts carry a file
 			metered, b.quick = min(metered, b.quick[0]), b.quick[1:]
 		}
 		if metered > maxPoll {
@@ -155,7 +155,7 @@ func (b *Breaker) Suspect(now time.Time) {
 }
 
 // EndBackoff makes the next probe or trial request due at once, and restarts the doubling. On a metered link,
-// the attempts of the next minute follow quickly.
+// the probes of the next minute follow quickly.
 func (b *Breaker) EndBackoff(now time.Time) {
 	b.failures, b.until, b.quick = min(b.failures, 1), now, quickRetries[:]
 }

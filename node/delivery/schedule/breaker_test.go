@@ -130,3 +130,17 @@ func TestEarlySignalIsFollowedByQuickProbes(t *testing.T) {
 		}
 	}
 }
+
+// Each trial request to a collector with a full disk carries a file over the metered link.
+func TestSignalIsFollowedByOneTrialRequest(t *testing.T) {
+	b, rejected := &newFixture(1).Breaker, Failure{Metered: true}
+	signal := epoch.Add(24 * time.Hour)
+	for now := epoch; now.Before(signal); now = b.Until() {
+		b.Fail(now, rejected)
+	}
+	b.EndBackoff(signal)
+	b.Fail(signal, rejected)
+	if next := b.Until().Sub(signal); next < maxMeteredRetry/2 {
+		t.Errorf("the second trial request is %v after the signal", next)
+	}
+}
