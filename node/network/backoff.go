@@ -56,8 +56,24 @@ func (b *backoff) next(limit time.Duration) time.Duration {
 	return pause
 }
 
+// serverErrors is the error of a request that has failed at one server after another.
+type serverErrors struct {
+	error
+	each []error
+}
+
+// Unwrap returns the joined errors.
+func (e serverErrors) Unwrap() error { return e.error }
+
 // pauseLimit returns the longest pause after a request has failed with err.
 func pauseLimit(isClient bool, err error) time.Duration {
+	if all, ok := errors.AsType[serverErrors](err); ok {
+		var longest time.Duration // the next attempt tries all servers again
+		for _, one := range all.each {
+			longest = max(longest, pauseLimit(isClient, one))
+		}
+		return longest
+	}
 	switch {
 	case !isClient:
 		return shortPause

@@ -313,7 +313,10 @@ func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, ser
 			break
 		}
 	}
-	return shorten(errors.Join(errs...))
+	if len(errs) < 2 {
+		return shorten(errors.Join(errs...))
+	}
+	return serverErrors{shorten(errors.Join(errs...)), errs}
 }
 
 // atServer calls do with one server. If ctx has a deadline, atServer divides the time among the

@@ -149,19 +149,22 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 // futileRun counts the consecutive failed polls that any other request would have had too.
 type futileRun struct {
 	count int
-	limit time.Duration // the longest pause after these failures
+	limit time.Duration // the longest pause after these failures; 0 if all were rejections of the token
 }
 
 // add records a failure with the given longest pause, and returns the length of the run. A different pause
 // starts a new run. Otherwise the long pause for one server would delay all connections to another.
+// A rejected token continues any run, because no other server would accept it either.
 func (r *futileRun) add(err error, limit time.Duration) int {
 	switch {
-	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode) && !errors.Is(err, httpapi.ErrNoToken):
-		r.count = 0 // the server may still accept other requests
-	case limit != r.limit:
+	case errors.Is(err, httpapi.ErrNoToken):
+		r.count++
+	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode):
+		*r = futileRun{} // the server may still accept other requests
+	case r.limit != 0 && limit != r.limit:
 		r.count, r.limit = 1, limit
 	default:
-		r.count++
+		r.count, r.limit = r.count+1, limit
 	}
 	return r.count
 }

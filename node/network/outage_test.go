@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -37,7 +38,10 @@ func (l pipeListener) Accept() (net.Conn, error) {
 func (l pipeListener) Close() error   { close(l); return nil }
 func (l pipeListener) Addr() net.Addr { return new(net.TCPAddr) }
 
-// rejectingRoute leads to a server that rejects every token. It adds the cost of the traffic to bytes.
+// newRoute returns a route that adds the cost of its traffic to bytes.
+type newRoute func(t *testing.T, bytes *atomic.Int64) dial.Route
+
+// rejectingRoute leads to a server that rejects every token.
 func rejectingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
 	const keepAlivesUntilClosed = 5
 	conns := make(pipeListener)
@@ -57,7 +61,7 @@ func rejectingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
 }
 
 // failingRoute fails with err after a while, at a cost for each attempt.
-func failingRoute(cost int64, after time.Duration, err error) func(*testing.T, *atomic.Int64) dial.Route {
+func failingRoute(cost int64, after time.Duration, err error) newRoute {
 	return func(_ *testing.T, bytes *atomic.Int64) dial.Route {
 		return func(ctx context.Context, _ dial.Dialer, _ string) (net.Conn, error) {
 			bytes.Add(cost)
@@ -67,8 +71,28 @@ func failingRoute(cost int64, after time.Duration, err error) func(*testing.T, *
 	}
 }
 
-// runSite opens the tunnels of a site, and connects to a collector five seconds after each failure, which
-// is more often than a queue does. It returns when ctx ends.
+// mixedRoute reaches the first server by one route, and all others by another.
+func mixedRoute(first, others newRoute) newRoute {
+	return func(t *testing.T, bytes *atomic.Int64) dial.Route {
+		toFirst, toOthers := first(t, bytes), others(t, bytes)
+		return func(ctx context.Context, d dial.Dialer, address string) (net.Conn, error) {
+			if address == "one.test:10088" {
+				return toFirst(ctx, d, address)
+			}
+			return toOthers(ctx, d, address)
+		}
+	}
+}
+
+// gatewayFailure is the error of a connection that no gateway has accepted.
+type gatewayFailure interface {
+	error
+	Connected() bool
+}
+
+// runSite opens the tunnels of a site, and connects to a collector more often than a queue does: five
+// seconds after a failure, or up to twenty minutes after one that cost a handshake. It returns when
+// ctx ends.
 func runSite(ctx context.Context, n *Network, servers []string, route dial.Route) {
 	access := httpapi.Access{Route: route, Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
 		return dial(ctx, address)
@@ -77,20 +101,26 @@ func runSite(ctx context.Context, n *Network, servers []string, route dial.Route
 	defer site.Wait()
 	site.Go(func() { tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: access, Outage: n.Outage}).Run(ctx) })
 	dialer := &tunnel.Dialer{Servers: servers, Access: access, Always: true, Outage: n.Outage}
-	for ; ctx.Err() == nil; sleep(ctx, 5*time.Second) {
-		_, _ = dialer.Dial(ctx, dial.Dialer{}, "collector.test:10100") // the route counts the attempt
+	for pause := 5 * time.Second; ctx.Err() == nil; {
+		_, err := dialer.Dial(ctx, dial.Dialer{}, "collector.test:10100") // the route counts the attempt
+		if failure, ok := errors.AsType[gatewayFailure](err); !ok || !failure.Connected() {
+			sleep(ctx, 5*time.Second)
+			continue
+		}
+		sleep(ctx, pause)
+		pause = min(pause+pause/4, 20*time.Minute)
 	}
 }
 
 // dailyBytes simulates a day of a client node with two servers and a collector to register.
-func dailyBytes(t *testing.T, newRoute func(*testing.T, *atomic.Int64) dial.Route, hasTunnel bool) int64 {
+func dailyBytes(t *testing.T, open newRoute, hasTunnel bool) int64 {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	id, err := datadir.OpenIdentity(dir, "a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var bytes atomic.Int64
-	route, servers := newRoute(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
+	route, servers := open(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
 	client := openClient(deps{
 		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
 		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: newHeartbeats(time.Minute), resumed: new(broadcast),
@@ -113,13 +143,18 @@ func dailyBytes(t *testing.T, newRoute func(*testing.T, *atomic.Int64) dial.Rout
 // The first day of an outage is the most expensive one. Package delivery has the test for a queue without a
 // tunnel.
 func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
+	down := failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})
+	foreign := failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{})
 	for name, c := range map[string]struct {
-		route            func(*testing.T, *atomic.Int64) dial.Route
+		route            newRoute
 		direct, tunneled int64 // the most bytes
 	}{
-		"no response":      {failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}), 750_000, 800_000},
-		"rejected token":   {rejectingRoute, 550_000, 800_000},
-		"failed handshake": {failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{}), 500_000, 650_000},
+		"no response":                       {down, 750_000, 800_000},
+		"rejected token":                    {rejectingRoute, 550_000, 800_000},
+		"failed handshake":                  {foreign, 500_000, 650_000},
+		"rejected token, and no response":   {mixedRoute(rejectingRoute, down), 1_000_000, 1_000_000},
+		"no response, and rejected token":   {mixedRoute(down, rejectingRoute), 1_000_000, 1_000_000},
+		"failed handshake, and no response": {mixedRoute(foreign, down), 1_000_000, 3_200_000},
 	} {
 		for hasTunnel, limit := range map[bool]int64{false: c.direct, true: c.tunneled} {
 			t.Run(fmt.Sprintf("%s, tunnel %t", name, hasTunnel), func(t *testing.T) {
@@ -148,6 +183,7 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 		"one responds":                 {slices.Repeat([]error{busy, errRefused}, 50), 2, false},
 		"one responds again":           {append(slices.Repeat([]error{errRefused}, 100), busy), 2, false},
 		"one is down, and one hangs":   {slices.Repeat([]error{errRefused, hung}, 50), 2, false},
+		"one is down, and one rejects": {slices.Repeat([]error{errRefused, httpapi.ErrNoToken}, 50), 2, true},
 		"a timeout after other errors": {append(slices.Repeat([]error{busy}, 100), hung), 1, false},
 	} {
 		f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
