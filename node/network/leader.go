@@ -15,7 +15,8 @@ import (
 
 const (
 	// writeBudget bounds how long a write waits for a leader before it fails with 503. An election
-	// usually takes less time, and the caller gets a response within a second.
+	// usually takes less time, and the caller gets a response within a second. An attempt at a known
+	// leader may take network.raft_multiplier times as long.
 	writeBudget = 700 * time.Millisecond
 	// writePause is the delay between two attempts to reach the leader.
 	writePause = 25 * time.Millisecond
@@ -56,8 +57,10 @@ func (m *member) longAtLeader(ctx context.Context, here func(context.Context) er
 // for the leader. It retries for up to writeBudget.
 func (m *member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
-	limit, cancel := context.WithTimeout(ctx, writeBudget)
+	limit, cancel := context.WithTimeout(ctx, writeBudget*time.Duration(m.cfg.Network.RaftMultiplier))
 	defer cancel()
+	retries, stopRetries := context.WithTimeout(limit, writeBudget)
+	defer stopRetries()
 	var last error
 	for {
 		err := m.tryLeader(limit, requestID, here, call)
@@ -67,7 +70,7 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
 			last = err
 		}
-		if sleep(limit, writePause); limit.Err() != nil {
+		if sleep(retries, writePause); retries.Err() != nil {
 			return m.noLeader(ctx, last)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestHeartbeatOfAHostDoesNotRestoreARemovedCollector(t *testing.T) {
-	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
+	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1, raft_multiplier: 4", "")))
 	eventually(t, "a leader", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
 	m, _ := n.parts()
 	host := fsm.CollectorPut{Cluster: "c", Address: "127.0.201.77", External: true}

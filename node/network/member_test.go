@@ -35,7 +35,7 @@ func newThreeNodes(t *testing.T) *threeNodes {
 	for i := range 3 {
 		gossip = append(gossip, fmt.Sprintf("127.0.201.%d:%d", i+1, freePort(t)))
 	}
-	network := fmt.Sprintf("bootstrap_expect: 3, join: [ %s ]", strings.Join(gossip, ", "))
+	network := fmt.Sprintf("bootstrap_expect: 3, raft_multiplier: 4, join: [ %s ]", strings.Join(gossip, ", ")) // tolerates a busy machine
 	for i, g := range gossip {
 		more := ""
 		if i == 1 {
