@@ -65,7 +65,7 @@ func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) er
 	}
 	defer o.endCall()
 	for _, q := range o.Queues() {
-		if q.Empty() {
+		if o.counts.claims.Load() == 0 && q.Empty() { // a claim counts its files only after their sync
 			continue
 		}
 		err := disk.Each(q.dir, func(e disk.Entry) error {

@@ -31,7 +31,7 @@ func TestLongNamesAreDelivered(t *testing.T) {
 		out.put(name)
 	}
 	nodetest.Within(t, waitLimit, "the long path in a queue", func() (bool, string) {
-		got := string(up.command("trace", longestPath))
+		got, _ := up.cli("trace", longestPath) // it may miss a file that moves during the search
 		_, err := os.Stat(filepath.Join(out.dir, longestPath))
 		return os.IsNotExist(err) && strings.Contains(got, "is waiting"), got
 	})
