@@ -144,14 +144,14 @@ type lineSplitter struct {
 	maker      *bucket.Maker
 	printError func(error)
 
-	mu        sync.Mutex // guards the fields below; held while lines are written
-	line      []byte     // the incomplete current line
-	tooLong   int64      // length of the current line if it is too long, else 0
-	lines     int        // completed lines, including skipped ones
-	skipped   int        // lines skipped because they were too long
-	lastInput time.Time  // when input was last processed
-	stopped   bool       // no more input is accepted
-	err       error      // why input was stopped before EOF
+	mu      sync.Mutex // guards the fields below; held while lines are written
+	line    []byte     // the incomplete current line
+	tooLong int64      // length of the current line if it is too long, else 0
+	lines   int        // completed lines, including skipped ones
+	skipped int        // lines skipped because they were too long
+	chunks  int        // chunks of input that were processed
+	stopped bool       // no more input is accepted
+	err     error      // why input was stopped before EOF
 }
 
 // readLoop writes every line of the input until EOF or until no more input is accepted.
@@ -172,9 +172,17 @@ func (f *lineSplitter) readLoop(ctx context.Context, in io.Reader) error {
 // elapsed time. If the whole process stalls, readLoop cannot read either, and the stall then uses
 // up only one tick instead of the whole time.
 func (f *lineSplitter) awaitEOF(ended <-chan error) error {
-	tick := time.NewTicker(finalReadTime / 40)
+	const ticks, quietTicks = 40, 4 // the input has ended if the last quietTicks bring none
+	tick := time.NewTicker(finalReadTime / ticks)
 	defer tick.Stop()
-	for range 40 {
+	var chunksBefore int
+	for i := range ticks {
+		if i == ticks-quietTicks {
+			f.mu.Lock()
+			chunksBefore = f.chunks
+			f.mu.Unlock()
+			tick.Reset(finalReadTime / ticks) // drops a tick from the wait for the lock
+		}
 		select {
 		case err := <-ended:
 			return err
@@ -183,7 +191,7 @@ func (f *lineSplitter) awaitEOF(ended <-chan error) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.stopped || time.Since(f.lastInput) > finalReadTime/10 {
+	if f.stopped || f.chunks == chunksBefore {
 		return nil
 	}
 	f.stopped = true
@@ -195,7 +203,7 @@ func (f *lineSplitter) awaitEOF(ended <-chan error) error {
 func (f *lineSplitter) consume(ctx context.Context, chunk []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	defer func() { f.lastInput = time.Now() }()
+	f.chunks++
 	for !f.stopped {
 		head, tail, ended := bytes.Cut(chunk, []byte("\n"))
 		if f.tooLong == 0 && len(f.line)+len(head) <= maxLineBytes {

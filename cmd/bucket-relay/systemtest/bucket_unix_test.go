@@ -216,23 +216,30 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 // does not write the truncated last line.
 func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	t.Parallel()
+	for range 5 {
+		if signalBucketDuringInput(t) {
+			return
+		}
+	}
+	t.Error("the command exited with code 0 in every attempt")
+}
+
+// signalBucketDuringInput checks one attempt. It reports false if the writer paused for so long that the
+// command was right to assume the end of its input.
+func signalBucketDuringInput(t *testing.T) (conclusive bool) {
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
 	mustWrite(t, in, "a\n")
 	awaitJournal(t, dir, "a")
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() { // a writer that does not stop
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-				if _, err := io.WriteString(in, "more\nand "); err != nil {
-					return
-				}
-			}
+	paused := make(chan bool, 1)
+	go func() { // writes until the command has exited
+		var longest time.Duration
+		for err := error(nil); err == nil; {
+			began := time.Now()
+			_, err = io.WriteString(in, "more\nand ")
+			longest = max(longest, time.Since(began))
 		}
+		paused <- longest > 50*time.Millisecond
 	}()
 	begun := time.Now()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -242,6 +249,9 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	if took := time.Since(begun); took > 20*time.Second {
 		t.Errorf("the command exited after %s, want at most 20 s", took)
 	}
+	if code == 0 && <-paused {
+		return false
+	}
 	written := buckets(t, dir)
 	lines := strings.Count(written, "\n")
 	if want := fmt.Sprintf("after line %d were not written", lines); code != 1 || !strings.Contains(p.output(), want) {
@@ -250,4 +260,5 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	if !strings.HasSuffix(written, "more\n") {
 		t.Errorf("the last line is %q", written[max(0, len(written)-20):])
 	}
+	return true
 }
