@@ -186,8 +186,10 @@ func (h host) DownChanged() { h.outboxes.SetDown() }
 // Fail implements network.Host.
 func (h host) Fail(err error) { h.fail(err) }
 
-// Unproved implements network.Host.
-func (h host) Unproved() error { return cmp.Or(h.access.CertificateErr(), h.tunnels.RegistrationErr()) }
+// RegistrationErr implements network.Host.
+func (h host) RegistrationErr(server string) error {
+	return cmp.Or(h.access.CertificateErr(), h.tunnels.RegistrationErr(server))
+}
 
 // ShownToken implements network.Host.
 func (h host) ShownToken(ctx context.Context) string { return access.TokenID(ctx) }

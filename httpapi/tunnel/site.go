@@ -110,6 +110,19 @@ func (s *Site) Run(ctx context.Context) {
 // Connected returns a channel that is closed when a gateway has accepted a tunnel for the first time.
 func (s *Site) Connected() <-chan struct{} { return s.connected }
 
+// IsUnconfirmed reports whether server is one of the gateways, and has not shown that it supports tunnels.
+// A gateway shows that by accepting one.
+func (s *Site) IsUnconfirmed(server string) bool {
+	for _, l := range s.links {
+		if hostPortOf(l.server) == hostPortOf(server) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return !l.confirmed
+		}
+	}
+	return false
+}
+
 // States returns the state of each tunnel, in the order of SiteConfig.Servers.
 func (s *Site) States() (all []State) {
 	for _, l := range s.links {
@@ -125,9 +138,10 @@ type gatewayLink struct {
 	site   *Site
 	server string
 
-	mu     sync.Mutex // guards the fields below
-	err    error
-	spares int // additional connections that are being opened or are parked
+	mu        sync.Mutex // guards the fields below
+	err       error
+	confirmed bool // the gateway has accepted a tunnel, and has not been downgraded since
+	spares    int  // additional connections that are being opened or are parked
 }
 
 // keepLoop parks a connection, and replaces it when it is used or broken.
@@ -179,7 +193,7 @@ func (l *gatewayLink) pause(ctx context.Context, d time.Duration, resumed <-chan
 func (l *gatewayLink) setErr(err error) {
 	l.mu.Lock()
 	was := l.err
-	l.err = err
+	l.err, l.confirmed = err, err == nil || l.confirmed && !errors.Is(err, ErrOldServer)
 	l.mu.Unlock()
 	switch log := l.site.cfg.Logger; {
 	case err == nil && was != nil:

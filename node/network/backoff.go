@@ -65,6 +65,12 @@ type serverErrors struct {
 // Unwrap returns the joined errors.
 func (e serverErrors) Unwrap() error { return e.error }
 
+// unsentError is the reason why a request was not sent. Such an attempt costs no traffic.
+type unsentError struct{ error }
+
+// Unwrap returns the reason.
+func (e unsentError) Unwrap() error { return e.error }
+
 // pauseLimit returns the longest pause after a request has failed with err.
 func pauseLimit(isClient bool, err error) time.Duration {
 	if all, ok := errors.AsType[serverErrors](err); ok {
@@ -74,10 +80,11 @@ func pauseLimit(isClient bool, err error) time.Duration {
 		}
 		return longest
 	}
+	_, unsent := errors.AsType[unsentError](err)
 	switch {
 	case !isClient:
 		return shortPause
-	case isDialError(err):
+	case unsent, isDialError(err):
 		return unreachablePause
 	case errors.Is(err, httpapi.ErrConflict):
 		return shortPause // a handover needs a recent claim; see handover.go

@@ -197,8 +197,8 @@ func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpa
 			out.Index = 0 // a legacy server has no index; the next poll shows the change
 			return err
 		}
-		if err := c.host.Unproved(); err != nil {
-			return err
+		if err := c.host.RegistrationErr(server.Addr()); err != nil {
+			return unsentError{err}
 		}
 		if out, err = server.PutCollector(ctx, cluster, id, reg); errors.Is(err, httpapi.ErrForbidden) {
 			server.Close() // the connection may predate the certificate

@@ -40,12 +40,12 @@ type testNode struct {
 func (n *testNode) OpenCollector(context.Context, config.Collector, fsm.CollectorID) (func(context.Context) error, error) {
 	return func(context.Context) error { return nil }, nil
 }
-func (n *testNode) DownChanged()      {}
-func (n *testNode) Unproved() error   { return nil }
-func (n *testNode) Flowing() []string { return nil }
-func (n *testNode) Fail(err error)    { n.t.Error(err) }
-func (n *testNode) Addr() string      { return n.addr }
-func (n *testNode) Close() error      { return n.close() }
+func (n *testNode) DownChanged()                 {}
+func (n *testNode) RegistrationErr(string) error { return nil }
+func (n *testNode) Flowing() []string            { return nil }
+func (n *testNode) Fail(err error)               { n.t.Error(err) }
+func (n *testNode) Addr() string                 { return n.addr }
+func (n *testNode) Close() error                 { return n.close() }
 
 type shownKey struct{}
 

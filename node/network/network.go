@@ -24,9 +24,9 @@ type Host interface {
 	// OpenCollector opens a collector with the id and port of c, and returns a function that closes
 	// it. If former is not empty, the collector also accepts files sent to that id.
 	OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
-	// Unproved returns why the node cannot yet prove its identity to members. It returns nil if the
-	// node can, or does not need to.
-	Unproved() error
+	// RegistrationErr returns why a client node cannot register its collectors at a server yet, or nil.
+	// The node may lack its certificate, or a tunnel to that server.
+	RegistrationErr(server string) error
 	// ShownToken returns the id of the token of the request that ctx belongs to, or "".
 	ShownToken(ctx context.Context) string
 	// DownChanged is called when the result of Network.Down may have changed.

@@ -64,14 +64,18 @@ func remedyFor(err error) string {
 	return ""
 }
 
-// RegistrationErr returns why a site may not register its collectors yet, or nil. An older server would
-// list a collector that it cannot reach, so the site waits until a server has accepted a tunnel.
-func (t *Tunnels) RegistrationErr() error {
+// RegistrationErr returns why a site may not register its collectors at a server yet, or nil. An older
+// server would list a collector that it cannot reach, so the site uses only servers that have accepted a
+// tunnel.
+func (t *Tunnels) RegistrationErr(server string) error {
 	if t.site == nil {
 		return nil
 	}
 	select {
 	case <-t.site.Connected():
+		if t.site.IsUnconfirmed(server) {
+			return fmt.Errorf("%s has not accepted a tunnel", server)
+		}
 		return nil
 	default:
 		return errors.New("waiting for the first tunnel")

@@ -207,7 +207,7 @@ func openSimulatedSite(t testing.TB, file string) (*simulatedSite, error) {
 func (s *simulatedSite) OpenCollector(context.Context, config.Collector, fsm.CollectorID) (func(context.Context) error, error) {
 	return func(context.Context) error { return nil }, nil
 }
-func (s *simulatedSite) Unproved() error                   { return s.access.CertificateErr() }
+func (s *simulatedSite) RegistrationErr(string) error      { return s.access.CertificateErr() }
 func (s *simulatedSite) ShownToken(context.Context) string { return "" }
 func (s *simulatedSite) DownChanged()                      {}
 func (s *simulatedSite) Flowing() []string                 { return nil }

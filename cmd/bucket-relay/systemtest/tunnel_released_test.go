@@ -3,6 +3,7 @@
 package systemtest
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -39,6 +40,7 @@ func TestReleasedNetworkGainsTunnelsByARollingUpgrade(t *testing.T) {
 	hubs[2].awaitCollector("truck")
 	shop := w.clientOn(w.behind(4, false), "shop", 10088, w.token(w.keyFile, "send:sales", "collect:shop"), "tunnel: true")
 	shop.inboxes, shop.outboxes = []*inbox{w.netInbox("shop", "shop")}, []*outbox{w.outbox("shop", "sales")}
+	slices.Reverse(shop.net.servers) // its first server is upgraded second, and would accept the collector
 	shop.start()
 	shop.awaitBody("/v1/status", `"status":"stuck"`, "older version without tunnels", "upgrade the members")
 
