@@ -284,6 +284,9 @@ func TestSendWithAToken(t *testing.T) {
 	if text, err := nodes[0].cliWith(w.token(key, "send:d"), "send", "--to", "c", file); err == nil {
 		t.Errorf("sent with a token for another cluster:\n%s", text)
 	}
+	if text, err := nodes[0].cliWith(w.token(key, "send:c"), "members"); err == nil || !hasAll(text, []string{"needs the scope read", "token new"}) {
+		t.Errorf("members with a token that may only send: %v\n%s", err, text)
+	}
 }
 
 // The Node.js programs keep working in a closed network if plain_from lists their addresses.
