@@ -9,7 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// In both configurations, %[1]s is the testbed's directory and %[2]s is the centre's address.
+// In both configurations, %[1]s is the testbed's directory and %[2]s is the centre's address. %[3]t says
+// whether the site uses a tunnel.
 const (
 	centreConfig = `name: centre
 data_dir: '%[1]s/centre'
@@ -22,13 +23,13 @@ collectors: [ { cluster: c, address: %[2]s, spool: '%[1]s/` + inboxDir + `' } ]
 `
 	siteConfig = `name: site
 data_dir: '%[1]s/site'
-network: { servers: [ 'https://%[2]s:10088' ], token_file: '%[1]s/token' }
+network: { servers: [ 'https://%[2]s:10088' ], token_file: '%[1]s/token', tunnel: %[3]t }
 uploaders: [ { spool: '%[1]s/` + outboxDir + `', nexthop: [ { match: '', cluster: c } ] } ]
 `
 )
 
 // startRelay starts a member with a network key at the centre, and a client node at the site.
-func startRelay(b *testbed, relay string) error {
+func startRelay(b *testbed, relay string, tunnel bool) error {
 	save := func(file string, args ...string) error {
 		cmd := b.command(b.link.Centre, relay, args...)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.path("centre"))
@@ -36,7 +37,7 @@ func startRelay(b *testbed, relay string) error {
 		return errors.Join(err, b.write(file, text))
 	}
 	start := func(host *wan.Host, name, config string) error {
-		if err := b.write(name+".yaml", fmt.Sprintf(config, b.dir, wan.CentreAddress)); err != nil {
+		if err := b.write(name+".yaml", fmt.Sprintf(config, b.dir, wan.CentreAddress, tunnel)); err != nil {
 			return err
 		}
 		b.serve(name, b.command(host, relay, "start", "--config", name+".yaml"))

@@ -29,7 +29,8 @@ func selectTools(o options) []*tool {
 	rsync := []program{{"rsync", "rsync", "--version", `version (\S+)`}, {"OpenSSH", "ssh", "-V", `OpenSSH_(\S+)`}}
 	syncthing := []program{{"Syncthing", "syncthing", "--version", `v([\d.]+)`}}
 	all := []*tool{
-		{"relay", "**bucket-relay**", func(b *testbed) error { return startRelay(b, o.relay) }, relay},
+		{"relay", "**bucket-relay**", func(b *testbed) error { return startRelay(b, o.relay, false) }, relay},
+		{"relay-tunnel", "**the same, with a tunnel**", func(b *testbed) error { return startRelay(b, o.relay, true) }, relay},
 		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, rsync},
 		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, rsync},
 		{"syncthing", "Syncthing", startSyncthing, syncthing},
