@@ -2,11 +2,13 @@ package httpapi
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -153,7 +155,7 @@ func TestSlowHeadersTimeOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	rest, err := io.ReadAll(c.In) // until the server closes
-	if err != nil || bytes.HasPrefix(rest, []byte("HTTP/1.1 2")) {
+	if err != nil && !errors.Is(err, syscall.ECONNRESET) || bytes.HasPrefix(rest, []byte("HTTP/1.1 2")) {
 		t.Errorf("got %q, then %v", rest, err)
 	}
 }

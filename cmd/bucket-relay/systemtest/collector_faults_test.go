@@ -86,9 +86,11 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 		if held := claimedOf(out, s.soloName); held != len(s.soloFiles) {
 			t.Errorf("%s: %d of %d files are held while the fault lasts", name, held, len(s.soloFiles))
 		}
-		if held := claimedOf(out, s.allName); held != len(s.allFiles) {
-			t.Errorf("%s: %d of %d files for two are held while one of them fails", name, held, len(s.allFiles))
-		}
+		// The healthy collector's queue drops its entries only after the responses.
+		nodetest.Within(t, waitLimit, name+": the files for two to be held for the failing one", func() (bool, string) {
+			held := claimedOf(out, s.allName)
+			return held == len(s.allFiles), fmt.Sprintf("%d of %d files are held", held, len(s.allFiles))
+		})
 	}
 
 	for _, s := range byFault {

@@ -22,7 +22,7 @@ type cutProxy struct {
 // newCutProxy starts a proxy to a port on 127.0.0.1. It stops at the end of the test.
 func newCutProxy(t testing.TB, target int) *cutProxy {
 	t.Helper()
-	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(t))))
+	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -333,9 +333,7 @@ func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
 		r.check(s.made())
 	}
 	// The legacy table has no draining state, so it must omit a draining collector.
-	if status, body := nodes[1].httpDo("POST", "/v1/clusters/c/collectors/c1/drain", ""); status/100 != 2 {
-		t.Fatalf("drain: %d %s", status, body)
-	}
+	nodes[1].mustRequest("POST", "/v1/clusters/c/collectors/c1/drain", "")
 	for _, n := range nodes {
 		nodetest.Within(t, waitLimit, "one collector at "+n.name, func() (bool, string) {
 			table = legacyClusters(t, n.admin)

@@ -37,8 +37,8 @@ func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
 		return strings.Contains(target.Reason, "wrong-collector"), fmt.Sprintf("%+v", target)
 	})
 	outsider.stop()
-	if r := readInbox(t, wrong.dir, nil); r.seen() > 0 {
-		t.Errorf("%d files went to another network", r.seen())
+	if names := inboxNames(t, wrong); len(names) > 0 {
+		t.Errorf("files went to another network: %q", names)
 	}
 
 	down.startReady()

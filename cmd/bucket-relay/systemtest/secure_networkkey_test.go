@@ -53,6 +53,16 @@ func (n *node) cliCommand(args ...string) *exec.Cmd {
 	return cmd
 }
 
+// awaitAlive waits until the command members lists that many live members. A busy member can be suspect
+// for a moment.
+func (n *node) awaitAlive(members int) {
+	n.w.t.Helper()
+	nodetest.Within(n.w.t, waitLimit, n.name+" to list all members as alive", func() (bool, string) {
+		text, err := n.cli("members")
+		return err == nil && strings.Count(text, "alive") == members, text
+	})
+}
+
 // awaitListed is awaitCollectors for a node with a network key. A file that is claimed earlier
 // would not go to these collectors.
 func (n *node) awaitListed(ids ...string) {
@@ -77,12 +87,11 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	nodes[0].awaitListed("c1", "c2")
 	mustRelay(t, out, ins, 20)
 
-	if text, err := nodes[1].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
-		t.Errorf("members with the node's own token: %v\n%s", err, text)
-	}
-	if text, _ := nodes[1].cli("trace", "nobody's"); strings.Count(text, " has history since ")+strings.Count(text, " has no history") != 3 {
-		t.Errorf("the trace does not cover all members:\n%s", text)
-	}
+	nodes[1].awaitAlive(3)
+	nodetest.Within(t, waitLimit, "a trace that covers all members", func() (bool, string) {
+		text, _ := nodes[1].cli("trace", "nobody's")
+		return strings.Count(text, " has history since ")+strings.Count(text, " has no history") == 3, text
+	})
 	if status, body := nodes[0].httpGet("/v1/status"); status != http.StatusUnauthorized || !strings.Contains(body, "https://") {
 		t.Errorf("a plain request without a token: %d %s", status, body)
 	}
@@ -190,8 +199,6 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 		text, err := nodes[1].cli("key", "status")
 		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
 	})
-	if text, err := nodes[2].cli("members"); err != nil || strings.Count(text, "alive") != 3 {
-		t.Errorf("members after the rotation: %v\n%s", err, text)
-	}
+	nodes[2].awaitAlive(3)
 	f.checkAll(t, out, readers...)
 }

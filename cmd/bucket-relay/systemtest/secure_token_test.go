@@ -20,19 +20,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// mustChange runs a command that changes the network. It retries while there is no leader or
-// quorum, which can happen on a busy machine.
+// mustChange runs a command that changes the network at this node.
 func (n *node) mustChange(args ...string) (out, errText string) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q at %s", args, n.name), func() (bool, string) {
+	return runUntilCommitted(n.w.t, func() *exec.Cmd { return n.cliCommand(args...) })
+}
+
+// runUntilCommitted runs a command that changes the network. It retries while there is no leader or
+// quorum, which can happen on a busy machine.
+func runUntilCommitted(t testing.TB, command func() *exec.Cmd) (out, errText string) {
+	t.Helper()
+	nodetest.Within(t, waitLimit, "a change of the network", func() (bool, string) {
 		var stdout, stderr strings.Builder
-		cmd := n.cliCommand(args...)
+		cmd := command()
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
 		err := cmd.Run()
 		if out, errText = stdout.String(), stderr.String(); err != nil && !strings.Contains(errText, "(no-leader)") && !strings.Contains(errText, "(no-quorum)") {
-			n.w.t.Fatalf("%q at %s: %v\n%s%s", args, n.name, err, out, errText)
+			t.Fatalf("%s: %v\n%s%s", cmd, err, out, errText)
 		}
-		return err == nil, errText
+		return err == nil, cmd.String() + ": " + errText
 	})
 	return out, errText
 }

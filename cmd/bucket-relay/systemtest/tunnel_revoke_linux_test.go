@@ -18,7 +18,7 @@ import (
 // A follower revokes the tokens. The site has tunnels at the two other members. The sender has a tunnel at
 // each member, so one of its tunnels passes through two members.
 func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
-	t.Parallel()
+	parallelUnlessFull(t)
 	w := newWorld(t)
 	down, in := w.outbox("down", "down"), w.netInbox("far", "down")
 	members := []*node{w.member("n1", down), w.member("n2"), w.member("n3")}

@@ -4,7 +4,6 @@ package systemtest
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -113,9 +112,8 @@ func TestThreatRevokedTokenIsRejectedOnACompressedConnection(t *testing.T) {
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	w.centre.startReady()
-	made, err := w.command(w.centre, "token", "new", "--send", "up", "--json").Output()
 	var token httpapi.Token
-	if err := errors.Join(err, json.Unmarshal(made, &token)); err != nil {
+	if err := json.Unmarshal([]byte(w.mustChange("token", "new", "--send", "up", "--json")), &token); err != nil {
 		t.Fatal(err)
 	}
 	w.writeFile(w.tokenFile, token.Text)
@@ -123,9 +121,7 @@ func TestThreatRevokedTokenIsRejectedOnACompressedConnection(t *testing.T) {
 	w.site.awaitCollector(in.id)
 	w.deliver(out, in, wan.Readings(0, 1)...)
 
-	if got, err := w.command(w.centre, "token", "revoke", token.ID).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, got)
-	}
+	w.mustChange("token", "revoke", token.ID)
 	w.drop(out, wan.Readings(1, 1)...)
 	nodetest.Within(t, waitLimit, "the rejection", func() (bool, string) {
 		target := targetOf(w.site, in.id)

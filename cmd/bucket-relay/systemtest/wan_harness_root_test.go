@@ -116,6 +116,13 @@ func (w *wanWorld) command(n *node, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// mustChange runs a command that changes the network at the centre, and returns its standard output.
+func (w *wanWorld) mustChange(args ...string) string {
+	w.t.Helper()
+	out, _ := runUntilCommitted(w.t, func() *exec.Cmd { return w.command(w.centre, args...) })
+	return out
+}
+
 // drop writes all files elsewhere and then renames them into the outbox, so they form a backlog.
 func (w *wanWorld) drop(out *outbox, files ...wan.File) {
 	w.t.Helper()

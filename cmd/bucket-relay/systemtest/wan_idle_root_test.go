@@ -28,9 +28,7 @@ func TestIdleClientNodeStaysWithinItsBudget(t *testing.T) {
 	w.start()
 
 	// End the site's first poll, which began before the collector was registered.
-	if got, err := w.command(w.centre, "cluster", "set", "other", "--mode", "one").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, got)
-	}
+	w.mustChange("cluster", "set", "other", "--mode", "one")
 	// The first windows may contain traffic of the start. Each is long enough for the collector to
 	// become absent if its heartbeats were lost.
 	w.link.ResetCounts()
@@ -84,9 +82,7 @@ func TestClientNodeFollowsTheTableAfterNATRebinding(t *testing.T) {
 	w.site.net.heartbeat = "2s"
 	w.start()
 	w.link.Rebind()
-	if got, err := w.command(w.centre, "collectors", "rm", "down").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, got)
-	}
+	w.mustChange("collectors", "rm", "down")
 	began := time.Now()
 	w.centre.awaitCollector("down")
 	t.Logf("the site registered again after %v", time.Since(began))

@@ -20,11 +20,7 @@ func TestRejectedAttemptsCostLittle(t *testing.T) {
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	w.centre.startReady()
-	token, err := w.command(w.centre, "token", "new", "--send", "up").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.writeFile(w.tokenFile, string(token))
+	w.writeFile(w.tokenFile, w.mustChange("token", "new", "--send", "up"))
 	w.site.startReady()
 	w.site.awaitCollector(in.id)
 	w.deliver(out, in, wan.Readings(0, 1)...)
@@ -33,9 +29,7 @@ func TestRejectedAttemptsCostLittle(t *testing.T) {
 	if err != nil || id == "" {
 		t.Fatalf("token ls: %v\n%s", err, list)
 	}
-	if got, err := w.command(w.centre, "token", "revoke", id).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, got)
-	}
+	w.mustChange("token", "revoke", id)
 	nodetest.Within(t, waitLimit, "the site to learn of the revocation", func() (bool, string) {
 		got, _ := w.command(w.site, "status").CombinedOutput()
 		return strings.Contains(string(got), "revoked"), string(got)
