@@ -33,7 +33,8 @@ test: ## vet and test everything; an ordinary user and Go are enough
 .PHONY: race
 race: ## test everything under the race detector, in random order (needs a C compiler)
 	@# One processor for each package: timers of testing/synctest crash the detector on two (golang/go#78156).
-	CGO_ENABLED=1 go test -race -cpu 1 -shuffle on -timeout 15m $(TESTFLAGS) ./...
+	@# By default, every process under the detector sleeps for a second before it exits.
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -cpu 1 -shuffle on -timeout 15m $(TESTFLAGS) ./...
 
 .PHONY: lint
 lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,7 +19,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// Most tests wait for the node's periodic checks, so run more of them than there are CPUs.
+	if err := flag.Set("test.parallel", "6"); err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // relayConfig writes the configuration of a node that relays to itself, and
 // loads it.

@@ -17,6 +17,7 @@ import (
 // Running nodes use file systems that are mounted over an outbox or inbox. If an inbox is
 // unmounted, the collector waits, because no consumer would read the directory underneath.
 func TestSpoolsAreMountedLate(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")

@@ -38,6 +38,7 @@ func mustBind(t *testing.T, source, target string) (detach func()) {
 }
 
 func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	w := newWorld(t)
 	out, in, disk := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("disk")
@@ -68,6 +69,7 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 // report that. The test then follows the reported remedy and unmounts the disk, so that the file is
 // sent.
 func TestFilesHiddenByAMountAreReported(t *testing.T) {
+	t.Parallel()
 	needRoot(t)
 	w := newWorld(t)
 	out, in, disk := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("disk")
