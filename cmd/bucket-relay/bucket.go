@@ -87,6 +87,8 @@ const (
 	maxLineBytes   = 16 << 20
 	readBytes      = 64 << 10 // size of one read
 	finalReadTime  = time.Second
+	finalTicks     = 40               // ticks in finalReadTime
+	quietTicks     = 4                // the input has ended if none arrives during this many final ticks
 	retryDelay     = time.Second      // delay before a failed line is retried
 	repeatInterval = 10 * time.Second // how long a repeated error is suppressed
 )
@@ -113,7 +115,9 @@ func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io
 	select {
 	case err = <-ended:
 	case <-signaled.Done():
-		err = f.awaitEOF(ended)
+		ticker := time.NewTicker(finalReadTime / finalTicks)
+		defer ticker.Stop()
+		err = f.awaitEOF(ended, ticker.C)
 	}
 	return errors.Join(err, f.finish(ctx), m.Close())
 }
@@ -171,22 +175,18 @@ func (f *lineSplitter) readLoop(ctx context.Context, in io.Reader) error {
 // awaitEOF gives readLoop finalReadTime to reach EOF after a signal. It counts ticks instead of
 // elapsed time. If the whole process stalls, readLoop cannot read either, and the stall then uses
 // up only one tick instead of the whole time.
-func (f *lineSplitter) awaitEOF(ended <-chan error) error {
-	const ticks, quietTicks = 40, 4 // the input has ended if the last quietTicks bring none
-	tick := time.NewTicker(finalReadTime / ticks)
-	defer tick.Stop()
+func (f *lineSplitter) awaitEOF(ended <-chan error, ticks <-chan time.Time) error {
 	var chunksBefore int
-	for i := range ticks {
-		if i == ticks-quietTicks {
+	for i := range finalTicks {
+		if i == finalTicks-quietTicks {
 			f.mu.Lock()
 			chunksBefore = f.chunks
 			f.mu.Unlock()
-			tick.Reset(finalReadTime / ticks) // drops a tick from the wait for the lock
 		}
 		select {
 		case err := <-ended:
 			return err
-		case <-tick.C:
+		case <-ticks:
 		}
 	}
 	f.mu.Lock()

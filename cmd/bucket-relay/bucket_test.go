@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
@@ -86,5 +87,27 @@ func TestBucketWritesPartialInputAndReportsReadError(t *testing.T) {
 	got, _, err := fillAll(t, io.MultiReader(strings.NewReader("a\nb"), iotest.ErrReader(errRead)))
 	if got != "a\nb\n" || !errors.Is(err, errRead) {
 		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+// A stalled process reads no input, so the time of the stall must not count as a pause of the writer.
+func TestBucketDoesNotTakeAStallForTheEndOfInput(t *testing.T) {
+	for lastInput, wantErr := range map[int]bool{finalTicks - 1: true, finalTicks - 2*quietTicks: false} {
+		synctest.Test(t, func(t *testing.T) {
+			f, ticks, result := new(lineSplitter), make(chan time.Time), make(chan error)
+			go func() { result <- f.awaitEOF(nil, ticks) }()
+			for i := range finalTicks {
+				if synctest.Wait(); i <= lastInput {
+					f.consume(t.Context(), []byte("x"))
+				}
+				if i == finalTicks-1 {
+					time.Sleep(time.Minute)
+				}
+				ticks <- time.Now()
+			}
+			if err := <-result; (err != nil) != wantErr {
+				t.Errorf("input until tick %d: got %v", lastInput, err)
+			}
+		})
 	}
 }

@@ -224,8 +224,8 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 	t.Error("the command exited with code 0 in every attempt")
 }
 
-// signalBucketDuringInput checks one attempt. It reports false if the writer paused for so long that the
-// command was right to assume the end of its input.
+// signalBucketDuringInput checks one attempt. It reports false if a write took so long that the
+// command may have been right to assume the end of its input.
 func signalBucketDuringInput(t *testing.T) (conclusive bool) {
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
