@@ -25,7 +25,6 @@ import (
 const (
 	tokenVar  = "BUCKET_RELAY_TOKEN_FILE"
 	tokenHint = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
-	scopeHint = "Run the command on a member's machine, or set " + tokenVar + " to a file that contains a token with that scope. 'bucket-relay token new' on a member creates one."
 )
 
 // access returns a command's credentials for a network that has a network key: the token in the

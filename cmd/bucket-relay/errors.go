@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -64,9 +63,6 @@ func explain(err error) string {
 		text = fmt.Sprintf("%s (%s)", text, p.Code)
 		if errors.Is(err, httpapi.ErrNoToken) {
 			text += "\n" + tokenHint
-		}
-		if errors.Is(err, httpapi.ErrForbidden) && strings.Contains(p.Detail, "it needs the scope") {
-			text += "\n" + scopeHint
 		}
 		return text
 	}

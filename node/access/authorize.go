@@ -73,7 +73,11 @@ func neededScope(right httpapi.Right, cluster string) string {
 	if len(scopes) > 1 {
 		scopes = scopes[1:]
 	}
-	return "it needs the scope " + strings.Join(scopes, " or ")
+	text := "it needs the scope " + strings.Join(scopes, " or ")
+	if right == httpapi.RightRead || right == httpapi.RightOperate { // a node's status has its own remedy for the other rights
+		text += "; use a member's own token, or create a token with `bucket-relay token new` on a member"
+	}
+	return text
 }
 
 // scopesFor returns the token scopes that each grant a right, starting with admin.

@@ -146,9 +146,10 @@ func TestThreatTokenIsSentOnlyToMembers(t *testing.T) {
 }
 
 func TestRejectionNamesTheNeededScope(t *testing.T) {
+	const newToken = "; use a member's own token, or create a token with `bucket-relay token new` on a member"
 	t.Parallel()
 	for right, want := range map[httpapi.Right]string{
-		httpapi.RightDeliver: "the scope send:c", httpapi.RightRead: "the scope read", httpapi.RightOperate: "the scope admin", httpapi.RightNode: "for nodes",
+		httpapi.RightDeliver: "the scope send:c", httpapi.RightRead: "the scope read" + newToken, httpapi.RightOperate: "the scope admin" + newToken, httpapi.RightNode: "for nodes",
 	} {
 		if got := neededScope(right, "c"); !strings.HasSuffix(got, want) {
 			t.Errorf("right %v: got %q, want %q", right, got, want)
