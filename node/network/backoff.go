@@ -73,23 +73,23 @@ func (e unsentError) Unwrap() error { return e.error }
 
 // pauseLimit returns the longest pause after a request has failed with err.
 func pauseLimit(isClient bool, err error) time.Duration {
-	if all, ok := errors.AsType[serverErrors](err); ok {
+	all, several := errors.AsType[serverErrors](err)
+	_, unsent := errors.AsType[unsentError](err)
+	switch {
+	case !isClient:
+		return shortPause
+	case errors.Is(err, httpapi.ErrConflict):
+		return shortPause // a handover needs a recent claim; see handover.go
+	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
+		return unavailablePause
+	case several:
 		var longest time.Duration // the next attempt tries all servers again
 		for _, one := range all.each {
 			longest = max(longest, pauseLimit(isClient, one))
 		}
 		return longest
-	}
-	_, unsent := errors.AsType[unsentError](err)
-	switch {
-	case !isClient:
-		return shortPause
 	case unsent, isDialError(err):
 		return unreachablePause
-	case errors.Is(err, httpapi.ErrConflict):
-		return shortPause // a handover needs a recent claim; see handover.go
-	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
-		return unavailablePause
 	}
 	return rejectedPause
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"errors"
 	"net"
 	"syscall"
 	"testing"
@@ -47,5 +48,25 @@ func TestBackoffStaysShortWhenALinkReturns(t *testing.T) {
 	attemptsUntil(&b, true, errRefused, 24*time.Hour)
 	if pause := b.next(pauseLimit(true, syscall.ECONNRESET)); pause > shortPause {
 		t.Errorf("paused for %v", pause)
+	}
+}
+
+func TestPauseAfterFailuresAtSeveralServers(t *testing.T) {
+	noTunnel := unsentError{errors.New("no tunnel")}
+	for _, c := range []struct {
+		first, second error
+		want          time.Duration
+	}{
+		{errRefused, errRefused, unreachablePause},
+		{errRefused, noTunnel, unreachablePause},
+		{errRefused, httpapi.ErrNoToken, rejectedPause},
+		{errRefused, httpapi.ErrConflict, shortPause},
+		{syscall.ECONNRESET, httpapi.ErrConflict, shortPause},
+		{syscall.ECONNRESET, httpapi.ErrNoLeader, unavailablePause},
+	} {
+		err := serverErrors{errors.Join(c.first, c.second), []error{c.first, c.second}}
+		if got := pauseLimit(true, err); got != c.want {
+			t.Errorf("%v, then %v: got %v, want %v", c.first, c.second, got, c.want)
+		}
 	}
 }

@@ -154,7 +154,7 @@ type futileRun struct {
 
 // add records a failure with the given longest pause, and returns the length of the run. A different pause
 // starts a new run. Otherwise the long pause for one server would delay all connections to another.
-// A rejected token continues any run, because no other server would accept it either.
+// A rejected token continues any run, because another server would accept it only if their clocks differed.
 func (r *futileRun) add(err error, limit time.Duration) int {
 	switch {
 	case errors.Is(err, httpapi.ErrNoToken):
