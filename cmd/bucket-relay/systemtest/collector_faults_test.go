@@ -87,7 +87,7 @@ func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
 			t.Errorf("%s: %d of %d files are held while the fault lasts", name, held, len(s.soloFiles))
 		}
 		// The healthy collector's queue drops its entries only after the responses.
-		nodetest.Within(t, waitLimit, name+": the files for two to be held for the failing one", func() (bool, string) {
+		nodetest.Within(t, waitLimit, name+": the files to be queued only for the failing collector", func() (bool, string) {
 			held := claimedOf(out, s.allName)
 			return held == len(s.allFiles), fmt.Sprintf("%d of %d files are held", held, len(s.allFiles))
 		})

@@ -120,7 +120,7 @@ func (b *Breaker) Fail(now time.Time, f Failure) {
 	}
 	if f.Metered {
 		metered := b.meteredDelay(f, share)
-		if len(b.quick) > 0 && (f.Unreachable || f.Cheap) { // other attempts carry a file
+		if len(b.quick) > 0 && (f.Unreachable || f.NotReady || f.Cheap) { // a rejection is likely to recur, at the cost of a file
 			metered, b.quick = min(metered, b.quick[0]), b.quick[1:]
 		}
 		if metered > maxPoll {
