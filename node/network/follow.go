@@ -47,6 +47,9 @@ type follower struct {
 	failed  int          // consecutive failures
 	futile  futileRun
 	backoff backoff
+	// rejection is why the last server that responded has rejected the token, or nil. It stays the reported
+	// cause while other servers are silent, so that the node's status does not alternate.
+	rejection error
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
@@ -86,7 +89,7 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, responseTime))
 		f.interrupt.Store(&interrupt)
 		if f.attempt(attempt); attempt.Err() != nil {
-			f.backoff = backoff{}
+			f.backoff, f.rejection = backoff{}, nil // a reload may have replaced the token
 			f.outage.Store(nil)
 		}
 		interrupt()
@@ -117,7 +120,7 @@ func (f *follower) recordSuccess() {
 	if f.failed > 0 && f.watcher != nil {
 		f.resumed.fire()
 	}
-	f.failed, f.futile, f.backoff = 0, futileRun{}, backoff{}
+	f.failed, f.futile, f.backoff, f.rejection = 0, futileRun{}, backoff{}, nil
 }
 
 // recordFailure reports a failed poll and returns the pause before the next one. servers is the number
@@ -131,11 +134,7 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 	if f.hasLeader.Load() != nil {
 		f.hasLeader.Store(new(bool))
 	}
-	reason := "cannot update the table"
-	if isSilence(err) && f.tables.isEmpty() {
-		reason = noResponseYet
-	}
-	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
+	f.reportFailure(err)
 	limit := pauseLimit(f.watcher != nil, err)
 	pause := f.backoff.next(limit)
 	if f.futile.add(err, limit) >= max(servers, minFutile) && pause > shortPause {
@@ -144,6 +143,23 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 		f.outage.Store(nil)
 	}
 	return pause
+}
+
+// reportFailure records why the table cannot be followed.
+func (f *follower) reportFailure(err error) {
+	switch {
+	case errors.Is(err, httpapi.ErrNoToken):
+		f.rejection = err
+	case isSilence(err) || errors.Is(err, httpapi.ErrNoNode):
+		err = cmp.Or(f.rejection, err)
+	default:
+		f.rejection = nil
+	}
+	reason := "cannot update the table"
+	if isSilence(err) && f.tables.isEmpty() {
+		reason = noResponseYet
+	}
+	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
 }
 
 // futileRun counts the consecutive failed polls that any other request would have had too.

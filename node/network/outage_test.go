@@ -196,3 +196,24 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedTokenStaysTheCauseWhileAnotherServerIsDown(t *testing.T) {
+	f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
+	n := &Network{client: &client{follower: f}}
+	for i, step := range []struct {
+		err      error // nil for a success
+		rejected bool
+	}{
+		{errRefused, false}, {httpapi.ErrNoToken, true}, {errRefused, true}, {context.DeadlineExceeded, true},
+		{httpapi.ErrUnavailable, false}, {errRefused, false}, {httpapi.ErrNoToken, true}, {nil, false}, {errRefused, false},
+	} {
+		if step.err == nil {
+			f.recordSuccess()
+		} else {
+			f.recordFailure(step.err, 2)
+		}
+		if got := n.TokenRejection(); (got != "") != step.rejected {
+			t.Errorf("step %d (%v): the rejection is %q", i, step.err, got)
+		}
+	}
+}
