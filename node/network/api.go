@@ -22,7 +22,7 @@ import (
 // asMember returns the node's member once it is open.
 func (n *Network) asMember() (*member, error) {
 	if n.cfg.Kind() == config.KindClient {
-		return nil, fmt.Errorf("%w: send the request to one of its servers: %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
+		return nil, fmt.Errorf("%w: run the command on a member, such as %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
 	}
 	m, _ := n.parts()
 	if m == nil {

@@ -42,7 +42,20 @@ func (n *Network) Fault() (Fault, bool) {
 			return Fault{r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it"}, true
 		}
 	}
-	return m.splitFault()
+	if fault, found := m.splitFault(); found {
+		return fault, true
+	}
+	return m.keyFault()
+}
+
+// keyFault reports that a member of a network is alone, and has found only nodes with another network key.
+func (m *member) keyFault() (Fault, bool) {
+	alone := m.pool.Reason() // memberlist keeps only the text of an error
+	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
+		return Fault{}, false
+	}
+	return Fault{alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. " +
+		"If the nodes have formed separate networks, their status then says how to keep one of them"}, true
 }
 
 // splitFault reports that network.join names members of another network. The larger side is
@@ -132,6 +145,18 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Faul
 		}
 	}
 	return Fault{}, false
+}
+
+// GatewayRemedy returns the remedy for an unreachable collector if this node sends through its servers and
+// none of them responds. Otherwise it returns "".
+func (l LoopbackCheck) GatewayRemedy() string {
+	if !l.tunneled {
+		return ""
+	}
+	if _, c := l.network.parts(); c == nil || c.follower.status() == "" {
+		return ""
+	}
+	return "if this persists, check this node's servers and the link to them, because all its files pass through a server"
 }
 
 func loopbackFault(c fsm.Collector, owner string) Fault {

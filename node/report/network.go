@@ -47,7 +47,7 @@ func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
 }
 
 // withNetworkFault adds an issue if the network has a fault that needs an operator. This issue
-// replaces any earlier issue from networkIssue.
+// replaces any earlier issue from networkIssue. It comes first, because the fault may cause the others.
 func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 	fault, found := r.cfg.Network.Fault()
 	if !found {
@@ -55,7 +55,7 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 	}
 	issue := r.networkIssue(fault.Reason, fault.Remedy)
 	issue.Status = spool.StatusStuck
-	return append(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), issue)
+	return slices.Insert(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), 0, issue)
 }
 
 // registrationIssue describes a collector that is not registered. The argument "connected" is true

@@ -124,6 +124,8 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
 		if fault, found := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); found {
 			c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
+		} else if c.Status == spool.StatusWaiting {
+			c.Remedy = cmp.Or(loopback.GatewayRemedy(), c.Remedy)
 		}
 	}
 	return c
@@ -144,8 +146,9 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 		}
 	}
 	slices.Sort(flags)
-	return fmt.Sprintf("to keep the collector, give its node a token from `bucket-relay token new %s`, and add the other scopes of its current token, such as --send; "+
-		"otherwise run `bucket-relay collectors rm %s`. Its queued files are kept", strings.Join(flags, " "), id)
+	return fmt.Sprintf("to keep the collector, invite its site again and run `bucket-relay join --renew` there. "+
+		"If it was not invited, give its node a token from `bucket-relay token new %s`, and add the other scopes of its current token, such as --send. "+
+		"To remove the collector, run `bucket-relay collectors rm %s`. Its queued files are kept", strings.Join(flags, " "), id)
 }
 
 // unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest

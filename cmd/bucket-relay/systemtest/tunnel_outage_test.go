@@ -38,4 +38,8 @@ func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
 	r.await(waitLimit, s.made())
 	r.check(s.made())
 	mustRelay(t, hub.outboxes[0], []*inbox{down}, 3)
+
+	hub.stop()
+	out.put("waits")
+	site.awaitBody("/v1/status", "queue up@up", "check this node's servers")
 }
