@@ -238,6 +238,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add("uploaders:\n  - spool: .\n    nexthop:\n      - { match: '(', cluster: [a, ~] }\ntests: [{ name: x }]\n", "[")
 	f.Add("collectors:\n  - { cluster: c, file_mode: 0o640, max_file_size: 1GB }\n", "clusters: { c: { mode: key, key: '(x)' } }\n")
 	f.Add("a: &a [*a, !!x {? b : c}]\n---\n\"\\.\": |\n  x\n", "clusters:\n  ? c\n  : d\n")
+	f.Add("uploaders:\n  - spool: \"a\\nb\"\n", "")
 	f.Fuzz(func(t *testing.T, text, static string) {
 		dir := t.TempDir()
 		mustWrite(t, filepath.Join(dir, "c.yaml"), text)
@@ -258,6 +259,17 @@ func FuzzLoad(f *testing.F) {
 			_ = Explain(c, routing.FileFacts{Name: "a.json"})
 		}
 	})
+}
+
+func TestRemedyQuotesAPathForTheShell(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the remedy is a command for a Unix shell")
+	}
+	dir := configDir(t)
+	_, err := loadText(t, dir, `uploaders: [ { spool: "it's here", nexthop: '"c1"' } ]`)
+	if want := "mkdir -p '" + dir + `/it'\''s here'`; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
 }
 
 func TestRateThatLooksLikeBitsIsBytesWithAWarning(t *testing.T) {

@@ -3,8 +3,11 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"runtime"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -68,8 +71,33 @@ func onLine(at position) string {
 func (ps *Problems) add(at position, remedy, format string, args ...any) {
 	*ps = append(*ps, Problem{
 		File: at.file, Line: max(at.line, 0), Col: max(at.col, 0),
-		Message: fmt.Sprintf(format, args...), Remedy: remedy,
+		Message: escapeControls(fmt.Sprintf(format, args...)), Remedy: escapeControls(remedy),
 	})
+}
+
+// escapeControls escapes control characters, so that a value from the configuration cannot break a
+// problem into several lines.
+func escapeControls(text string) string {
+	var b strings.Builder
+	for _, r := range text {
+		if unicode.IsControl(r) {
+			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
+
+// shellWord quotes a path for a command in a remedy, if a shell would otherwise interpret it.
+func shellWord(path string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@,", r)
+	}
+	if !strings.ContainsFunc(path, isSpecial) || runtime.GOOS == "windows" {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 // sorted sorts the problems in place. The problems of the file given as the argument come first,
