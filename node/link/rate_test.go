@@ -212,3 +212,30 @@ func TestStreamOfSmallFilesDoesNotStallLargeOnes(t *testing.T) {
 		small.Wait()
 	})
 }
+
+// With many large uploads at the lowest rate, several reserve a burst at once; see maxTurnWait.
+func TestSmallFileWaitsLongerBesideManyUploads(t *testing.T) {
+	for uploads, limit := range map[int]time.Duration{1: 2100 * time.Millisecond, 3: 2100 * time.Millisecond, 8: 6 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return readingLink{} })(Endpoint{})
+			send := func(size int64) {
+				l.Send(t.Context(), []Offer{{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}})
+			}
+			var wg sync.WaitGroup
+			for range uploads {
+				wg.Go(func() { send(1 << 20) })
+			}
+			var longest time.Duration
+			for range 20 {
+				time.Sleep(10300 * time.Millisecond)
+				began := time.Now()
+				send(200)
+				longest = max(longest, time.Since(began))
+			}
+			if t.Logf("beside %d uploads: %v", uploads, longest); longest > limit {
+				t.Errorf("want at most %v", limit)
+			}
+			wg.Wait()
+		})
+	}
+}
