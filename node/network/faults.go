@@ -148,7 +148,7 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Faul
 }
 
 // GatewayRemedy returns the remedy for an unreachable collector if this node sends through its servers and
-// none of them responds. Otherwise it returns "".
+// its last poll of a server has failed. Otherwise it returns "".
 func (l LoopbackCheck) GatewayRemedy() string {
 	if !l.tunneled {
 		return ""

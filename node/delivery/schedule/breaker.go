@@ -155,7 +155,7 @@ func (b *Breaker) Suspect(now time.Time) {
 }
 
 // EndBackoff makes the next probe or trial request due at once, and restarts the doubling. On a metered link,
-// the probes of the next minute follow quickly.
+// the attempts of the next minute follow quickly, unless the collector rejects a file.
 func (b *Breaker) EndBackoff(now time.Time) {
 	b.failures, b.until, b.quick = min(b.failures, 1), now, quickRetries[:]
 }
