@@ -2,14 +2,14 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/s3"
-	"github.com/bucket-relay/bucket-relay/spool/each/sftp"
 )
 
 const eachToHelp = `With --to, each file is uploaded instead, and removed when the server has it. The
@@ -23,9 +23,12 @@ credentials, all files wait and 'bucket-relay spools' shows why.
 
 // destinationFlags are the flags of `each` that select and configure a destination.
 type destinationFlags struct {
-	url  string
-	s3   s3.Config
-	sftp sftp.Config
+	url       string
+	overwrite bool
+	s3        s3Flags
+	sftp      sftpFlags
+
+	s3Only, sftpOnly *pflag.FlagSet
 }
 
 // destination is an each.Destination that holds connections.
@@ -37,33 +40,37 @@ type destination interface {
 func (d *destinationFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&d.url, "to", "", "upload each file to this s3:// or sftp:// `URL` instead of running a command")
-	f.StringVar(&d.s3.Endpoint, "endpoint", "", "S3: `URL` of the store (default $AWS_ENDPOINT_URL, the AWS profile, or Amazon S3)")
-	f.StringVar(&d.s3.Region, "region", "", "S3: region of the bucket (default $AWS_REGION, the AWS profile, or ask the store)")
-	f.BoolVar(&d.s3.Overwrite, "overwrite", false, "S3: replace an object of the same name; for stores without conditional writes")
-	f.BoolVar(&d.s3.InstanceRole, "instance-role", false, "S3: get credentials from the role of the instance, container or pod")
-	f.StringVar(&d.sftp.Identity, "identity", "", "SFTP: `FILE` with the private key")
-	f.StringVar(&d.sftp.PasswordFile, "password-file", "", "SFTP: `FILE` with the password, or with the passphrase of the private key")
-	f.StringVar(&d.sftp.KnownHosts, "known-hosts", "", "SFTP: `FILE` with the server's host key (default ~/.ssh/known_hosts)")
-	f.BoolVar(&d.sftp.InPlace, "in-place", false, "SFTP: write under the final name; the partner may see partial or repeated files")
-	noCompletion(cmd, "to", "endpoint", "region")
+	f.BoolVar(&d.overwrite, "overwrite", false, "with --to: replace a file or object of the same name")
+	noCompletion(cmd, "to")
+	d.s3Only, d.sftpOnly = d.s3.register(cmd), d.sftp.register(cmd)
 }
 
 // open returns the destination, or nil without --to. It does not contact the server.
 func (d *destinationFlags) open() (destination, error) {
 	scheme, _, _ := strings.Cut(d.url, "://")
-	switch {
-	case scheme != "s3" && d.s3 != (s3.Config{}):
-		return nil, errors.New("--endpoint, --region, --overwrite and --instance-role need --to s3://BUCKET")
-	case scheme != "sftp" && d.sftp != (sftp.Config{}):
-		return nil, errors.New("--identity, --password-file, --known-hosts and --in-place need --to sftp://USER@HOST")
+	switch forS3, forSFTP := usedFlag(d.s3Only), usedFlag(d.sftpOnly); {
+	case scheme != "s3" && forS3 != "":
+		return nil, fmt.Errorf("--%s needs --to s3://BUCKET", forS3)
+	case scheme != "sftp" && forSFTP != "":
+		return nil, fmt.Errorf("--%s needs --to sftp://USER@HOST", forSFTP)
+	case scheme != "s3" && d.overwrite:
+		return nil, errors.New("--overwrite needs --to s3://BUCKET")
 	case d.url == "":
 		return nil, nil
 	case scheme == "s3":
-		d.s3.URL = d.url
-		return s3.New(d.s3)
+		return d.s3.open(d.url, d.overwrite)
 	case scheme == "sftp":
-		d.sftp.URL = d.url
-		return sftp.New(d.sftp)
+		return d.sftp.open(d.url)
 	}
 	return nil, errors.New("--to must begin with s3:// or sftp://; to publish a command's output in a directory, use --out")
+}
+
+// usedFlag returns the name of a flag that does not have its default value, or "".
+func usedFlag(flags *pflag.FlagSet) (name string) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if name == "" && f.Value.String() != f.DefValue {
+			name = f.Name
+		}
+	})
+	return name
 }

@@ -94,8 +94,8 @@ func TestEachToRejectsContradictingFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"--to /srv/out":                    "must begin with s3:// or sftp://",
 		"--to sftp://a@127.0.0.1:1/x":      "needs --identity or --password-file",
-		"--in-place -- cat":                "need --to sftp://",
-		sftp + " --overwrite":              "need --to s3://",
+		"--in-place -- cat":                "needs --to sftp://",
+		sftp + " --overwrite":              "needs --to s3://",
 		sftp + " -- cat":                   "cannot be combined with a command",
 		sftp + " --identity /nonexistent/": "cannot read the private key",
 	} {
@@ -116,7 +116,7 @@ func TestReceivingBySFTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(jail) })
-	manual, err := os.ReadFile("../../deploy/manual/destinations.md")
+	manual, err := os.ReadFile("../../deploy/manual/sftp.md")
 	if err != nil {
 		t.Fatal(err)
 	}
