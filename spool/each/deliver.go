@@ -68,7 +68,7 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 		f, err = describe(ctx, t.path, in)
 	}
 	if err != nil {
-		return "", &Failure{unreadable, "cannot read the file: " + disk.RootCauseText(err), "check its permissions and the disk of the inbox"}
+		return "", &Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
 	}
 	f.Name = publicName(t.path, r.cfg.Ordered)
 	r.store.sent.lock(f.Fingerprint)

@@ -24,6 +24,14 @@ type Destination interface {
 	Abandon(ctx context.Context, p Progress) error
 }
 
+// Prober is a Destination that can test whether its server accepts files. The runner uses it if the
+// server has rejected a file and no other file shows whether the server works.
+type Prober interface {
+	// Probe stores a small test file in the way that Deliver would, and removes it. It returns nil only
+	// if the server has accepted the test file. It may run during calls of Deliver, but not twice at a time.
+	Probe(ctx context.Context) error
+}
+
 // File is an input on its way to a Destination.
 type File struct {
 	Name    string // a path that passes spool.CheckPath, without the number of an ordered runner
@@ -97,10 +105,13 @@ const (
 	Missing     Cause = "missing"      // the bucket or the directory
 	Full        Cause = "full"         // the server's disk or quota
 	Unsupported Cause = "unsupported"  // the server lacks a feature or rejects the request
+	Account     Cause = "account"      // the login succeeds, but the account cannot transfer files
+	Unexpected  Cause = "unexpected"   // an unrecognized error, which is not known to be a network problem
 )
 
 // The causes that concern one file.
 const (
+	Busy     Cause = "busy"     // the server asks for a repeat; uses up no attempt
 	Conflict Cause = "conflict" // uses up an attempt
 	Damaged  Cause = "damaged"  // the server received other content; uses up an attempt
 	Rejected Cause = "rejected" // its name or size is impossible; a dead letter at once
@@ -108,13 +119,20 @@ const (
 )
 
 // IsTransient reports whether a cause usually ends without an operator.
-func (c Cause) IsTransient() bool { return c == Unreachable || c == ServerError }
+func (c Cause) IsTransient() bool { return c == Unreachable || c == ServerError || c == Busy }
 
 // Failure is an error of a Destination. Every client of the node may read it, so it contains no secret.
 type Failure struct {
 	Cause  Cause
 	Reason string
 	Remedy string
+	// MayConcernFile marks a response to Deliver that could be due to either the file or the server, such
+	// as "permission denied". Cause is then the cause that applies if the server is at fault. Other files
+	// continue, and the file uses up an attempt only if the server demonstrably accepts other files.
+	MayConcernFile bool
+	// CredentialsChanged is set if the server has rejected a login and may ban a client that repeats it.
+	// The runner then waits a long time, or until the function returns true. See WatchFiles.
+	CredentialsChanged func() bool
 }
 
 // Error returns the reason and the remedy, separated by a semicolon.

@@ -44,6 +44,34 @@ func (c watchedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// IsNetworkError reports whether err means that a connection could not be opened, broke or timed out.
+func IsNetworkError(err error) bool {
+	_, isSocket := errors.AsType[*net.OpError](err)
+	_, isDNS := errors.AsType[*net.DNSError](err)
+	timeout, ok := errors.AsType[net.Error](err)
+	return isSocket && !isTLSAlert(err) || isDNS || ok && timeout.Timeout() ||
+		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
+		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+}
+
+// isTLSAlert reports whether err is a TLS alert, which package tls wraps in a net.OpError.
+func isTLSAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && (op.Op == "remote error" || op.Op == "local error")
+}
+
+// Describe describes an error that the destination does not recognize. Only a network error makes the
+// server unreachable. Any other error needs an operator.
+func Describe(server string, err error) *each.Failure {
+	if IsNetworkError(err) {
+		return Unreachable(server, err)
+	}
+	return &each.Failure{
+		Cause: each.Unexpected, Reason: fmt.Sprintf("unexpected error from %s: %.300s", server, disk.RootCauseText(err)),
+		Remedy: "check that --to names the right server and protocol, and ask the server's operator to check its log",
+	}
+}
+
 // Unreachable describes a network error. The text omits local ports and file names, so it stays the
 // same while the problem lasts.
 func Unreachable(server string, err error) *each.Failure {

@@ -4,10 +4,13 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/url"
 	"os"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
 func TestConnectionFailsOnlyWithoutTraffic(t *testing.T) {
@@ -30,4 +33,19 @@ func TestConnectionFailsOnlyWithoutTraffic(t *testing.T) {
 		}
 		_ = client.Close()
 	})
+}
+
+func TestOnlyANetworkErrorMakesAServerUnreachable(t *testing.T) {
+	for err, want := range map[error]each.Cause{
+		&net.OpError{Op: "dial", Err: errors.New("connection refused")}:        each.Unreachable,
+		&url.Error{Op: "Put", Err: io.EOF}:                                     each.Unreachable,
+		&net.DNSError{Err: "no such host"}:                                     each.Unreachable,
+		&url.Error{Op: "Put", Err: errors.New("malformed HTTP response")}:      each.Unexpected,
+		&net.OpError{Op: "remote error", Err: errors.New("handshake failure")}: each.Unexpected,
+		errors.New("packet too long"):                                          each.Unexpected,
+	} {
+		if got := Describe("host", err); got.Cause != want {
+			t.Errorf("%v: got %s, want %s", err, got.Cause, want)
+		}
+	}
 }
