@@ -51,14 +51,14 @@ func wantOneDecline(t *testing.T, up *node) {
 }
 
 func TestReleasedCollectorDeclinesCompression(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		wantOneDecline(t, deliverWithCompression(w, w.inbox("c1", "json"), "", rel.binary(t)))
 	})
 }
 
 func TestReleasedUploaderSendsMultipartBatches(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		deliverWithCompression(w, w.inbox("c1", "json"), rel.binary(t), "")
 	})

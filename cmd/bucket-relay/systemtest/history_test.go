@@ -60,7 +60,7 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 
 // A release archives three versions of a file. After the upgrade they are resent under their name.
 func TestReleasedArchiveIsResent(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, r release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		archive := w.mkdir("sent")
 		out, in := w.outbox("out", "c", fmt.Sprintf("after: { archive: %q }", archive)), w.inbox("c_1", "c", "on_conflict: replace")
@@ -101,7 +101,7 @@ func TestReleasedArchiveIsResent(t *testing.T) {
 }
 
 func TestReleasedNodeIsNamedInTheHistory(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, r release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		out := w.outbox("out", "c")
 		n1, old := w.member("n1", out), w.member("old", w.netInbox("c_1", "c"))

@@ -58,21 +58,25 @@ var archivedBy = map[release]map[string]int{
 		"out-member/.relay/claimed/*":          5,
 		"out-client/.relay/claimed/@*/*":       5,
 	},
-	secondRelease: {
-		"out-out/.relay/queues/all@a2/*.all-*":       60, // a1 has them
-		"out-out/.relay/queues/all@a2/*.both-*":      20,
-		"out-out/.relay/queues/old@*/*.old-*":        5,
-		"out-out/.relay/queues/one@o1/*.one-*":       1,
-		"out-out/.relay/queues/key@*/*.key-*":        40,
-		"out-out/.relay/queues/half@h[23]/*":         2,  // a retried dead letter
-		"out-out/.relay/shared/*":                    80, // files for several collectors
-		"out-out/.relay/dead/none@n1/*.none-dead*":   4,  // two files and their reasons
-		"out-out/.relay/dead/half@h[23]/*.half-dead": 4,
-		"out-cut/.relay/queues/half@h[23]/*":         2,
-		"out-marked/.relay/queues/*/*":               2,
-		"out-member/.relay/queues/*/*":               5,
-		"out-client/.relay/queues/*/*":               5,
-	},
+	secondRelease: archivedQueues,
+	thirdRelease:  archivedQueues,
+}
+
+// archivedQueues has the patterns for an outbox with one directory per queue.
+var archivedQueues = map[string]int{
+	"out-out/.relay/queues/all@a2/*.all-*":       60, // a1 has them
+	"out-out/.relay/queues/all@a2/*.both-*":      20,
+	"out-out/.relay/queues/old@*/*.old-*":        5,
+	"out-out/.relay/queues/one@o1/*.one-*":       1,
+	"out-out/.relay/queues/key@*/*.key-*":        40,
+	"out-out/.relay/queues/half@h[23]/*":         2,  // a retried dead letter
+	"out-out/.relay/shared/*":                    80, // files for several collectors
+	"out-out/.relay/dead/none@n1/*.none-dead*":   4,  // two files and their reasons
+	"out-out/.relay/dead/half@h[23]/*.half-dead": 4,
+	"out-cut/.relay/queues/half@h[23]/*":         2,
+	"out-marked/.relay/queues/*/*":               2,
+	"out-member/.relay/queues/*/*":               5,
+	"out-client/.relay/queues/*/*":               5,
 }
 
 // TestReleasedFixtureIsComplete checks that each archive contains every kind of data that its
@@ -208,7 +212,7 @@ func retry(t *testing.T, n *node, name string) {
 // makeCutRetry leaves an interrupted retry of a dead letter on disk. Two collectors of the node
 // strict reject the file. That node is then stopped, so that the retried file cannot be delivered.
 // Release 0.2.0 dies at a crash point after it has claimed the file for one of the two collectors.
-// Release 0.3.0 has no crash point there and is killed after the retry.
+// Later releases have no crash point there and are killed after the retry.
 func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
 	n := r.node("cut", r.cut)
 	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")

@@ -21,7 +21,7 @@ import (
 func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	t.Parallel()
 	// The remaining nodes run the current version.
-	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease}} {
+	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}} {
 		t.Run(fmt.Sprint(released), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
@@ -211,7 +211,7 @@ func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 // chunk of a single file's request; the current uploader does not. A collector of any version must
 // not publish a file whose terminating chunk never arrives.
 func TestReleasedNodesAndSingleFiles(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		released := rel.binary(t)
 		for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
 			w, s := newWorld(t), newSamples(1)

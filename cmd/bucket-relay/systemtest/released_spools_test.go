@@ -144,7 +144,7 @@ func TestReleasedOutboxIsDelivered(t *testing.T) {
 // The test repeatedly kills the current version while it opens the released outboxes: first with
 // some collectors down, then with all of them running.
 func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
 		up, online, offline := r.nodes()
 		online.startReady()
@@ -200,7 +200,7 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 // With one request at a time, 0.2.0 and 0.3.0 sent claimed files before unclaimed files. The
 // current version must keep that order.
 func TestReleasedClaimsComeFirst(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		r := openReleasedRelay(t, rel)
 		up, online, _ := r.nodes()
 		online.startReady()

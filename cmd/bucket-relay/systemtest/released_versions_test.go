@@ -3,6 +3,7 @@ package systemtest
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -13,9 +14,10 @@ type release string
 const (
 	firstRelease  release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
 	secondRelease release = "26495c1" // 0.3.0
+	thirdRelease  release = "c8da719" // 0.4.0
 )
 
-var releases = []release{firstRelease, secondRelease}
+var releases = []release{firstRelease, secondRelease, thirdRelease}
 
 // binary returns the path of the release's binary, and skips the test if there is none.
 // BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.
@@ -42,8 +44,17 @@ func releasedBinary(t testing.TB) string {
 
 // forEachRelease runs the test in parallel with others, with one parallel subtest per release.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
+	forReleases(t, releases, test)
+}
+
+// forEachReleaseBefore is like forEachRelease, for behavior that the given release has changed.
+func forEachReleaseBefore(t *testing.T, changed release, test func(*testing.T, release)) {
+	forReleases(t, releases[:slices.Index(releases, changed)], test)
+}
+
+func forReleases(t *testing.T, some []release, test func(*testing.T, release)) {
 	t.Parallel()
-	for _, r := range releases {
+	for _, r := range some {
 		t.Run(string(r), func(t *testing.T) {
 			t.Parallel()
 			test(t, r)

@@ -258,7 +258,7 @@ func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
 // An older member learns of heartbeats only from raft. After its upgrade, not even the heartbeats of an
 // older client node go through raft.
 func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, r release) {
+	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		nodes, _, _ := newTrio(w)
 		old := nodes[2]
