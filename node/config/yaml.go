@@ -20,6 +20,7 @@ import (
 const (
 	maxFileBytes = 4 << 20
 	maxNesting   = 200 // also limits the number of documents; only one may have content
+	maxNameBytes = 256 // the parser copies the name of a mapping or list into each value below it
 )
 
 // reader decodes a YAML file into Go values. After an error it records the problem, leaves the
@@ -55,8 +56,8 @@ func (r *reader) document(data []byte) (body ast.Node) {
 	if !r.checkSizeAndEncoding(data) {
 		return nil
 	}
-	tokens := lexer.Tokenize(string(data))
-	if !r.checkNesting(tokens) {
+	tokens, ok := r.tokenize(string(data))
+	if !ok {
 		return nil
 	}
 	f, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
@@ -82,16 +83,40 @@ func (r *reader) checkSizeAndEncoding(data []byte) bool {
 		r.problems.add(position{file: r.file}, "make the file smaller", "is larger than %d bytes", maxFileBytes)
 		return false
 	}
-	for i, line := range bytes.Split(data, []byte("\n")) {
+	number := 0
+	for line := range bytes.Lines(data) {
+		number++
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			r.problems.add(position{file: r.file, line: i + 1, col: 1}, "save the file as UTF-8 text", "the line contains invalid UTF-8 or a NUL byte")
+			r.problems.add(position{file: r.file, line: number, col: 1}, "save the file as UTF-8 text", "the line contains invalid UTF-8 or a NUL byte")
 			return false
 		}
 	}
 	return true
 }
 
-// checkNesting rejects excessive nesting, in block or flow style, and too many documents.
+// tokenize returns the tokens of a text that passes checkNesting.
+//
+// The lexer cannot be stopped, and needs over 100 bytes for each bracket. tokenize therefore first checks
+// prefixes of the text. Each prefix has twice as many characters that can open a level as the one before.
+func (r *reader) tokenize(text string) (token.Tokens, bool) {
+	const cutTokens = 4 // the last tokens of a prefix may differ from those of the whole text
+	openers, limit := 0, 4096
+	for i := range len(text) {
+		if strings.IndexByte("[{-?:!&", text[i]) < 0 {
+			continue
+		}
+		if openers++; openers == limit {
+			limit *= 2
+			if tokens := lexer.Tokenize(text[:i]); !r.checkNesting(tokens[:max(0, len(tokens)-cutTokens)]) {
+				return nil, false
+			}
+		}
+	}
+	tokens := lexer.Tokenize(text)
+	return tokens, r.checkNesting(tokens)
+}
+
+// checkNesting rejects excessive nesting, in block or flow style, too many documents and long names.
 func (r *reader) checkNesting(tokens token.Tokens) bool {
 	documents, brackets := 0, 0 // documents seen, and brackets still open
 	prefixes := 0               // consecutive entry, key, tag and anchor tokens inside brackets
@@ -122,6 +147,10 @@ func (r *reader) checkNesting(tokens token.Tokens) bool {
 		at := position{file: r.file, line: t.Position.Line, col: t.Position.Column}
 		if brackets+prefixes+column > maxNesting {
 			r.problems.add(at, "reduce the nesting", "the YAML is nested more than %d levels deep", maxNesting)
+			return false
+		}
+		if t.Type == token.MappingValueType && t.Prev != nil && len(t.Prev.Value) > maxNameBytes {
+			r.problems.add(at, "check the quotes and the indentation", "the name before the colon is longer than %d bytes", maxNameBytes)
 			return false
 		}
 		if documents > maxNesting {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -35,12 +36,16 @@ func TestNestingIsBoundedInEveryForm(t *testing.T) {
 
 func TestLongFilesPassTheNestingLimit(t *testing.T) {
 	for name, text := range map[string]string{
-		"rules":               "a:\n" + strings.Repeat("  - { match: '^\\[{', cluster: [a, b] } # [\n", 1000),
-		"a list in one line":  "a: [" + strings.Repeat("{ b: c }, ", 1000) + "d]",
-		"a mapping in a line": "a: {" + strings.Repeat("b: c, ", 1000) + "d: e}",
-		"tests":               "a:\n" + strings.Repeat("- b: 1\n  c:\n  - d\n", 1000),
-		"JSON in one line":    `{"a": [` + strings.Repeat(`{"match": "^abc", "cluster": "c"}, `, 5000) + "1]}",
-		"a block scalar":      "a: |\n" + strings.Repeat("  - - - [[[\n", 1000),
+		"rules":                "a:\n" + strings.Repeat("  - { match: '^\\[{', cluster: [a, b] } # [\n", 1000),
+		"a list in one line":   "a: [" + strings.Repeat("{ b: c }, ", 1000) + "d]",
+		"a mapping in a line":  "a: {" + strings.Repeat("b: c, ", 1000) + "d: e}",
+		"tests":                "a:\n" + strings.Repeat("- b: 1\n  c:\n  - d\n", 1000),
+		"JSON in one line":     `{"a": [` + strings.Repeat(`{"match": "^abc", "cluster": "c"}, `, 5000) + "1]}",
+		"a quoted text":        "a: '" + strings.Repeat("[", 20_000) + "'",
+		"a double-quoted text": `a: "` + strings.Repeat("[", 20_000) + `"`,
+		"a comment":            "a: b # " + strings.Repeat("[", 20_000),
+		"a long block scalar":  "a: |\n" + strings.Repeat("  [[[[[\n", 4000),
+		"a block scalar":       "a: |\n" + strings.Repeat("  - - - [[[\n", 1000),
 	} {
 		r := newReader("c.yaml")
 		if r.document([]byte(text)) == nil || len(r.problems) > 0 {
@@ -59,6 +64,28 @@ func TestOversizedAndBinaryFilesAreRejected(t *testing.T) {
 		r := newReader("c.yaml")
 		if r.document([]byte(text)) != nil || r.problems.Error() != want {
 			t.Errorf("%.20q: %v, want %s", text, r.problems, want)
+		}
+	}
+}
+
+// The test is not parallel, because it counts the allocations of the whole process.
+func TestDeepNestingIsRejectedBeforeItTakesMemory(t *testing.T) {
+	const size, limit = maxFileBytes - 100, 32 << 20
+	for name, text := range map[string]string{
+		"brackets":         strings.Repeat("[", size),
+		"braces":           strings.Repeat("{a: ", size/4),
+		"lists":            strings.Repeat("- ", size/2),
+		"documents":        strings.Repeat("---\n", size/4),
+		"after settings":   strings.Repeat("a: b\n", 5000) + "c: " + strings.Repeat("[", size-30_000),
+		"a very long name": strings.Repeat("a", 100_000) + ": [" + strings.Repeat("b,", 5000) + "]",
+	} {
+		var before, after runtime.MemStats
+		r, data := newReader("c.yaml"), []byte(text)
+		runtime.ReadMemStats(&before)
+		body := r.document(data)
+		runtime.ReadMemStats(&after)
+		if used := after.TotalAlloc - before.TotalAlloc; body != nil || len(r.problems) != 1 || used > limit {
+			t.Errorf("%s: allocated %d MiB; %v", name, used>>20, r.problems)
 		}
 	}
 }
