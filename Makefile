@@ -87,9 +87,10 @@ packages: ## build deb, rpm and tarballs for Linux into dist/, with checksums
 	deploy/packages/build
 
 .PHONY: image
-image: ## build the image bucket-relay:latest, which contains only the daemon (needs docker)
+image: ## build the image bucket-relay:latest, which contains the daemon and the time zones (needs docker)
 	rm -rf dist/daemon && mkdir -p dist/daemon/root/data dist/daemon/root/etc/bucket-relay
 	GOOS=linux GOARCH=$$(docker version --format '{{.Server.Arch}}') $(GOBUILD) -o dist/daemon/root/ ./cmd/bucket-relay
+	deploy/zones.sh image dist/daemon/root
 	docker build --quiet --tag bucket-relay --file deploy/Dockerfile dist/daemon
 
 .PHONY: demo

@@ -7,10 +7,12 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 )
 
 // version is set by the linker: -ldflags "-X main.version=v1.2.3". If it is empty, the build is
@@ -19,6 +21,9 @@ var version string
 
 func main() {
 	configureCrashes()
+	if zone, err := sendwindow.LoadZone("Local"); err == nil { // otherwise times are printed in UTC
+		time.Local = zone // package time knows neither POSIX rules nor the built-in zones
+	}
 	os.Exit(run(context.Background(), os.Args[1:], streams{os.Stdin, os.Stdout, os.Stderr}))
 }
 

@@ -41,7 +41,8 @@ type zonedSchedule struct{ *cron.SpecSchedule }
 
 // Next implements cron.Schedule.
 func (s zonedSchedule) Next(t time.Time) time.Time {
-	next, local := s.SpecSchedule.Next(t), t.In(s.Location)
+	local := t.In(s.Location)
+	next := s.SpecSchedule.Next(local).In(t.Location()) // the library replaces time.Local with the zone of its argument
 	_, change := local.ZoneBounds()
 	if !change.After(t) || !change.Before(next) {
 		return next

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/goccy/go-yaml/ast"
@@ -25,6 +26,10 @@ func (f fileReader) sendWindow(to *[]string) decodeFunc {
 }
 
 func (u Uploader) checkSendWindow(k checker) {
+	if _, err := sendwindow.Parse(u.SendWindow...); errors.Is(err, sendwindow.ErrTooMany) {
+		k.problem("send_window", "merge adjacent times, and name several weekdays in one window, as in 'Mon-Fri 22:00-06:00'", "send_window %v", err)
+		return
+	}
 	for _, text := range u.SendWindow {
 		if _, err := sendwindow.Parse(text); err != nil {
 			k.problem("send_window", "use optional weekdays, times and a time zone, such as 'Mon-Fri 22:00-06:00 Europe/Berlin'", "send_window %v", err)

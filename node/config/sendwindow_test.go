@@ -1,8 +1,10 @@
 package config
 
 import (
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSendWindowWarnings(t *testing.T) {
@@ -21,5 +23,45 @@ func TestSendWindowWarnings(t *testing.T) {
 		if got := c.Warnings.Error(); strings.Contains(got, "send_window") != (want != "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", settings, got, want)
 		}
+	}
+}
+
+func TestSendWindowsAreLimited(t *testing.T) {
+	spans := func(n int) string { return "'" + strings.Repeat("01:00-02:00,", n-1) + "03:00-04:00'" }
+	for windows, rejected := range map[string]bool{
+		spans(200): false,
+		spans(201): true,
+		"[" + spans(100) + ", " + spans(101) + "]":  true,
+		"[" + strings.Repeat("Mon, ", 200) + "Tue]": true,
+	} {
+		var problems Problems
+		Uploader{SendWindow: readAs(t, false, "uploaders: [ { send_window: "+windows+" } ]").config.Uploaders[0].SendWindow}.
+			checkSendWindow(Config{}.checker(&problems, "uploaders[0]"))
+		if rejected != (len(problems) == 1 && strings.Contains(problems.Error(), "send_window has more than 200 windows; merge")) || !rejected && len(problems) > 0 {
+			t.Errorf("%.40s: %v", windows, problems)
+		}
+	}
+}
+
+func TestLocalFollowsTZOrIsRejected(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not use TZ")
+	}
+	t.Setenv("TZ", "JST-9")
+	schedule, err := ParseCron("0 0 22 * * * Local")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if next := schedule.Next(cronEpoch); next.Sub(cronEpoch) != 13*time.Hour {
+		t.Errorf("22:00 in Japan is at %v", next)
+	}
+
+	t.Setenv("TZ", "Asia/Tokio")
+	var problems Problems
+	Uploader{SendWindow: []string{"22:00-06:00 Local", "Mon Asia/Tokyo"}}.checkSendWindow(Config{}.checker(&problems, "uploaders[0]"))
+	_, err = ParseCron("0 0 22 * * * Local")
+	const want = `the variable TZ has "Asia/Tokio"`
+	if len(problems) != 1 || !strings.Contains(problems.Error(), want) || err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("send_window: %v; cron_time: %v", problems, err)
 	}
 }

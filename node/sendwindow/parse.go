@@ -7,8 +7,14 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // see the package comment
 )
+
+// maxWindows limits the ranges of times in one setting, because the time to find the next change grows with
+// the square of their number. It allows a separate range for each hour of the week.
+const maxWindows = 200
+
+// ErrTooMany is returned by [Parse] if the texts together have too many ranges of times.
+var ErrTooMany = fmt.Errorf("has more than %d windows", maxWindows)
 
 // Parse reads one text per entry of send_window. No texts mean that sending is always allowed.
 //
@@ -19,6 +25,9 @@ func Parse(texts ...string) (Windows, error) {
 	var all Windows
 	for _, text := range texts {
 		ws, err := parseEntry(text)
+		if errors.Is(err, ErrTooMany) || len(all.windows)+len(ws) > maxWindows {
+			return Windows{}, ErrTooMany
+		}
 		if err != nil {
 			return Windows{}, fmt.Errorf("%.100q: %w", text, err)
 		}
@@ -63,6 +72,9 @@ func parseEntry(text string) (ws []window, err error) {
 			return nil, err
 		}
 	}
+	if strings.Count(times, ",") >= maxWindows {
+		return nil, ErrTooMany
+	}
 	for span := range strings.SplitSeq(times, ",") {
 		w := window{days: days, zone: zone, namesZone: len(fields) == 1}
 		if w.opens, w.closes, err = parseSpan(span); err != nil {
@@ -74,15 +86,6 @@ func parseEntry(text string) (ws []window, err error) {
 }
 
 func startsWithDigit(s string) bool { return s[0] >= '0' && s[0] <= '9' }
-
-// LoadZone returns the time zone with an IANA name. "Local" is the zone of the machine.
-func LoadZone(name string) (*time.Location, error) {
-	zone, err := time.LoadLocation(name)
-	if err != nil || name == "" {
-		return nil, fmt.Errorf("unknown time zone %.60q: use a name such as Europe/Berlin, America/New_York or UTC", name)
-	}
-	return zone, nil
-}
 
 // parseDays reads a list of weekdays and ranges. A range may wrap around, as in Fri-Mon.
 func parseDays(list string) (days weekdays, err error) {
