@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io/fs"
@@ -146,8 +147,8 @@ func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 		stores := useFaultyDisks(n)
 		p := n.mustForm("n1")
 		resume := stores["n1"].hang()
-		pause(t.Context(), 10*time.Second)
-		if s := p.Status(); s.Role == RoleLeader {
+		pause(t.Context(), 5*time.Minute)
+		if s := p.Status(); s.Role == RoleLeader || len(p.Failed()) > 0 {
 			t.Errorf("the node with the hung disk has the status %+v", s)
 		}
 		resume()
@@ -157,7 +158,7 @@ func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 	})
 }
 
-func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
+func TestFailedWritePoisonsTheStoreButIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
 		stores := useFaultyDisks(n)
@@ -168,13 +169,8 @@ func TestFailedWritePoisonsTheStoreAndStopsTheNode(t *testing.T) {
 		if err := propose(t.Context(), leader, "lost"); !errors.Is(err, ErrUnavailable) {
 			t.Errorf("propose on a disk that fails: %v", err)
 		}
-		select {
-		case err := <-leader.Failed():
-			if !errors.Is(err, ErrDisk) {
-				t.Errorf("failed with %v", err)
-			}
-		case <-time.After(10 * time.Second):
-			t.Fatal("Failed delivered no error")
+		if err := leader.DiskErr(); !errors.Is(err, ErrDisk) || len(leader.Failed()) > 0 {
+			t.Errorf("the disk error is %v, and %d errors are fatal", err, len(leader.Failed()))
 		}
 		stores[id].fail(nil) // a successful fsync after a failed one proves nothing
 		pause(t.Context(), 10*time.Second)
@@ -207,16 +203,6 @@ func TestFailedTermWriteDoesNotPanic(t *testing.T) {
 	})
 }
 
-func TestOpenOnAFailedDiskReturnsAnError(t *testing.T) {
-	n := newNodes(t, nil)
-	stores := useFaultyDisks(n)
-	cfg := n.config("n1")
-	stores["n1"].fail(errors.New("input/output error"))
-	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrDisk) {
-		t.Errorf("open: %v", err)
-	}
-}
-
 func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
@@ -239,27 +225,62 @@ func TestCloseDoesNotWaitForAProbeThatHangs(t *testing.T) {
 	})
 }
 
-// Raft writes its term at startup. On a full disk, Open waits for free space until its context
-// ends.
-func TestOpenOnFullDiskCanBeCancelled(t *testing.T) {
+// Raft rewrites its term at each start. Open must not wait for that write.
+func TestOpenDoesNotWaitForAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())
-		cfg, disk := n.config("n1"), newFaultyDisk()
-		disk.fail(&fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC})
-		cfg.disk = func(string) (store.Disk, error) { return disk, nil }
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		stores := useFaultyDisks(n)
+		mustPropose(t, n.mustForm("n1"), "before")
+		n.stop("n1")
+		stores["n1"].fail(&fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		began := time.Now()
-		if _, err := Open(ctx, cfg); !errors.Is(err, ErrDisk) || time.Since(began) > time.Hour+time.Minute {
-			t.Errorf("after %s: %v", time.Since(began), err)
+		context.AfterFunc(ctx, func() { stores["n1"].fail(nil) })
+		p := n.mustOpen("n1")
+		if ctx.Err() != nil {
+			t.Error("Open waited for free space")
 		}
-		time.AfterFunc(time.Hour, func() { disk.fail(nil) })
-		p, err := Open(t.Context(), cfg)
-		if err != nil {
+		<-ctx.Done()
+		n.mustHave(p, "before")
+		n.stop("n1")
+	})
+}
+
+// Raft keeps only the text of some errors, but the caller of Open must recognize a full disk.
+func TestOpenReportsAFullDisk(t *testing.T) {
+	n := newNodes(t, nil)
+	cfg := n.config("n1")
+	cfg.disk = func(string) (store.Disk, error) {
+		return nil, errors.New("permissions test failed: " + syscall.ENOSPC.Error())
+	}
+	if _, err := Open(t.Context(), cfg); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("open: %v", err)
+	}
+}
+
+// Raft rejects a snapshot while a configuration is not committed, as after a restart of the network.
+func TestLoadWaitsForAPendingConfiguration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t, NewMemoryNetwork())
+		stores := useFaultyDisks(n)
+		leader := n.mustForm("n1", "n2")
+		n.mustHaveNetworkID(leader)
+		var saved bytes.Buffer
+		if err := leader.Save(t.Context(), &saved); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.Close(t.Context()); err != nil {
-			t.Error(err)
+		mustPropose(t, leader, "later")
+		follower := other(n, leader)
+		resume := stores[follower.cfg.NodeID].hang()
+		leader.engine.raft.AddVoter(raft.ServerID(follower.cfg.NodeID), raft.ServerAddress(follower.Addr()), 0, 0)
+		synctest.Wait()
+		time.AfterFunc(50*time.Millisecond, resume)
+		if err := leader.Load(t.Context(), &saved, false); err != nil || has(leader, "later") {
+			t.Errorf("load: %v", err)
+		}
+		pause(t.Context(), time.Second)
+		for id := range n.by {
+			n.stop(id)
 		}
 	})
 }

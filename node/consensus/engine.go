@@ -49,7 +49,7 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	e = &engine{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, e.closeParts())
+			err = errors.Join(withErrno(err), e.closeParts())
 		}
 	}()
 	if err := os.MkdirAll(p.cfg.Dir, 0o700); err != nil {
@@ -66,7 +66,7 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	e.store = store.New(disk, func(withdrawn bool) {
 		e.trans.Withdraw(withdrawn)
 		p.withdraw(withdrawn)
-	}, p.fail)
+	}, p.logDiskFailure)
 	if e.logs, err = raft.NewLogCache(cachedLogs, e.store); err != nil {
 		return e, err
 	}
@@ -95,25 +95,19 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = elected
 	c.Logger = logger
-	return e, e.startRaft(ctx, c, p.machine, snaps)
+	return e, e.startRaft(c, p.machine, snaps)
 }
 
-// startRaft runs raft.NewRaft in a separate goroutine, because NewRaft writes the term and the
-// store ends the calling goroutine if that write fails. On a full disk, startRaft waits for free
-// space until ctx ends.
-func (e *engine) startRaft(ctx context.Context, c *raft.Config, m *machine, snaps raft.SnapshotStore) error {
+// startRaft runs raft.NewRaft in a separate goroutine, because the store ends the calling goroutine
+// if a write of the term fails. NewRaft only rewrites the stored term, which the store skips.
+func (e *engine) startRaft(c *raft.Config, m *machine, snaps raft.SnapshotStore) error {
 	err := error(ErrDisk)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		e.raft, err = raft.NewRaft(c, m, e.logs, e.store, snaps, e.trans)
 	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
-		e.store.StopWaiting()
-		<-done
-	}
+	<-done
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

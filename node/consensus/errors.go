@@ -3,6 +3,8 @@ package consensus
 import (
 	"cmp"
 	"errors"
+	"strings"
+	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 )
@@ -26,10 +28,15 @@ var (
 	ErrClosed = errors.New("raft is shut down")
 )
 
+// errConfigPending is the cause of an ErrUnavailable while raft changes its configuration.
+var errConfigPending = errors.New("the set of raft servers is changing")
+
 // Errors of the store and of snapshots.
 var (
 	// ErrRunning is returned when a running node has locked the store.
 	ErrRunning = store.ErrRunning
+	// ErrDisk is returned by [Peer.DiskErr] when a write has failed, so the disk may have lost data.
+	ErrDisk = store.ErrDisk
 	// ErrNoState is returned when there is no raft state to save, inspect or recover.
 	ErrNoState = errors.New("no raft state")
 	// ErrWrongNetwork is returned when a snapshot belongs to another network.
@@ -40,8 +47,6 @@ var (
 
 // Fatal errors, which arrive on the channel of [Peer.Failed].
 var (
-	// ErrDisk means that the disk does not respond or has lost written data.
-	ErrDisk = store.ErrDisk
 	// ErrStuck means that raft rejects commands because a leadership transfer never ended
 	// (hashicorp/raft#696).
 	ErrStuck = errors.New("raft is stuck in a leadership transfer")
@@ -60,4 +65,30 @@ func (e *NotLeaderError) Error() string {
 		return "this node is not the leader, and no leader is known"
 	}
 	return "this node is not the leader; the leader is " + cmp.Or(e.Name, e.ID)
+}
+
+// diskError is an error of raft together with the system's error that caused it.
+type diskError struct {
+	error
+	errno syscall.Errno
+}
+
+// Unwrap returns both errors.
+func (e diskError) Unwrap() []error { return []error{e.error, e.errno} }
+
+// withErrno makes err match the disk error that its text names, if any. Raft's snapshot store and
+// bbolt keep only the text of such errors.
+func withErrno(err error) error {
+	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.EACCES} {
+		if strings.HasSuffix(err.Error(), errno.Error()) {
+			return diskError{err, errno}
+		}
+	}
+	return err
+}
+
+// isConfigPending reports whether raft has rejected a call because of a concurrent change of its
+// configuration. Raft has no sentinels for these errors.
+func isConfigPending(err error) bool {
+	return err != nil && (strings.HasPrefix(err.Error(), "cannot restore snapshot now") || strings.HasPrefix(err.Error(), "configuration changed since"))
 }

@@ -48,6 +48,7 @@ const shutdownTimeout = 5 * time.Second
 // according to cfg.Expect or waits to be added. Open waits for neither.
 //
 // Open returns ErrRunning if the store is locked. Other errors come from the disk or the listener.
+// An error from a full disk matches syscall.ENOSPC or syscall.EDQUOT, and Open may then be retried.
 // ctx applies only to the call itself.
 func Open(ctx context.Context, cfg Config) (*Peer, error) {
 	p := &Peer{
@@ -126,8 +127,8 @@ func (p *Peer) Reasons() map[string]string { return p.loop.Reasons() }
 func (p *Peer) Successor(id string) string { return p.loop.Successor(id) }
 
 // Failed returns a channel that delivers the fatal error for which the node must stop: the state
-// machine encountered an unknown command, the disk failed (ErrDisk), or raft is stuck (ErrStuck).
-// The caller must then close the peer; only a disk failure stops raft by itself.
+// machine encountered an unknown command, or raft is stuck (ErrStuck). The caller must then close
+// the peer.
 func (p *Peer) Failed() <-chan error { return p.failed }
 
 func (p *Peer) fail(err error) {
@@ -138,12 +139,20 @@ func (p *Peer) fail(err error) {
 	}
 }
 
+// DiskErr returns an ErrDisk after a write has failed, and nil before. The peer then stays out of
+// raft until it is opened again. That is not fatal, because deliveries do not need raft.
+func (p *Peer) DiskErr() error { return p.engine.store.Err() }
+
+func (p *Peer) logDiskFailure(err error) {
+	p.log.Error("a write to data_dir failed; this node suspends raft until it is restarted", "err", err)
+}
+
 // withdraw records that this node has left or rejoined raft because of its disk.
 func (p *Peer) withdraw(withdrawn bool) {
 	p.lead.setWithdrawn(withdrawn)
 	p.status.requestRefresh()
 	if withdrawn {
-		p.log.Error("the disk of data_dir is unresponsive or full; this node suspends raft until the disk recovers")
+		p.log.Error("the disk of data_dir is unresponsive, full or failing; this node suspends raft")
 		return
 	}
 	p.log.Info("the disk of data_dir accepts writes again; this node resumes raft")

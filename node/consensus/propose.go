@@ -224,6 +224,8 @@ func (p *Peer) translateError(ctx context.Context, err error) error {
 		errors.Is(err, raft.ErrAbortedByRestore), ctx.Err() != nil,
 		p.engine.store.Problem() != "": // raft keeps only the text of the store's error
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	case isConfigPending(err):
+		return fmt.Errorf("%w: %w", ErrUnavailable, errConfigPending)
 	}
-	return err
+	return withErrno(err)
 }

@@ -3,6 +3,7 @@ package consensus
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -56,7 +57,7 @@ func (s *writerSink) ID() string    { return "saved" }
 // Load replaces the state of the whole network with a snapshot from Save, and returns once a quorum
 // has it. Only the leader can load a snapshot. Load keeps the current servers. It also keeps the
 // currently registered collectors, so that their pending deliveries are not dropped. Revoked tokens
-// stay revoked.
+// stay revoked. Load waits for a pending change of the configuration.
 //
 // After *NotLeaderError, fsm.ErrBadSnapshot, ErrTooLarge, ErrOutdated or ErrWrongNetwork, nothing
 // was changed. force suppresses ErrWrongNetwork. ErrUnavailable means that ctx ended first, and the
@@ -69,16 +70,33 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	if err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
+	for {
+		// The barrier commits a pending configuration, during which raft rejects a snapshot. It also makes a
+		// new leader apply its log, which has the collectors and the revoked tokens to keep.
+		if err = p.barrier(ctx); err == nil {
+			err = p.restore(ctx, raw, force)
+		}
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, errConfigPending) { // otherwise another change began after the barrier
+			return fmt.Errorf("load: %w", err)
+		}
+	}
+}
+
+// restore makes one attempt to install a snapshot.
+func (p *Peer) restore(ctx context.Context, raw []byte, force bool) error {
 	// Raft installs the snapshot at the index after meta.Index, so the snapshot is rewritten for
 	// that index. Adding loadGap leaves room for commands that are appended in the meantime.
 	before := p.engine.raft.LastIndex() + loadGap
 	b, view, err := p.prepareSnapshot(raw, before+1, force)
 	if err != nil {
-		return fmt.Errorf("load: %w", err)
+		return err
 	}
 	done, err := p.requireLevel(ctx, view.Level())
 	if err != nil {
-		return fmt.Errorf("load: %w", err)
+		return err
 	}
 	defer done()
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: int64(len(b)), Index: before}
@@ -86,7 +104,7 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 		return doneFuture{p.engine.raft.Restore(meta, bytes.NewReader(b), 0)}
 	})
 	if err != nil {
-		return fmt.Errorf("load: %w", p.translateError(ctx, err))
+		return p.translateError(ctx, err)
 	}
 	p.log.Warn("replicated state restored from a snapshot", "index", view.Applied, "network_id", view.NetworkID)
 	return nil

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -41,6 +42,7 @@ type bolt struct {
 // process has locked the store.
 func Open(dir string, readOnly bool) (Disk, error) {
 	path := filepath.Join(dir, File)
+	_, statErr := os.Lstat(path)
 	s, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{
@@ -53,6 +55,8 @@ func Open(dir string, readOnly bool) (Disk, error) {
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		err = ErrRunning
+	} else if err != nil && errors.Is(statErr, fs.ErrNotExist) {
+		_ = os.Remove(path) // a full disk leaves half of a new database, which bbolt could never open
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)

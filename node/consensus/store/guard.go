@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// ErrDisk means that the disk does not respond or has lost written data.
+// ErrDisk means that a write has failed, so the disk may have lost data.
 var ErrDisk = errors.New("the disk that holds the raft log failed")
 
 // guard monitors writes to the disk. It is safe for concurrent use.
@@ -20,7 +20,7 @@ var ErrDisk = errors.New("the disk that holds the raft log failed")
 // blocked on the disk would keep sending heartbeats from other goroutines and would never be
 // replaced (hashicorp/raft#503).
 //
-// A write that fails or takes longer than failAfter poisons the store, and no further write is
+// A write may hang for any time. A write that fails poisons the store, and no further write is
 // attempted. After a failed fsync the contents of the disk are unknown, and the next fsync may
 // succeed without writing the data.
 //
@@ -45,13 +45,12 @@ type guard struct {
 // so it does not mistake its own pause for a hung disk.
 const (
 	tick      = 375 * time.Millisecond
-	hangAfter = 8 * tick   // 3 s
-	failAfter = 160 * tick // a minute
+	hangAfter = 8 * tick // 3 s
 	// diskFullRetry is the delay before a write to a full disk is retried.
 	diskFullRetry = time.Second
 )
 
-// do calls the function write and waits until it completes, failAfter elapses or ctx ends. Once ctx
+// do calls the function write and waits until it completes or ctx ends. Once ctx
 // has ended, the result of the write does not affect the state of the guard.
 func (g *guard) do(ctx context.Context, what string, write func() error) error {
 	if err := g.poisoned(); err != nil {
@@ -73,7 +72,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 				return g.finish(what, err, hung)
 			}
 			g.recordDiskFull(err, start, !hung)
-			hung, waited = true, 0
+			hung = true
 			go func() {
 				g.awaitRetry(ctx)
 				done <- write()
@@ -82,10 +81,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 			return ctx.Err()
 		case <-ticker.C:
 		}
-		switch waited += tick; {
-		case waited == failAfter:
-			return g.finish(what, fmt.Errorf("no response for %s", failAfter), hung)
-		case waited >= hangAfter && !hung:
+		if waited += tick; waited >= hangAfter && !hung {
 			hung = true
 			g.recordHang(start)
 		}

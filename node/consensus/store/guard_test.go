@@ -13,19 +13,16 @@ import (
 	"time"
 )
 
-func TestWriteThatNeverEndsPoisonsTheStore(t *testing.T) {
+func TestWriteMayHangForAnyTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var withdrawn, failures int
-		g := &guard{withdraw: func(bool) { withdrawn++ }, failed: func(error) { failures++ }}
-		never, end := context.WithCancel(t.Context())
-		err := g.do(t.Context(), "write", func() error { <-never.Done(); return nil })
-		if !errors.Is(err, ErrDisk) || failures != 1 || withdrawn != 1 {
-			t.Errorf("%v, failed %d times, withdrew %d times", err, failures, withdrawn)
+		var calls []bool
+		g := &guard{withdraw: func(withdrawn bool) { calls = append(calls, withdrawn) }, failed: func(err error) { t.Error(err) }}
+		hung, end := context.WithTimeout(t.Context(), time.Hour)
+		defer end()
+		err := g.do(t.Context(), "write", func() error { <-hung.Done(); return nil })
+		if err != nil || !slices.Equal(calls, []bool{true, false}) || g.problem() != "" {
+			t.Errorf("%v, withdrew %v, %q", err, calls, g.problem())
 		}
-		if err := g.do(t.Context(), "write", func() error { t.Error("a poisoned store was written to"); return nil }); !errors.Is(err, ErrDisk) {
-			t.Errorf("the next write: %v", err)
-		}
-		end()
 	})
 }
 

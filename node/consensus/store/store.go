@@ -2,12 +2,14 @@ package store
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // Store is a Disk whose writes are monitored. It is safe for concurrent use.
@@ -31,6 +33,13 @@ func New(d Disk, withdraw func(withdrawn bool), failed func(error)) *Store {
 
 // Problem describes what is wrong with the disk. It returns "" if the disk is healthy.
 func (s *Store) Problem() string { return s.guard.problem() }
+
+// Err returns an ErrDisk once the store is permanently unwritable, and nil before.
+func (s *Store) Err() error {
+	s.guard.mu.Lock()
+	defer s.guard.mu.Unlock()
+	return s.guard.poison
+}
 
 // probeInterval is how often an idle disk is probed.
 const probeInterval = time.Second
@@ -109,8 +118,14 @@ func (s *Store) Set(key, value []byte) error {
 	return s.mustDo(func() error { return s.Disk.Set(key, value) })
 }
 
-// SetUint64 implements raft.StableStore.
+// SetUint64 implements raft.StableStore. It skips a write of the current term. Raft makes that write
+// at each start, which would then have to wait for a full disk.
 func (s *Store) SetUint64(key []byte, value uint64) error {
+	if string(key) == KeyTerm {
+		if stored, err := s.Disk.GetUint64(key); stored == value && (err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound)) {
+			return nil
+		}
+	}
 	return s.mustDo(func() error { return s.Disk.SetUint64(key, value) })
 }
 
