@@ -14,14 +14,16 @@ const (
 	movedInterval = 10 * time.Millisecond
 )
 
-// directoryLoop has the inboxes and outboxes check their directories, and samples the free space of
-// the data directory.
+// directoryLoop has the inboxes and outboxes check their directories. It also samples the free space
+// of the data directory and retries the backlog of writes to it.
 func (n *Node) directoryLoop() {
+	var sampling volume.Task
 	interval := checkInterval
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	for {
-		n.state.SetSpace(volume.SpaceAt(n.cfg.DataDir))
+		sampling.Run(volume.CheckWait, func() { n.state.SetSpace(volume.SpaceAt(n.cfg.DataDir)) }) // a hung disk keeps its last sample
+		n.state.SetUnsaved(n.id.Backlog().Err())
 		select {
 		case <-n.life.Done():
 			return
@@ -31,6 +33,7 @@ func (n *Node) directoryLoop() {
 			n.inboxes.Check(n.life)
 			n.outboxes.Check()
 			n.saveMounts()
+			n.id.Backlog().Retry()
 			interval = min(2*interval, checkInterval)
 		}
 		timer.Reset(interval)

@@ -192,6 +192,7 @@ func (n *Node) closeAll() error {
 	}
 	if n.mounts != nil {
 		n.saveMounts()
+		n.id.Backlog().Retry()
 	}
 	errs = append(errs, n.history.Close())
 	if n.admin != nil {

@@ -188,7 +188,7 @@ func (h host) Fail(err error) { h.fail(err) }
 
 // RegistrationErr implements network.Host.
 func (h host) RegistrationErr(server string) error {
-	return cmp.Or(h.access.CertificateErr(), h.tunnels.RegistrationErr(server))
+	return cmp.Or(h.id.UnsavedID(), h.access.UnsavedKey(), h.access.CertificateErr(), h.tunnels.RegistrationErr(server))
 }
 
 // ShownToken implements network.Host.

@@ -39,7 +39,7 @@ func (emptyNetwork) TellKeys()                           {}
 func mustOpenMember(t *testing.T, plainFrom ...netip.Prefix) *Control {
 	t.Helper()
 	security := config.Security{Keys: keyring.NewRing(keyring.NewKey(time.Now())), PlainFrom: plainFrom}
-	c, err := Open(Config{Name: "n1", DataDir: t.TempDir(), Settings: Settings{Security: security}, Logger: slog.New(slog.DiscardHandler)})
+	c, err := Open(Config{Identity: new(datadir.Keeper), Name: "n1", DataDir: t.TempDir(), Settings: Settings{Security: security}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

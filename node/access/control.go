@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ type Config struct {
 	HostNames []string
 	Static    bool            // the network is static, so it keeps no token records
 	Servers   []string        // a client node's servers, for messages
-	Identity  *datadir.Keeper // a client node derives its id from its key pair
+	Identity  *datadir.Keeper // has the backlog of writes; a client node derives its id from its key pair
 	Settings  Settings
 	Logger    *slog.Logger // required
 }
@@ -58,18 +59,19 @@ type Network interface {
 
 // Control holds a node's credentials, and authorizes and tracks its requests. Safe for concurrent use.
 type Control struct {
-	cfg      Config
-	log      *slog.Logger
-	network  Network
-	guard    *keyring.Guard     // nil in an open network
-	client   *clientCredentials // nil unless the node has a token instead of the network key
-	requests openRequests
+	cfg        Config
+	log        *slog.Logger
+	network    Network
+	guard      *keyring.Guard     // nil in an open network
+	client     *clientCredentials // nil unless the node has a token instead of the network key
+	requests   openRequests
+	localToken *datadir.File
 }
 
 // Open loads or creates the node's credentials. The caller must call [Control.Attach] before the
 // first connection. Open starts no goroutine, and a Control needs no closing.
 func Open(cfg Config) (_ *Control, err error) {
-	c := &Control{cfg: cfg, log: cfg.Logger}
+	c := &Control{cfg: cfg, log: cfg.Logger, localToken: datadir.NewSecretFile(filepath.Join(cfg.DataDir, datadir.TokenFile))}
 	switch security := cfg.Settings.Security; {
 	case security.Keys != nil:
 		c.guard = c.newGuard(keyring.NewMember(security.Keys, hostsOf(cfg.HostNames)))
@@ -118,6 +120,15 @@ func (c *Control) CertificateErr() error {
 		return nil
 	}
 	return c.client.certificateErr()
+}
+
+// UnsavedKey returns an error while a client node's key pair exists only in memory. The node must
+// not register a collector until then, because it would have another id after a restart.
+func (c *Control) UnsavedKey() error {
+	if c.client == nil || !c.client.isNew || c.client.file.Written() {
+		return nil
+	}
+	return fmt.Errorf("the node's new key pair is not saved yet: %w", cmp.Or(c.client.file.Err(), datadir.ErrStalled))
 }
 
 // InsecureWarning returns a warning if the node accepts unencrypted requests from any client, and
@@ -189,18 +200,18 @@ const (
 )
 
 // writeLocalToken writes a token for local commands to the data directory. It removes the token if the
-// node has no network key.
+// node has no network key. On a full disk the previous token stays until the new one can be written.
 func (c *Control) writeLocalToken() error {
-	path := filepath.Join(c.cfg.DataDir, datadir.TokenFile)
 	if c.guard == nil || c.client != nil {
-		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		err := os.Remove(filepath.Join(c.cfg.DataDir, datadir.TokenFile))
+		if !errors.Is(err, fs.ErrNotExist) && !datadir.IsFull(err) { // on btrfs, a removal needs space too
 			return err
 		}
 		return nil
 	}
 	now := time.Now()
 	token := keyring.Token{Scopes: []string{keyring.ScopeAdmin}, Made: now, Expires: now.Add(localTokenLifetime), Holder: c.cfg.Name}
-	return datadir.WriteSecret(path, c.guard.Ring().Sign(&token, keyring.KeyID{}))
+	return c.cfg.Identity.Backlog().Write(c.localToken, []byte(c.guard.Ring().Sign(&token, keyring.KeyID{})+"\n"))
 }
 
 func (c *Control) renewLocalToken() {

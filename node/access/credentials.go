@@ -35,9 +35,11 @@ const (
 // token, and the certificate that a member issued for it. Safe for concurrent use.
 type clientCredentials struct {
 	*keyring.Identity
-	file string // <data_dir>/client.json; lets the node receive after a start without members
-	key  keyring.ClientKey
-	log  *slog.Logger
+	backlog *datadir.Backlog
+	isNew   bool          // the key pair was generated at this start
+	file    *datadir.File // <data_dir>/client.json; lets the node receive after a start without members
+	key     keyring.ClientKey
+	log     *slog.Logger
 
 	tokenChanged chan struct{} // capacity 1: the token may have changed
 	current      atomic.Pointer[ownToken]
@@ -72,16 +74,17 @@ type clientFile struct {
 // openClientCredentials loads the saved credentials or generates a key pair. The node's id is
 // derived from that key pair.
 func openClientCredentials(c Config) (*clientCredentials, error) {
+	path := filepath.Join(c.DataDir, datadir.ClientFile)
 	cc := &clientCredentials{
-		Identity: new(keyring.Identity), file: filepath.Join(c.DataDir, datadir.ClientFile), log: c.Logger.With("component", "security"),
+		Identity: new(keyring.Identity), backlog: c.Identity.Backlog(), file: datadir.NewSecretFile(path), log: c.Logger.With("component", "security"),
 		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
 	}
-	raw, err := os.ReadFile(cc.file)
+	raw, err := os.ReadFile(path)
 	var saved clientFile
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		cc.key = keyring.NewClientKey()
-		err = cc.save()
+		cc.key, cc.isNew = keyring.NewClientKey(), true
+		err = cc.save(keyring.Credentials{})
 	case err == nil:
 		if err = json.Unmarshal(raw, &saved); err == nil {
 			cc.key, err = keyring.ParseClientKey(saved.Key)
@@ -91,18 +94,19 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 		err = cc.install(cc.token, saved.Credentials)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", cc.file, err)
+		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", path, err)
 	}
 	cc.issued = saved.Credentials
 	return cc, c.Identity.Become(cc.key.ID())
 }
 
-func (cc *clientCredentials) save() error {
-	raw, err := json.Marshal(clientFile{cc.key.Secret(), cc.issued})
+// save stores the key pair with its credentials. The caller must not hold mu, which every request needs.
+func (cc *clientCredentials) save(issued keyring.Credentials) error {
+	raw, err := json.Marshal(clientFile{cc.key.Secret(), issued})
 	if err != nil {
 		return err
 	}
-	return datadir.WriteSecret(cc.file, string(raw))
+	return cc.backlog.Write(cc.file, append(raw, '\n'))
 }
 
 // setToken replaces the token and triggers a certificate renewal.
@@ -154,16 +158,18 @@ func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) 
 	var issued keyring.Credentials
 	err := server.Certificate(ctx, cc.key.Public(), &issued)
 	cc.mu.Lock()
-	defer cc.mu.Unlock()
 	if err == nil {
 		err = cc.install(cc.token, issued)
 	}
-	if cc.renewErr = err; err != nil {
+	if cc.renewErr = err; err == nil {
+		cc.issued = issued
+	}
+	cc.mu.Unlock()
+	if err != nil {
 		return err
 	}
 	server.Close() // its connections do not use the new certificate
-	cc.issued = issued
-	if err := cc.save(); err != nil {
+	if err := cc.save(issued); err != nil {
 		cc.log.Warn("cannot save the certificate for the next start", "err", err)
 	}
 	return nil

@@ -5,4 +5,8 @@
 // [Forget] gives a new identity to a node that has left its network. An [Index] is a small file of
 // records, such as those about collectors or directories. The constants name the files in the data
 // directory.
+//
+// A full or hung disk must not stop deliveries. A [File] limits how long a caller waits for a write,
+// readers of a Keeper or an Index never wait for the disk, and the [Backlog] retries the writes that
+// the node can continue without.
 package datadir

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func replace(path, partial string, mode os.FileMode, write func(io.Writer) error
 			_ = os.Remove(partial) // the first error takes precedence
 		}
 	}()
-	if err := errors.Join(write(f), f.Sync(), f.Close()); err != nil {
+	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(partial, path); err != nil {
@@ -92,20 +93,22 @@ const sector = 512
 
 // WriteFile atomically replaces a file in the data directory with data, as SaveFile does.
 //
-// If the disk is full, WriteFile overwrites the file in place, provided that data is JSON, is no
-// longer than the old file, and the old file fits in one sector. This needs no free space, so the
-// node can start and free space by delivering files.
-func WriteFile(path string, data []byte) error {
-	err := replace(path, path+".tmp", 0o640, func(w io.Writer) error {
+// If the disk is full, WriteFile overwrites the file in place, provided that data is no longer than
+// the old file, and the old file fits in one sector. This needs no free space on most file systems.
+// The rest of the old file is filled with newlines, so readers must ignore trailing white space.
+func WriteFile(path string, data []byte) error { return writeFile(path, 0o640, data) }
+
+func writeFile(path string, mode os.FileMode, data []byte) error {
+	err := replace(path, path+".tmp", mode, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
-	if !isFull(err) {
+	if !IsFull(err) {
 		return err
 	}
 	info, statErr := os.Stat(path)
 	data = bytes.TrimRight(data, "\n")
-	if statErr != nil || info.Size() < int64(len(data)) || info.Size() > sector || !json.Valid(data) {
+	if statErr != nil || info.Size() < int64(len(data)) || info.Size() > sector {
 		return err
 	}
 	f, openErr := os.OpenFile(path, os.O_WRONLY, 0)
@@ -116,7 +119,8 @@ func WriteFile(path string, data []byte) error {
 	return errors.Join(writeErr, f.Sync(), f.Close())
 }
 
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// IsFull reports whether err comes from a full disk or an exhausted quota.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // WriteSecret replaces a file that only the node's user may read.
 func WriteSecret(path, text string) error {

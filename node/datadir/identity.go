@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 )
 
 // Identity is the content of <data_dir>/node.json. It identifies the node for the lifetime of its
@@ -23,12 +25,19 @@ type Identity struct {
 	Leaving bool `json:"leaving,omitempty"`
 }
 
+func (id Identity) encode() []byte {
+	raw, _ := json.MarshalIndent(id, "", "  ") // cannot fail for these field types
+	return append(raw, '\n')
+}
+
 // Keeper holds the identity of a running node. Safe for concurrent use.
 type Keeper struct {
-	dir string
+	file    *File
+	isNew   bool // the node id was generated at this start
+	backlog Backlog
 
-	mu sync.Mutex
-	id Identity
+	changing sync.Mutex // held during a write
+	id       atomic.Pointer[Identity]
 }
 
 // ErrDamaged is returned when node.json cannot be parsed or has no node id.
@@ -36,32 +45,24 @@ var ErrDamaged = errors.New("damaged")
 
 // OpenIdentity reads or creates the node's identity and increments its generation.
 //
-// The new generation is durable on return, unless the disk is so full that it rejects even an
-// in-place write, as btrfs can. A node that already has an id then starts anyway, because it frees
-// space by delivering files. An unparsable file results in ErrDamaged, because generating a new id
-// would create a different node.
+// The identity is durable on return, unless the disk is full or hangs. The identity then joins the
+// backlog; see also [Keeper.UnsavedID]. An unparsable file results in ErrDamaged, because generating
+// a new id would create a different node.
 func OpenIdentity(dir, name string) (*Keeper, error) {
 	path := filepath.Join(dir, IdentityFile)
 	id, err := ReadIdentity(path)
-	if err == nil && id.Leaving {
-		if err = Forget(dir, name); err == nil {
-			id, err = ReadIdentity(path)
+	k := &Keeper{file: NewFile(path), isNew: errors.Is(err, fs.ErrNotExist) || err == nil && id.Leaving}
+	if k.isNew {
+		if err = nil; id.Leaving {
+			err = removeNetwork(dir)
 		}
-	}
-	isNew := errors.Is(err, fs.ErrNotExist)
-	if isNew {
-		id.NodeID, err = NewID(), nil
+		id = Identity{NodeID: NewID()}
 	}
 	if err != nil {
 		return nil, err
 	}
-	k := &Keeper{dir: dir, id: id}
-	count := func(id *Identity) { id.Name, id.Generation = name, id.Generation+1 }
-	if err = k.change(count); isFull(err) && !isNew {
-		count(&k.id)
-		return k, nil
-	}
-	return k, err
+	k.id.Store(&id)
+	return k, k.change(func(id *Identity) { id.Name, id.Generation = name, id.Generation+1 })
 }
 
 // ReadIdentity reads an identity file. It returns fs.ErrNotExist if the file does not exist.
@@ -79,11 +80,24 @@ func ReadIdentity(path string) (id Identity, err error) {
 	return id, nil
 }
 
-// Get returns the current identity.
+// Get returns the current identity. It does not wait for the disk.
 func (k *Keeper) Get() Identity {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.id
+	if id := k.id.Load(); id != nil {
+		return *id
+	}
+	return Identity{}
+}
+
+// Backlog returns the backlog of the data directory. The node must call its Retry periodically.
+func (k *Keeper) Backlog() *Backlog { return &k.backlog }
+
+// UnsavedID returns an error while the node id exists only in memory. The node must not join a
+// network or register a collector until then, because it would have another id after a restart.
+func (k *Keeper) UnsavedID() error {
+	if !k.isNew || k.file.Written() {
+		return nil
+	}
+	return fmt.Errorf("the node's new id is not saved yet: %w", cmp.Or(k.file.Err(), ErrStalled))
 }
 
 // Become sets and stores the node id. A client node uses it to adopt the id derived from its key
@@ -95,7 +109,7 @@ func (k *Keeper) Become(nodeID string) error {
 	return k.change(func(id *Identity) { id.NodeID = nodeID })
 }
 
-// Joined records the network that the node has joined. The change is durable if it returns nil.
+// Joined records the network that the node has joined. The write may join the backlog.
 func (k *Keeper) Joined(networkID string) error {
 	return k.change(func(id *Identity) { id.NetworkID = networkID })
 }
@@ -103,18 +117,32 @@ func (k *Keeper) Joined(networkID string) error {
 // SetLeaving records that the node is about to leave the network, or that leaving failed. The
 // change is durable if it returns nil.
 func (k *Keeper) SetLeaving(leaving bool) error {
-	return k.change(func(id *Identity) { id.Leaving = leaving })
-}
-
-func (k *Keeper) change(do func(*Identity)) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	next := k.id
-	do(&next)
-	if err := WriteJSON(filepath.Join(k.dir, IdentityFile), next); err != nil {
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	next := k.Get()
+	next.Leaving = leaving
+	if err := k.file.Write(next.encode()); err != nil {
+		// A hung write may still complete, so the file must get a value that is safe: a node that was
+		// told that it cannot leave keeps its identity.
+		next.Leaving = false
+		k.id.Store(&next)
+		_ = k.backlog.Write(k.file, next.encode()) // the first error takes precedence
 		return fmt.Errorf("save the node's identity: %w", err)
 	}
-	k.id = next
+	k.id.Store(&next)
+	return nil
+}
+
+// change applies a change that may join the backlog.
+func (k *Keeper) change(do func(*Identity)) error {
+	k.changing.Lock()
+	defer k.changing.Unlock()
+	next := k.Get()
+	do(&next)
+	if err := k.backlog.Write(k.file, next.encode()); err != nil {
+		return fmt.Errorf("save the node's identity: %w", err)
+	}
+	k.id.Store(&next)
 	return nil
 }
 
@@ -132,12 +160,20 @@ func (k *Keeper) Belongs(networkID string) error {
 // leaving, because its id cannot be reused. The table and raft state are removed first, so that a
 // crash can leave the old identity without state, but never a new identity with old state.
 func Forget(dir, name string) error {
+	if err := removeNetwork(dir); err != nil {
+		return err
+	}
+	return WriteJSON(filepath.Join(dir, IdentityFile), Identity{NodeID: NewID(), Name: name})
+}
+
+// removeNetwork removes the files that tie the directory to a network.
+func removeNetwork(dir string) error {
 	err := errors.Join(os.RemoveAll(filepath.Join(dir, RaftDir)), os.RemoveAll(filepath.Join(dir, TableFile)),
 		os.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
 	if err != nil {
 		return fmt.Errorf("remove the state of the previous network: %w", err)
 	}
-	return WriteJSON(filepath.Join(dir, IdentityFile), Identity{NodeID: NewID(), Name: name})
+	return nil
 }
 
 // NewID returns a random version 4 UUID (RFC 9562).

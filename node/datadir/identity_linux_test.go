@@ -39,7 +39,12 @@ func TestIdentityOpensOnAFullDisk(t *testing.T) {
 	if err := os.Symlink("/dev/full", filepath.Join(dir, IdentityFile+".tmp")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenIdentity(dir, "a"); err == nil {
-		t.Error("a new node started without storing its id")
+	k = mustOpen(t, dir, "a")
+	if !IsFull(k.UnsavedID()) || !IsFull(k.Backlog().Err()) {
+		t.Errorf("a new node reports %v and %v, want a full disk", k.UnsavedID(), k.Backlog().Err())
+	}
+	k.Backlog().Retry() // the failed write has removed the link
+	if stored, err := ReadIdentity(filepath.Join(dir, IdentityFile)); err != nil || stored != k.Get() || k.UnsavedID() != nil || k.Backlog().Err() != nil {
+		t.Errorf("after the retry: %+v, %v, %v, %v", stored, err, k.UnsavedID(), k.Backlog().Err())
 	}
 }

@@ -29,7 +29,7 @@ func TestIdentityBelongsToOneNetwork(t *testing.T) {
 	if again := mustOpen(t, dir, "a").Get(); again.NetworkID != "x" || again.NodeID != k.Get().NodeID {
 		t.Errorf("read again: %+v", again)
 	}
-	k.dir = filepath.Join(dir, "gone")
+	k.file = NewFile(filepath.Join(filepath.Join(dir, "gone"), IdentityFile))
 	if err := k.Joined("y"); err == nil || k.Get().NetworkID != "x" {
 		t.Errorf("a network id that could not be stored took effect: %+v %v", k.Get(), err)
 	}

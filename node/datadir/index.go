@@ -8,24 +8,34 @@ import (
 	"maps"
 	"os"
 	"sync"
+	"sync/atomic"
 )
 
 // Index is a small JSON file that maps directory paths or ids to entries:
 //
 //	{"version":1,"collectors":{"/srv/in":{…}}}
 //
-// An Index is safe for concurrent use.
+// An Index is safe for concurrent use. Readers do not wait for the disk.
 type Index[E comparable] struct {
-	file, key string
+	file    *File
+	key     string
+	backlog *Backlog // nil unless a change may be saved later
 
-	mu      sync.Mutex
-	entries map[string]E // copy-on-write
+	changing sync.Mutex                   // held during a write
+	entries  atomic.Pointer[map[string]E] // copy-on-write
 }
 
 // OpenIndex reads an index whose entries are in the JSON field named by key. A missing file results
 // in an empty index.
 func OpenIndex[E comparable](file, key string) (*Index[E], error) {
-	x := &Index[E]{file: file, key: key, entries: map[string]E{}}
+	return OpenDeferredIndex[E](file, key, nil)
+}
+
+// OpenDeferredIndex is like OpenIndex, but a change also succeeds if the disk is full or hangs. The
+// file then joins the backlog, and the change is not durable yet.
+func OpenDeferredIndex[E comparable](file, key string, backlog *Backlog) (*Index[E], error) {
+	x, stored := &Index[E]{file: NewFile(file), key: key, backlog: backlog}, map[string]E{}
+	x.entries.Store(&stored)
 	raw, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return x, nil
@@ -38,7 +48,7 @@ func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 		err = fmt.Errorf("version %q is unknown", doc["version"])
 	}
 	if entries := doc[key]; err == nil && entries != nil {
-		err = json.Unmarshal(entries, &x.entries)
+		err = json.Unmarshal(entries, &stored)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
@@ -47,17 +57,13 @@ func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 }
 
 // File returns the path of the index file.
-func (x *Index[E]) File() string { return x.file }
+func (x *Index[E]) File() string { return x.file.path }
 
 // Get returns the named entry, or the zero value if there is none.
 func (x *Index[E]) Get(name string) E { return x.All()[name] }
 
 // All returns all entries. The caller must not modify the map.
-func (x *Index[E]) All() map[string]E {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.entries
-}
+func (x *Index[E]) All() map[string]E { return *x.entries.Load() }
 
 // Put atomically adds or replaces entries. They are durable if it returns nil.
 func (x *Index[E]) Put(entries map[string]E) error {
@@ -67,10 +73,10 @@ func (x *Index[E]) Put(entries map[string]E) error {
 // Change calls do with a copy of the entries and stores the result, as atomically and durably as
 // Put.
 func (x *Index[E]) Change(do func(entries map[string]E)) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.changing.Lock()
+	defer x.changing.Unlock()
 	next := map[string]E{}
-	maps.Copy(next, x.entries)
+	maps.Copy(next, x.All())
 	do(next)
 	return x.replaceLocked(next)
 }
@@ -78,22 +84,33 @@ func (x *Index[E]) Change(do func(entries map[string]E)) error {
 // Replace replaces all entries, as atomically and durably as Put. The caller must not modify the
 // map afterwards.
 func (x *Index[E]) Replace(entries map[string]E) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.changing.Lock()
+	defer x.changing.Unlock()
 	return x.replaceLocked(entries)
 }
 
 func (x *Index[E]) replaceLocked(entries map[string]E) error {
-	if maps.Equal(entries, x.entries) {
+	previous := x.All()
+	if maps.Equal(entries, previous) {
 		return nil
 	}
+	err := x.write(entries)
+	if err == nil {
+		x.entries.Store(&entries)
+	} else if errors.Is(err, ErrStalled) {
+		_ = x.write(previous) // undoes the hung write when the disk responds
+	}
+	return err
+}
+
+func (x *Index[E]) write(entries map[string]E) error {
 	raw, err := json.MarshalIndent(entries, "  ", "  ")
 	if err != nil {
 		return err
 	}
-	if err := WriteFile(x.file, fmt.Appendf(nil, "{\n  \"version\": 1,\n  %q: %s\n}\n", x.key, raw)); err != nil {
-		return err
+	raw = fmt.Appendf(nil, "{\n  \"version\": 1,\n  %q: %s\n}\n", x.key, raw)
+	if x.backlog != nil {
+		return x.backlog.Write(x.file, raw)
 	}
-	x.entries = entries
-	return nil
+	return x.file.Write(raw)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -25,10 +26,13 @@ func (n *Network) asMember() (*member, error) {
 		return nil, fmt.Errorf("%w: run the command on a member, such as %s", httpapi.ErrClientOnly, strings.Join(n.cfg.Network.Servers, ", "))
 	}
 	m, _ := n.parts()
-	if m == nil {
-		return nil, errStarting
+	if m != nil {
+		return m, nil
 	}
-	return m, nil
+	if reason := n.notOpenReason(); reason != "" {
+		return nil, fmt.Errorf("%w: %s", httpapi.ErrNotInNetwork, reason)
+	}
+	return nil, errStarting
 }
 
 // PutCluster implements httpapi.Network.
@@ -218,7 +222,8 @@ func (n *Network) TransferLeadership(ctx context.Context, to string) error {
 }
 
 // SaveSnapshot implements httpapi.Network. The snapshot contains every write that was acknowledged
-// before the call. A node outside raft relays the leader's snapshot.
+// before the call. A node that is outside raft, or whose table is ahead of its raft state, relays the
+// leader's snapshot.
 func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err := n.Confirm(ctx); err != nil {
 		return err
@@ -227,7 +232,7 @@ func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if inRaft(m.peer.Status().Role) {
+	if st := m.peer.Status(); st.Role == consensus.RoleLeader || inRaft(st.Role) && !st.NoDisk && m.tables.index() <= m.peer.FSM().View().Table.Index {
 		return apiError(m.peer.Save(ctx, w))
 	}
 	c, err := m.leaderClient()
@@ -246,13 +251,12 @@ func (n *Network) LoadSnapshot(ctx context.Context, r io.Reader, force bool) err
 	if err != nil {
 		return err
 	}
-	tried := false // an attempt consumes r, so it cannot be retried
+	// An attempt consumes r, so a retry only repeats its error.
+	var first sync.Once
+	var result error
 	once := func(load func() error) error {
-		if tried {
-			return httpapi.ErrUnavailable
-		}
-		tried = true
-		return load()
+		first.Do(func() { result = load() })
+		return result
 	}
 	return m.longAtLeader(ctx,
 		func(ctx context.Context) error { return once(func() error { return m.peer.Load(ctx, r, force) }) },

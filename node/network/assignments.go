@@ -39,8 +39,11 @@ type assignmentBatch struct {
 
 // openAssignments reads the assignments of an earlier run. A damaged file is an error, because new
 // ids would cut the inboxes off from their queues.
-func openAssignments(dir string) (*assignments, error) {
-	given, err := datadir.OpenIndex[assignment](filepath.Join(dir, datadir.CollectorsFile), "collectors")
+//
+// Changes may wait in the backlog. If a crash loses them, the node derives the same ids again, and the
+// network has the ports.
+func openAssignments(dir string, backlog *datadir.Backlog) (*assignments, error) {
+	given, err := datadir.OpenDeferredIndex[assignment](filepath.Join(dir, datadir.CollectorsFile), "collectors", backlog)
 	if err != nil {
 		return nil, fmt.Errorf("%w; restore the file, or set id and port for every collector in the configuration and remove the file", err)
 	}
@@ -52,7 +55,7 @@ func openAssignments(dir string) (*assignments, error) {
 	return &assignments{Index: given}, nil
 }
 
-// set stores the assignment of an inbox durably.
+// set stores the assignment of an inbox.
 func (s *assignments) set(inbox string, a assignment) error {
 	if s.Get(inbox) == a {
 		return nil

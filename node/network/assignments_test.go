@@ -21,7 +21,7 @@ func TestIDsOfAllCollectorsAreStoredAtOnce(t *testing.T) {
 	}
 	n, dir := networkOf(), t.TempDir()
 	n.cfg, n.id, n.host = cfg, id, &testNode{}
-	if n.assignments, err = openAssignments(dir); err != nil {
+	if n.assignments, err = openAssignments(dir, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.assignIDs(); err != nil {
@@ -42,7 +42,7 @@ func TestIDsOfAllCollectorsAreStoredAtOnce(t *testing.T) {
 func TestConcurrentAssignmentsShareAWrite(t *testing.T) {
 	const count = 50
 	dir := t.TempDir()
-	s, err := openAssignments(dir)
+	s, err := openAssignments(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestConcurrentAssignmentsShareAWrite(t *testing.T) {
 	}
 	s.writing.Unlock()
 	wg.Wait()
-	if again, err := openAssignments(dir); err != nil || len(again.All()) != count {
+	if again, err := openAssignments(dir, nil); err != nil || len(again.All()) != count {
 		t.Errorf("stored: %v, %v", again, err)
 	}
 }

@@ -80,7 +80,7 @@ func (c *client) checkNetwork(networkID string) error {
 	}
 	// The current table may come from a legacy server, with an index that this node assigned.
 	c.tables.forgetIndex()
-	if err := c.tables.save(); err != nil {
+	if err := c.tables.saveOrRemove(); err != nil {
 		return err
 	}
 	return c.id.Joined(networkID)

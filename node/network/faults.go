@@ -34,6 +34,9 @@ func (n *Network) Fault() (Fault, bool) {
 	if m == nil {
 		return Fault{}, false
 	}
+	if err := m.peer.DiskErr(); err != nil {
+		return Fault{err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime"}, true
+	}
 	for _, r := range m.pool.Refusals() {
 		switch {
 		case r.Fatal && !r.Clash:

@@ -106,9 +106,13 @@ func (m *member) joined(networkID string) error {
 }
 
 // followLoop follows the table over HTTP while this node is outside raft's configuration. Most
-// nodes of a large network therefore put no replication load on the leader.
+// nodes of a large network therefore put no replication load on the leader. A raft server follows
+// too while its disk keeps it from replicating, so that it learns of new collectors and revoked tokens.
 func (m *member) followLoop() {
-	following := func() bool { return m.peer.Status().Role == consensus.RoleFollower }
+	following := func() bool {
+		st := m.peer.Status()
+		return st.Role == consensus.RoleFollower || st.NoDisk
+	}
 	for {
 		changed := m.peer.Changed()
 		m.follower.follow(m.ctx, following)

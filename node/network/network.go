@@ -2,9 +2,11 @@ package network
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,7 +65,7 @@ type Network struct {
 
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
-	work          sync.WaitGroup // the loop that saves the table, and a running Leave
+	work          sync.WaitGroup // the loop that saves the table, openLoop, and a running Leave
 	gone          chan struct{}  // closed when the node has left
 	registrations sync.WaitGroup
 
@@ -72,6 +74,7 @@ type Network struct {
 	stop       context.CancelFunc // ends the loops of the registrars
 	registrars []*registrar
 	member     *member // nil before Open, and unless the node is a member
+	openErr    error   // why the member is not open yet; see openLoop
 	client     *client // nil before Open, and unless the node is a client
 }
 
@@ -108,7 +111,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if id.Get().NetworkID == "" {
 		n.tables.forgetIndex()
 	}
-	n.assignments, err = openAssignments(cfg.DataDir)
+	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
 	return n, err
 }
 
@@ -123,17 +126,19 @@ func (n *Network) API() httpapi.Network {
 }
 
 // Open connects the node to the network. http is the host:port of the node's admin API.
+//
+// A member whose disk is too full for raft uses its saved table, and connects when there is space.
 func (n *Network) Open(ctx context.Context, http string) error {
 	if err := n.assignIDs(); err != nil {
 		return err
 	}
 	switch n.cfg.Kind() {
 	case config.KindMember:
-		m, err := openMember(ctx, n.deps, http)
-		if err != nil {
+		if err := n.tryMember(ctx, http); lacksDisk(err) {
+			n.work.Go(func() { n.openLoop(http) })
+		} else if err != nil {
 			return err
 		}
-		n.change(func() { n.member = m })
 	case config.KindClient:
 		c := openClient(n.deps)
 		n.change(func() { n.client = c })
@@ -142,6 +147,49 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	}
 	n.work.Go(func() { n.tables.saveLoop(n.lifetime.Done()) })
 	return nil
+}
+
+// openRetryDelay is the delay before a member tries again to open raft on a full disk.
+const openRetryDelay = time.Second
+
+// tryMember makes one attempt to open the member, and records the result for the status.
+func (n *Network) tryMember(ctx context.Context, http string) error {
+	var m *member
+	err := n.id.UnsavedID()
+	if err == nil {
+		m, err = openMember(ctx, n.deps, http)
+	}
+	n.change(func() { n.member, n.openErr = m, err })
+	return err
+}
+
+// openLoop opens the member as soon as its disk allows it. Any other error stops the node, as it would
+// have stopped the start.
+func (n *Network) openLoop(http string) {
+	for sleep(n.lifetime, openRetryDelay); n.lifetime.Err() == nil; sleep(n.lifetime, openRetryDelay) {
+		err := n.tryMember(n.lifetime, http)
+		if lacksDisk(err) {
+			continue
+		}
+		if err != nil && n.lifetime.Err() == nil {
+			n.host.Fail(err)
+		}
+		n.resumed.fire() // the registrars need not wait for their backoff
+		return
+	}
+}
+
+// lacksDisk reports whether err comes from a disk that is full or hangs.
+func lacksDisk(err error) bool { return datadir.IsFull(err) || errors.Is(err, datadir.ErrStalled) }
+
+// notOpenReason returns why a member cannot open raft, or "".
+func (n *Network) notOpenReason() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.openErr == nil {
+		return ""
+	}
+	return "this node cannot take part in the network until data_dir accepts writes: " + strings.ReplaceAll(n.openErr.Error(), "\n", "; ")
 }
 
 func (n *Network) change(do func()) {

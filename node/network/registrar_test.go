@@ -80,7 +80,7 @@ func grantingRegistry(tables *tableStore, ports ...int) *fakeRegistry {
 // taken lists ports on which listening fails.
 func registrarIn(t *testing.T, dir string, port int, network *fakeRegistry, tables *tableStore, taken ...int) *registrar {
 	t.Helper()
-	given, err := openAssignments(dir)
+	given, err := openAssignments(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,6 +58,9 @@ func (n *Network) alive() func(fsm.Collector) bool {
 	return nil
 }
 
+// remedyDisk is the remedy for a member whose disk is full or hangs.
+const remedyDisk = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
+
 // Status fills in the network fields of st. It returns why the network keeps the node from being
 // ready, and a remedy if one is known.
 func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
@@ -75,6 +78,8 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 		}
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
+	case n.notOpenReason() != "":
+		reason, remedy = n.notOpenReason(), remedyDisk
 	}
 	switch {
 	case n.HasLeft():
@@ -82,7 +87,7 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 	case n.Leaving():
 		reason = "leaving the network"
 	case m != nil && reason != "" && m.peer.Status().NoDisk:
-		remedy = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
+		remedy = remedyDisk
 	case m != nil && reason != "":
 		remedy = m.remedy()
 	}

@@ -20,7 +20,8 @@ import (
 // tableStore holds the node's current table and tracks which collectors are down. Safe for
 // concurrent use.
 type tableStore struct {
-	path   string // file that stores the table; empty for none
+	path   string        // file that stores the table; empty for none
+	file   *datadir.File // at path
 	log    *slog.Logger
 	saving sync.Mutex // serializes writes of the file; taken before mu
 
@@ -44,6 +45,7 @@ func newTableStore(t fsm.Table) *tableStore {
 func openTableStore(dir string, log *slog.Logger) *tableStore {
 	s := newTableStore(fsm.Table{})
 	s.path, s.log = filepath.Join(dir, datadir.TableFile), log
+	s.file = datadir.NewFile(s.path)
 	raw, err := os.ReadFile(s.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s
@@ -243,7 +245,20 @@ func (s *tableStore) save() error {
 	if err != nil {
 		return fmt.Errorf("save the table: %w", err)
 	}
-	return datadir.WriteFile(s.path, raw)
+	return s.file.Write(raw)
+}
+
+// saveOrRemove is like save, but removes the file if the disk is full. A nil error means that the next
+// start does not find an older table.
+func (s *tableStore) saveOrRemove() error {
+	err := s.save()
+	if datadir.IsFull(err) {
+		signal(s.dirty)
+		if err = os.Remove(s.path); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+	}
+	return err
 }
 
 // saveRetryDelay is the delay before a failed save is retried.

@@ -78,8 +78,7 @@ func TestCorruptTableIsIgnoredWithAWarning(t *testing.T) {
 
 func TestFailedTableSaveIsLoggedOnce(t *testing.T) {
 	var logged nodetest.Log
-	a := newTableStore(fsm.Table{})
-	a.path, a.log = filepath.Join(t.TempDir(), "gone", datadir.TableFile), slog.New(slog.NewTextHandler(&logged, nil))
+	a := openTableStore(filepath.Join(t.TempDir(), "gone"), slog.New(slog.NewTextHandler(&logged, nil)))
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { a.saveLoop(stop) })
@@ -102,7 +101,7 @@ func TestInvalidAssignmentsAreAnError(t *testing.T) {
 		`{"version":1,"collectors":{"/in":{"id":"c","port":65536}}}`, `{"version":1,"collectors":{"/in":{"id":"c","port":-1}}}`,
 	} {
 		mustWrite(t, filepath.Join(dir, datadir.CollectorsFile), content)
-		if _, err := openAssignments(dir); err == nil || !strings.Contains(err.Error(), datadir.CollectorsFile) {
+		if _, err := openAssignments(dir, nil); err == nil || !strings.Contains(err.Error(), datadir.CollectorsFile) {
 			t.Errorf("%q: %v", content, err)
 		}
 	}

@@ -38,6 +38,7 @@ type State struct {
 	mu       sync.Mutex // guards the fields below
 	phase    Phase
 	space    volume.Space  // of the data directory
+	unsaved  error         // why a state file in the data directory is not written yet
 	cfg      config.Config // the last applied configuration, with its logged warnings
 	loaded   time.Time     // when a configuration was last applied
 	loadErr  string        // why the last reload failed; empty if it succeeded
@@ -70,6 +71,13 @@ func (s *State) SetSpace(space volume.Space) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.space = space
+}
+
+// SetUnsaved records why a state file in the data directory is not written yet. A nil err clears the record.
+func (s *State) SetUnsaved(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsaved = err
 }
 
 // Reloaded records a successful reload, with the changes that need a restart and the failures.
@@ -158,13 +166,17 @@ func (s *State) fill(st *httpapi.Status) {
 	}
 }
 
-// issues reports a full data directory and the failures of the last reload.
+// issues reports a full or unwritable data directory and the failures of the last reload.
 func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.space.Shortage != "" {
 		all = append(all, node.Issue("data_dir", spool.Stuck("the disk of data_dir is full: "+s.space.Shortage,
 			fmt.Sprintf("free space on the disk of %s; files are still relayed, but changes to the network may be delayed and the file history may lose events", dataDir))))
+	}
+	if s.unsaved != nil {
+		all = append(all, node.Issue("data_dir: unsaved", spool.Stuck("cannot save the node's state: "+s.unsaved.Error(),
+			fmt.Sprintf("check that the disk of %s works and has free space; files are still relayed, and the node retries the write", dataDir))))
 	}
 	if s.loadErr != "" {
 		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
