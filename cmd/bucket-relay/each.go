@@ -54,8 +54,8 @@ On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
 With --out, the command's standard output is published in that directory under
 the input's name (a~2.json if a.json exists). It is complete, durable and
 published once, even if the command ran several times. Empty output creates no
-file. Without --out, it goes to standard output. If the output cannot be
-written, the input is kept.
+file, except for an empty input with --keep-empty. Without --out, the output
+goes to standard output. If it cannot be written, the input is kept.
 
 Do not write results next to {}, as 'gzip {}' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
@@ -93,6 +93,7 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 		ValidArgsFunction: firstArgOnly(directories),
 	}
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
+	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done sidecar is")
 	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")

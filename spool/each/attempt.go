@@ -35,11 +35,14 @@ type Result struct {
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
 
-	isCheck    bool    // the result of Destination.Check, not of an attempt
-	timedOut   bool    // an upload has exceeded Config.Timeout
-	isSettling bool    // counted in runner.settling
-	blockErr   error   // a cause that blocks all files, or nil
-	blocker    Blocker // describes blockErr without the command's output
+	failure      *Failure // why an upload or a check has failed, or nil
+	isUndecided  bool     // the decision was isUndecided
+	isCheck      bool     // the result of Destination.Check, not of an attempt
+	droppedEmpty bool     // the input and the output were empty, and nothing was published
+	timedOut     bool     // an upload has exceeded Config.Timeout
+	isSettling   bool     // counted in runner.settling
+	blockErr     error    // a cause that blocks all files, or nil
+	blocker      Blocker  // describes blockErr without the command's output
 }
 
 // slowCommandTime is how long a command may run before the runner reports it.
@@ -54,6 +57,7 @@ const (
 	hasFailed              // uses up an attempt
 	isTempFailure          // exit code 75: uses up no attempt
 	isBlocked              // uses up no attempt; other files would fail too, so all wait
+	isUndecided            // the server or the file may be at fault; uses up no attempt, and other files continue
 )
 
 // classify maps the end of a command to a decision.
@@ -124,15 +128,18 @@ func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, comman
 	if err != nil {
 		return isBlocked, commandResult{err: err}
 	}
+	isEmpty := out != nil && t.isEmpty() // the command may change its input
 	e := r.runWith(t, out, log)
 	v := classify(e)
 	if out == nil {
 		return v, e
 	}
 	if v == isDone {
+		out.keepEmpty = isEmpty && r.cfg.KeepEmpty
 		if res.PublishedAs, err = r.deliver(t, out); err != nil {
 			v, e.err = isBlocked, fmt.Errorf("cannot store the command's output: %w", err)
 		}
+		res.droppedEmpty = err == nil && isEmpty && out.bytes == 0 && !r.cfg.KeepEmpty
 	}
 	if err := out.close(); err != nil { // the next attempt or start removes an incomplete output
 		r.reportError(err)
@@ -275,7 +282,7 @@ func (r *runner) nextTry(t *input, v decision) (slot, time.Duration) {
 	case isTempFailure:
 		tries, waits = t.try-1, min(waits, max(t.waits, maxTempFailWaits))
 		pause = r.cfg.seams.backoff(waits)
-	case isBlocked: // pauseAll delays all files, so this one needs only the shortest backoff
+	case isBlocked, isUndecided: // pauseAll limits the rate of attempts, so the shortest backoff is enough
 		tries, waits = t.try-1, t.waits
 		pause = r.cfg.seams.backoff(1)
 	}

@@ -1,9 +1,7 @@
 package each
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -48,10 +46,6 @@ func (s *Skipped) add(name string) {
 	}
 }
 
-// orderStatusBytes is the constant size of the file blocked. Five names fit, even if JSON escapes
-// all their bytes.
-const orderStatusBytes = 8192
-
 // publishOrderStatus writes the file blocked after a change, and reports new skipped entries.
 func (r *runner) publishOrderStatus() {
 	s := r.ordered.status()
@@ -62,31 +56,11 @@ func (r *runner) publishOrderStatus() {
 	if r.published != nil && *r.published == s {
 		return
 	}
-	text, err := json.Marshal(s)
-	if err == nil {
-		err = overwrite(r.store.each.Path(), blockedFile, append(text, bytes.Repeat([]byte("\n"), max(0, orderStatusBytes-len(text)))...))
-	}
-	if err != nil {
+	if err := writeReport(r.store.each, blockedFile, s); err != nil {
 		r.reportOnce("cannot report the blocked keys to the node: "+err.Error(), blockedFile)
 		return
 	}
 	r.published = &s
-}
-
-// readOrderStatus returns the status of the process that holds the journal. It ignores the file of
-// a process that has ended, and a file that was read while it was being overwritten.
-func readOrderStatus(each disk.Dir) (s OrderStatus, err error) {
-	text, err := disk.ReadSmall(each, blockedFile, orderStatusBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
-	}
-	if err != nil || json.Unmarshal(text, &s) != nil || s == (OrderStatus{}) {
-		return OrderStatus{}, err
-	}
-	if running, err := isRunning(each); !running {
-		return OrderStatus{}, err
-	}
-	return s, nil
 }
 
 // orderMagic starts the file ordered. The pattern of Config.Key follows it.

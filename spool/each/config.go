@@ -31,6 +31,8 @@ type Config struct {
 	Subdirectories bool
 	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
+	// KeepEmpty publishes an empty output if the input was empty too. No other empty output is published.
+	KeepEmpty bool
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
 	// there is no {}, the file is the standard input.
 	Command []string
@@ -92,6 +94,9 @@ func (c Config) Validate() error {
 	}
 	if c.To != nil && (len(c.Command) > 0 || c.Out != "") {
 		problem("--to cannot be combined with a command or with --out")
+	}
+	if c.KeepEmpty && c.Out == "" {
+		problem("--keep-empty has no effect without --out")
 	}
 	if c.To == nil && (len(c.Command) == 0 || c.Command[0] == "") {
 		problem("no command: put it after --, as in: each INBOX -- import-order {}")

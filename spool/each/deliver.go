@@ -36,16 +36,27 @@ func (r *runner) send(t *input, res *Result) (v decision, e commandResult, finge
 		ctx, cancel = context.WithTimeout(ctx, r.cfg.Timeout)
 		defer cancel()
 	}
+	acceptsOthers := r.failed.acceptedSinceRejection(ctx, t.path, r.cfg.To)
 	fingerprint, err := r.deliverFile(ctx, t, res)
 	e = commandResult{err: err, cause: CauseOf(err)}
+	res.failure, _ = errors.AsType[*Failure](err)
 	switch {
 	case err == nil:
 		return isDone, e, fingerprint
+	case e.cause == Rejected || e.cause == InDoubt: // even after a timeout, a file in doubt must not be repeated
+		return isRejected, e, fingerprint
 	case ctx.Err() != nil && r.kill.Err() == nil:
 		res.timedOut = true
-		return hasFailed, commandResult{err: fmt.Errorf("the upload did not finish within --timeout %s", r.cfg.Timeout), timeout: true}, fingerprint
-	case e.cause == Rejected || e.cause == InDoubt:
-		return isRejected, e, fingerprint
+		res.failure = &Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
+		return hasFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint
+	case mayConcernFile(err) && acceptsOthers:
+		e.cause = Rejected
+		return hasFailed, e, fingerprint
+	case mayConcernFile(err):
+		res.isUndecided = true
+		return isUndecided, e, fingerprint
+	case e.cause == Busy:
+		return isTempFailure, e, fingerprint
 	case e.cause == Conflict || e.cause == Damaged || e.cause == unreadable:
 		return hasFailed, e, fingerprint
 	}
@@ -76,10 +87,26 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 		return f.Fingerprint, err
 	}
 	f.save = func(p Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
+	res.PublishedAs, err = r.deliverWithQuickTries(ctx, f)
+	return f.Fingerprint, err
+}
+
+// deliverWithQuickTries calls the destination up to quickTries times. A silent server takes minutes to
+// fail each call, so the node sees the first failure already.
+func (r *runner) deliverWithQuickTries(ctx context.Context, f *File) (as string, err error) {
+	var blocker Blocker
+	defer r.status.set(&blocker, Blocker{})
 	for try := 1; ; try++ {
-		res.PublishedAs, err = r.cfg.To.Deliver(ctx, f)
-		if !CauseOf(err).IsTransient() || try == quickTries || ctx.Err() != nil || r.ctx.Err() != nil {
-			return f.Fingerprint, err
+		began, resumes := time.Now(), f.Progress != Progress{}
+		if as, err = r.cfg.To.Deliver(ctx, f); err == nil && !resumes { // a resumed delivery may have written nothing
+			r.failed.recordAccepted(began)
+		}
+		cause := CauseOf(err)
+		if !cause.IsTransient() || mayConcernFile(err) || try == quickTries || ctx.Err() != nil || r.ctx.Err() != nil {
+			return as, err
+		}
+		if cause != Busy {
+			r.status.set(&blocker, failureBlocker(err))
 		}
 		sleep(ctx, time.Duration(try-1)*r.cfg.seams.firstPause/2)
 	}
@@ -152,7 +179,8 @@ func (r *runner) checkDestination(first bool) Result {
 		err = r.removeOrphanedRecords()
 	}
 	if err != nil {
-		return Result{isCheck: true, blockErr: err, blocker: failureBlocker(err)}
+		failure, _ := errors.AsType[*Failure](err)
+		return Result{isCheck: true, blockErr: err, blocker: failureBlocker(err), failure: failure}
 	}
 	return Result{isCheck: true}
 }
@@ -162,6 +190,8 @@ func (r *runner) checkDestination(first bool) Result {
 func (r *runner) recordCheck(res Result) {
 	switch {
 	case r.ctx.Err() != nil:
+	case res.isRejectedLogin():
+		r.beginLoginWait(res.failure)
 	case res.blockErr != nil:
 		if r.check != neverChecked {
 			r.check = checkFailed
@@ -173,6 +203,11 @@ func (r *runner) recordCheck(res Result) {
 		r.check, r.pause = checked, 0
 		r.status.set(&r.blocker, Blocker{})
 	}
+}
+
+func mayConcernFile(err error) bool {
+	f, ok := errors.AsType[*Failure](err)
+	return ok && f.MayConcernFile
 }
 
 // failureBlocker describes an error of a destination.

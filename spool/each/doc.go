@@ -11,6 +11,7 @@
 // and blocked.go reports the ones that wait.
 //
 // A [Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
+// failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
 // The subpackages s3 and sftp implement it, and remote opens their connections.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
@@ -28,6 +29,7 @@
 //	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines
 //	  ordered                     exists if that process is ordered: a version line and [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
+//	  retries                     its [RetryStatus] in the same form, if it has a destination
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time

@@ -24,3 +24,11 @@ func Hurry(cfg *Config, open func(string) (disk.Dir, error)) {
 	cfg.seams.backoff = func(int) time.Duration { return 0 }
 	cfg.seams.firstPause, cfg.seams.exitTimeout, cfg.seams.open = time.Millisecond, 50*time.Millisecond, open
 }
+
+// SetBackoff gives every backoff the same length.
+func SetBackoff(cfg *Config, d time.Duration) {
+	cfg.seams.backoff = func(int) time.Duration { return d }
+}
+
+// SetFirstPause sets the first pause of all files, from which the wait after a rejected login follows.
+func SetFirstPause(cfg *Config, d time.Duration) { cfg.seams.firstPause = d }

@@ -4,7 +4,47 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"time"
 )
+
+// loginWaitPauses is the wait after a rejected login as a multiple of seams.firstPause, and amounts to
+// 15 minutes. By default, fail2ban bans a host after five failures within ten minutes, and a single
+// login can log several failures.
+const loginWaitPauses = 900
+
+func (res Result) isRejectedLogin() bool {
+	return res.failure != nil && res.failure.CredentialsChanged != nil
+}
+
+// beginLoginWait pauses all files after a rejected login.
+func (r *runner) beginLoginWait(f *Failure) {
+	wait := loginWaitPauses * r.cfg.seams.firstPause
+	next := fmt.Sprintf("to avoid a ban, the next login waits for %s, or until a credential file is changed or touched", wait)
+	r.status.set(&r.blocker, Blocker{Reason: f.Reason, Remedy: f.Remedy + "; " + next, Cause: f.Cause})
+	if r.lastCause != f.Error() || r.pause == 0 {
+		r.lastCause = f.Error()
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt; %s", f, next))
+	}
+	r.loginChanged, r.pause, r.pausedUntil = f.CredentialsChanged, r.cfg.seams.firstPause, time.Now().Add(wait)
+	if r.check != neverChecked {
+		r.check = checkFailed
+	}
+}
+
+// waitsForLogin reports whether the wait after a rejected login continues. If so, it arranges for loop
+// to wake and ask again.
+func (r *runner) waitsForLogin() bool {
+	if r.loginChanged == nil {
+		return false
+	}
+	now := time.Now()
+	if now.Before(r.pausedUntil) && !r.loginChanged() {
+		r.resume = time.After(r.cfg.seams.firstPause)
+		return true
+	}
+	r.loginChanged, r.pausedUntil = nil, now
+	return false
+}
 
 // WatchFiles returns a function that reports whether one of the files has been changed, touched,
 // created or removed since the call. It ignores empty paths. A Destination calls WatchFiles before it

@@ -29,6 +29,7 @@ type output struct {
 	name        string     // the staged name without its suffix
 	path        string     // the path of the input
 	ordered     bool       // see Config.Ordered
+	keepEmpty   bool       // publish the output even if it is empty
 	lastChange  time.Time  // of stage, before this attempt; no earlier output was published after it
 	part        disk.File
 	bytes       int64
@@ -102,9 +103,9 @@ func (o *output) drop() error {
 }
 
 // complete makes the output durable and renames it to .whole. From then on the input is done.
-// It reports whether there is anything to publish.
+// It reports whether there is anything to publish. An empty output is dropped unless o.keepEmpty is set.
 func (o *output) complete() (bool, error) {
-	if o.bytes == 0 {
+	if o.bytes == 0 && !o.keepEmpty {
 		return false, o.drop()
 	}
 	err := o.awaitClockTick()

@@ -32,7 +32,7 @@ const (
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, status, children, settling, finder.Signal and the two contexts.
+// all fields. Attempts use only cfg, store, status, failed, children, settling, finder.Signal and the two contexts.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when no more files may be taken
@@ -40,20 +40,23 @@ type runner struct {
 	store    *store
 	status   *status
 	children *children
+	failed   *failedUploads
 
 	finder       *intake.Finder
 	found        []*intake.File // the files to process next
 	moved        chan struct{}  // capacity 1; signals that the inbox may have been replaced
 	results      chan Result
 	running      int
-	settling     atomic.Int64  // the running attempts whose upload has succeeded
-	lastWasRetry bool          // the last file was a retry
-	pause        time.Duration // the length of the last pause of all files; 0 if they are not blocked
-	pausedUntil  time.Time     // when that pause ends
-	lastCause    string        // the last cause that was reported
-	blocker      Blocker       // the cause of the pause, as the node sees it
+	settling     atomic.Int64     // the running attempts whose upload has succeeded
+	lastWasRetry bool             // the last file was a retry
+	pause        time.Duration    // the length of the last pause of all files; 0 if they are not blocked
+	pausedUntil  time.Time        // when that pause ends
+	resume       <-chan time.Time // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
+	lastCause    string           // the last cause that was reported
+	blocker      Blocker          // the cause of the pause, as the node sees it
 	reported     map[string]bool
 	check        checkState
+	loginChanged func() bool // set during the wait after a rejected login, which ends at pausedUntil
 
 	ordered   *orderedInbox // nil unless cfg.Ordered
 	published *OrderStatus  // the content of the file blocked; nil until it is written
@@ -111,6 +114,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.reset()
+	r.failed = newFailedUploads()
 	if cfg.To != nil {
 		r.check = neverChecked
 	}
@@ -119,6 +123,9 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	if err == nil {
 		err = r.recover()
+	}
+	if err == nil {
+		err = r.openRetryStatus()
 	}
 	ready := intake.Auto
 	if err == nil && cfg.Ordered {
@@ -180,6 +187,7 @@ func (r *runner) loop() error {
 		case res := <-r.results:
 			r.record(res)
 		case <-r.finder.Wake():
+		case <-r.resume:
 		case <-r.moved:
 			if err := r.checkInbox(); err != nil {
 				return err
@@ -215,12 +223,22 @@ func (r *runner) record(res Result) {
 		r.ordered.record(res)
 	}
 	r.cfg.Report(res)
-	if res.blockErr != nil {
+	if res.droppedEmpty {
+		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
+	}
+	suspect := r.recordUpload(res)
+	switch {
+	case res.Outcome == PutBack, r.loginChanged != nil: // an upload on an open connection does not end the wait for a login
+	case res.isRejectedLogin():
+		r.beginLoginWait(res.failure)
+	case res.blockErr != nil:
 		r.pauseAll(res.blockErr, res.blocker)
 		if r.cfg.To != nil {
 			r.check = checkNeeded
 		}
-	} else if res.Outcome != PutBack {
+	case res.isUndecided:
+		r.suspectServer(suspect, res.failure)
+	default:
 		r.check = checked
 		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
 			r.check = checkNeeded
@@ -264,8 +282,11 @@ func (r *runner) startAttempts() {
 		if r.running >= limit {
 			return
 		}
+		if r.waitsForLogin() {
+			return
+		}
 		if r.pause > 0 && time.Now().Before(r.pausedUntil) {
-			r.finder.ScheduleWake(r.pausedUntil)
+			r.resume = time.After(time.Until(r.pausedUntil))
 			return
 		}
 		if first := r.check == neverChecked; r.check != checked {
@@ -283,6 +304,9 @@ func (r *runner) startAttempts() {
 		if t == nil {
 			if r.running == 0 && time.Since(r.pausedUntil) > staleBlockerPauses*r.cfg.seams.firstPause {
 				r.status.set(&r.blocker, Blocker{})
+			}
+			if r.running == 0 && r.store.later.firstDue().IsZero() && r.failed.forgetAll() { // an operator may have moved files away
+				r.publishRetryStatus()
 			}
 			if r.ordered != nil && r.running == 0 && r.ordered.seq.isCheapToCount() {
 				r.publishOrderStatus()

@@ -92,6 +92,23 @@ func TestEmptyOutputIsNotPublished(t *testing.T) {
 	wantFiles(t, "journal", w.journalFiles())
 }
 
+func TestKeepEmptyPassesOnlyEmptyInputs(t *testing.T) {
+	for keep, want := range map[bool][]string{false: nil, true: {"a.done="}} {
+		w := newFixture(t, `: > "$1"`) // the size before the command counts
+		w.cfg.Command = append(w.cfg.Command, "sh", "{}")
+		w.cfg.Out, w.cfg.KeepEmpty = w.out, keep
+		w.put("a", "a.done")
+		if err := os.Truncate(filepath.Join(w.in, "a.done"), 0); err != nil {
+			t.Fatal(err)
+		}
+		w.runUntilEmpty()
+		wantFiles(t, "outbox", files(t, w.out), want...)
+		if strings.Contains(w.errorLog(), `"a.done" is empty and so is its output`) == keep {
+			t.Errorf("with KeepEmpty %t, the log is %q", keep, w.errorLog())
+		}
+	}
+}
+
 func TestOutputOfAFailedCommandIsNotPublished(t *testing.T) {
 	w := newFixture(t, `cat; test $RELAY_ATTEMPT = 2`)
 	w.cfg.Out = w.out

@@ -2,6 +2,7 @@ package each
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -94,6 +95,36 @@ func (s *status) writeLocked() error {
 	return overwrite(s.dir, statusFile, text)
 }
 
+// reportBytes is the constant size of the files blocked and retries. Five names fit, even if JSON
+// escapes all their bytes.
+const reportBytes = 8192
+
+// writeReport overwrites a file of the journal with JSON for the node.
+func writeReport(each disk.Dir, name string, report any) error {
+	text, err := json.Marshal(report)
+	if err != nil {
+		return err
+	}
+	return overwrite(each.Path(), name, append(text, bytes.Repeat([]byte("\n"), max(0, reportBytes-len(text)))...))
+}
+
+// readReport returns a report of the process that holds the journal. It ignores the file of a process
+// that has ended, and a file that was read while it was being overwritten.
+func readReport[T comparable](each disk.Dir, name string) (T, error) {
+	var report, none T
+	text, err := disk.ReadSmall(each, name, reportBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return none, nil
+	}
+	if err != nil || json.Unmarshal(text, &report) != nil || report == none {
+		return none, err
+	}
+	if running, err := isRunning(each); !running {
+		return none, err
+	}
+	return report, nil
+}
+
 // overwrite writes text at the start of a file, which it creates if necessary.
 func overwrite(dir, name string, text []byte) error {
 	root, err := os.OpenRoot(dir)
@@ -108,9 +139,10 @@ func overwrite(dir, name string, text []byte) error {
 	return errors.Join(err, root.Close())
 }
 
-func oneLine(text string) string {
-	text = strings.ReplaceAll(text, "\n", "; ")
-	return strings.ToValidUTF8(text[:min(len(text), maxLineBytes)], "?")
+func oneLine(text string) string { return truncate(strings.ReplaceAll(text, "\n", "; "), maxLineBytes) }
+
+func truncate(text string, maxBytes int) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxBytes)], "?")
 }
 
 // readBlocker returns the blocker of the process that holds the journal. It ignores the status file

@@ -27,6 +27,7 @@ const (
 	statusFile   = "status"
 	orderedFile  = "ordered"
 	blockedFile  = "blocked"
+	retriesFile  = "retries"
 	tryDir       = "try"
 	laterDir     = "later"
 	deadDir      = "dead"
@@ -79,6 +80,12 @@ type input struct {
 
 func newInput(dir *disk.Tree, path string, try, waits int) *input {
 	return &input{path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
+}
+
+// isEmpty reports whether the input has no content. The attempt reports an input that cannot be read.
+func (t *input) isEmpty() bool {
+	st, err := t.dir.Stat(t.name)
+	return err == nil && st.Size == 0
 }
 
 // openStore locks the inbox for this process. It returns spool.ErrLocked if another process holds it.

@@ -13,10 +13,12 @@ import (
 type Counts struct {
 	Dead      int // dead letters
 	Waiting   int // files that wait for their next attempt while no process runs commands
+	Taken     int // files that the running process has taken from the inbox and that are not done
 	Leftovers int // directories with files that commands left beside their input
 
 	Blocker Blocker     // why the running process makes no progress
 	Order   OrderStatus // the files that the running process holds back to keep their order
+	Retries RetryStatus // the files whose upload the running process will retry
 }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
@@ -62,10 +64,13 @@ func (w *Watch) Count() (c Counts, err error) {
 	if c.Blocker, err = readBlocker(d.each); err != nil {
 		return c, err
 	}
-	if c.Order, err = readOrderStatus(d.each); err != nil {
+	if c.Order, err = readReport[OrderStatus](d.each, blockedFile); err != nil {
 		return c, err
 	}
-	c.Waiting, err = countWaiting(d.each)
+	if c.Retries, err = readReport[RetryStatus](d.each, retriesFile); err != nil {
+		return c, err
+	}
+	c.Waiting, c.Taken, err = countUnfinished(d.each)
 	return c, err
 }
 
@@ -93,18 +98,20 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 	return n, errors.Join(err, dir.Close())
 }
 
-// countWaiting counts the files in try/ and later/. It returns 0 while a process holds the journal.
-func countWaiting(each disk.Dir) (n int, err error) {
+// countUnfinished counts the files in try/ and later/. They are taken while a process holds the
+// journal, and otherwise waiting.
+func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
+	n := 0
 	err = eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
 		return disk.Each(sub, func(disk.Entry) error { n++; return nil })
 	})
 	if err != nil || n == 0 {
-		return 0, err
+		return 0, 0, err
 	}
 	if running, err := isRunning(each); running || err != nil {
-		return 0, err
+		return 0, n, err
 	}
-	return n, nil
+	return n, 0, nil
 }
 
 // isRunning reports whether a process holds the journal. It takes the lock briefly; see lockTime.

@@ -1,0 +1,235 @@
+package each
+
+import (
+	"container/list"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// outageFiles is the number of different files that a server must reject, without accepting one, for
+	// all files to pause. That many attempts then follow each pause. It keeps a server that rejects
+	// everything from receiving the whole backlog, and lets a good file pass a run of bad ones.
+	outageFiles = 32
+	// maxFailedUploads bounds the memory for failed uploads. A further file is not reported, and uses up
+	// no attempt for a rejection until there is room.
+	maxFailedUploads = 1 << 16
+	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in reportBytes when escaped.
+	maxRetryTextBytes = 420
+)
+
+// RetryStatus describes the files whose upload has failed and will be retried while other files
+// continue. Every client of the node may read it.
+type RetryStatus struct {
+	Files  int    `json:"files"`
+	Oldest string `json:"oldest"` // the name of the file that failed first
+	Since  int64  `json:"since"`  // when it did, or when the process started, as a Unix time
+	Reason string `json:"reason"` // why it failed the last time
+	Remedy string `json:"remedy"`
+}
+
+// failedUploads tracks the files that wait for another upload, and collects the evidence on whether a
+// rejection is due to the file or the server. The file is at fault if the server rejects it, then
+// accepts another file, and then rejects it again. It is safe for concurrent use.
+type failedUploads struct {
+	probing sync.Mutex // held during a probe, and locked before mu
+
+	mu       sync.Mutex               // guards what follows
+	byAge    list.List                // of *failedUpload, the oldest first
+	files    map[string]*list.Element // by path
+	accepted time.Time                // when the latest upload that the server has accepted began
+	// rejections and rejectedFiles count the undecided rejections since then, and their files.
+	rejections, rejectedFiles int
+}
+
+func newFailedUploads() *failedUploads { return &failedUploads{files: map[string]*list.Element{}} }
+
+type failedUpload struct {
+	path       string
+	since      time.Time
+	failure    *Failure
+	rejectedAt time.Time // zero unless failure.MayConcernFile
+}
+
+// suspicion says how strongly an undecided rejection suggests that the server is at fault.
+type suspicion int
+
+const (
+	rejectedOnce  suspicion = iota
+	rejectedAgain           // the server has accepted nothing since it last rejected this file
+	rejectsAll              // see outageFiles
+)
+
+// recordAccepted records that the server has accepted an upload. Only its start counts, because a server
+// that has begun to reject everything may still finish the running uploads.
+func (u *failedUploads) recordAccepted(began time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if began.After(u.accepted) {
+		u.accepted, u.rejections, u.rejectedFiles = began, 0, 0
+	}
+}
+
+// acceptedSinceRejection reports whether the server has rejected the file and has accepted another one
+// since. If no other file has been accepted, it probes the server. The caller must ask before the upload:
+// a server that recovers just after a rejection would otherwise put the blame on the file.
+func (u *failedUploads) acceptedSinceRejection(ctx context.Context, path string, to Destination) bool {
+	wasRejected, hasEvidence := u.evidence(path)
+	prober, canProbe := to.(Prober)
+	if !wasRejected || hasEvidence || !canProbe {
+		return hasEvidence
+	}
+	u.probing.Lock()
+	defer u.probing.Unlock()
+	if _, hasEvidence = u.evidence(path); hasEvidence { // from the probe of another attempt
+		return true
+	}
+	began := time.Now()
+	if prober.Probe(ctx) != nil { // the upload that follows reports the state of the server
+		return false
+	}
+	u.recordAccepted(began)
+	return true
+}
+
+func (u *failedUploads) evidence(path string) (wasRejected, acceptedSince bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	var at time.Time
+	if e := u.files[path]; e != nil {
+		at = e.Value.(*failedUpload).rejectedAt
+	}
+	return !at.IsZero(), !at.IsZero() && u.accepted.After(at)
+}
+
+// record records the result of an upload. The suspicion applies only to an undecided result.
+func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if res.Outcome != Retry || res.failure == nil || res.blockErr != nil { // the Blocker describes a cause that blocks all files
+		e := u.files[res.Name]
+		if e != nil {
+			delete(u.files, u.byAge.Remove(e).(*failedUpload).path)
+		}
+		return s, e != nil
+	}
+	f := u.entryLocked(res.Name)
+	last := *f
+	if f.failure, f.rejectedAt = res.failure, (time.Time{}); res.failure.MayConcernFile {
+		f.rejectedAt = time.Now()
+	}
+	if !res.isUndecided {
+		return s, true
+	}
+	if last.rejectedAt.After(u.accepted) {
+		s = rejectedAgain
+	} else {
+		u.rejectedFiles++
+	}
+	if u.rejections++; u.rejectedFiles >= outageFiles && u.rejections >= outageFiles {
+		s, u.rejections = rejectsAll, 0
+	}
+	return s, true
+}
+
+// forgetAll forgets the files, and reports whether there were any.
+func (u *failedUploads) forgetAll() (changed bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	changed = len(u.files) > 0
+	clear(u.files)
+	u.byAge.Init()
+	return changed
+}
+
+func (u *failedUploads) status() RetryStatus {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(u.files) == 0 {
+		return RetryStatus{}
+	}
+	f := u.byAge.Front().Value.(*failedUpload)
+	return RetryStatus{
+		Files: len(u.files), Oldest: truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(),
+		Reason: truncate(f.failure.Reason, maxRetryTextBytes), Remedy: truncate(f.failure.Remedy, maxRetryTextBytes),
+	}
+}
+
+// entryLocked returns the entry of a file, which it adds if there is room.
+func (u *failedUploads) entryLocked(path string) *failedUpload {
+	if e := u.files[path]; e != nil {
+		return e.Value.(*failedUpload)
+	}
+	f := &failedUpload{path: path, since: time.Now(), failure: failedBeforeStart}
+	if len(u.files) < maxFailedUploads {
+		u.files[path] = u.byAge.PushBack(f)
+	}
+	return f
+}
+
+// add adds a file that an earlier process has put in backoff.
+func (u *failedUploads) add(path string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.entryLocked(path)
+}
+
+// failedBeforeStart stands for the failure of a file that an earlier process has put in backoff.
+var failedBeforeStart = &Failure{
+	Reason: "its upload was interrupted or failed before `each` was restarted",
+	Remedy: "wait for the next attempt; `bucket-relay trace NAME` shows when it is due",
+}
+
+// openRetryStatus replaces the last runner's RetryStatus with the files that are in backoff. It omits
+// a file whose path is too long for a directory entry. No attempt may be running.
+func (r *runner) openRetryStatus() error {
+	if r.cfg.To == nil {
+		return disk.RemoveIfExists(r.store.each, retriesFile)
+	}
+	defer r.publishRetryStatus()
+	return eachAttemptDir(r.store.each, func(sub disk.Dir, _ slot) error {
+		return disk.Each(sub, func(e disk.Entry) error {
+			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
+				r.failed.add(path)
+			}
+			return nil
+		})
+	})
+}
+
+func (r *runner) publishRetryStatus() {
+	if err := writeReport(r.store.each, retriesFile, r.failed.status()); err != nil {
+		r.reportOnce("cannot report the failed uploads to the node: "+err.Error(), retriesFile)
+	}
+}
+
+// recordUpload tracks the result of an attempt if the runner has a destination.
+func (r *runner) recordUpload(res Result) suspicion {
+	if r.cfg.To == nil {
+		return rejectedOnce
+	}
+	s, changed := r.failed.record(res)
+	if changed {
+		r.publishRetryStatus()
+	}
+	return s
+}
+
+// suspectServer acts on a rejection for which either the file or the server may be at fault.
+func (r *runner) suspectServer(s suspicion, f *Failure) {
+	switch s {
+	case rejectedOnce:
+	case rejectedAgain:
+		r.status.set(&r.blocker, failureBlocker(f))
+		if now := time.Now(); r.pausedUntil.Before(now) {
+			r.pausedUntil = now // the Blocker is not stale
+		}
+	case rejectsAll:
+		r.pauseAll(fmt.Errorf("the server has rejected %d files in a row: %w", outageFiles, f), failureBlocker(f))
+		r.check = checkNeeded
+	}
+}
