@@ -45,13 +45,13 @@ type checked struct {
 	Backlog *backlog `json:"backlog,omitempty"` // nil if the node did not respond
 }
 
-// backlog sums up a node's outboxes.
+// backlog sums up a node's outboxes, and the files in its inboxes that wait for a blocked `each`.
 type backlog struct {
 	Files      int     `json:"files"`
 	Dead       int     `json:"dead"`
 	OldestS    float64 `json:"oldest_s"` // of the files that should be moving
 	WarnAfterS float64 `json:"warn_after_s"`
-	Where      string  `json:"where,omitempty"` // the outbox or queue of the oldest file
+	Where      string  `json:"where,omitempty"` // the spool or queue of the oldest file
 
 	cause spool.Condition
 }
@@ -130,6 +130,10 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 	}
 	for _, s := range spools {
 		b.Dead += s.Dead
+		if e := s.Each; e != nil {
+			b.Files += e.Backlog
+			consider(e.BacklogS, "the inbox "+s.Name, s.Condition())
+		}
 		if s.Kind != httpapi.KindOutbox {
 			continue
 		}

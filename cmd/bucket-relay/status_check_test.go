@@ -56,6 +56,15 @@ func TestStatusCheckCountsFilesThatWaitForATable(t *testing.T) {
 	}
 }
 
+func TestStatusCheckCountsFilesThatWaitForEach(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"name":"n1","status":"waiting"}`}, "GET /v1/queues": {`{}`},
+		"GET /v1/spools": {`{"spools":[{"name":"k1","kind":"inbox","status":"waiting","reason":"s3 is unreachable","remedy":"start it","each":{"backlog":3,"backlog_s":61}}]}`},
+	})
+	f.runAt(t, "status", "--check", "--warn-after", "1m").check(t, 1,
+		"BUCKET-RELAY WARNING - n1: a file has waited for 1m1s in the inbox k1: s3 is unreachable | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0", "remedy: start it")
+}
+
 // Each response is within the limit, but the three responses together exceed it.
 func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package receiving
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -19,7 +21,41 @@ import (
 type EachStatus struct {
 	each.Counts
 	Err error // why the node cannot read the journal of `bucket-relay each`
+
+	// Backlog counts the files that wait because `bucket-relay each` is blocked or must retry their
+	// upload. BacklogSince is when the oldest began to wait, and is zero without such files.
+	Backlog      int
+	BacklogSince time.Time
+
+	blockedSince time.Time // since when the node has seen a Blocker; zero without one
 }
+
+// eachStuckAfter is how long files may wait for a destination whose failure could be temporary. After
+// that the inbox is stuck, so that webhooks report it.
+const eachStuckAfter = 15 * time.Minute
+
+// withBacklog returns the status with its backlog, given the files that are still in the inbox.
+func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
+	include := func(files int, since time.Time) {
+		if s.Backlog += max(0, files); files > 0 && !since.IsZero() && (s.BacklogSince.IsZero() || since.Before(s.BacklogSince)) {
+			s.BacklogSince = since
+		}
+	}
+	if s.Retries.Files > 0 {
+		include(s.Retries.Files, time.Unix(s.Retries.Since, 0))
+	}
+	switch {
+	case s.Blocker.Reason != "":
+		include(s.Taken-s.Retries.Files, s.blockedSince)
+		include(unread.Files, unread.Oldest)
+	case s.Retries.Files > 0:
+		s.Backlog += s.Order.Retrying.Files
+	}
+	return s
+}
+
+// isOverdue reports whether something that began at the given time has lasted for eachStuckAfter.
+func isOverdue(since time.Time) bool { return !since.IsZero() && time.Since(since) >= eachStuckAfter }
 
 // eachWatcher holds the node's view of `bucket-relay each`, a separate process, in one inbox.
 type eachWatcher struct {
@@ -29,7 +65,11 @@ type eachWatcher struct {
 
 func (l *eachWatcher) refresh() {
 	counts, err := l.watch.Count()
-	l.status.Store(&EachStatus{counts, err})
+	s := &EachStatus{Counts: counts, Err: err}
+	if counts.Blocker.Reason != "" {
+		s.blockedSince = cmp.Or(l.status.Load().blockedSince, time.Now())
+	}
+	l.status.Store(s)
 }
 
 // issues returns the issues of `bucket-relay each` in the inbox at path. None of them stops the
@@ -43,10 +83,17 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	}
 	if b := s.Blocker; b.Reason != "" {
 		condition := spool.Stuck
-		if b.Cause.IsTransient() {
+		if b.Cause.IsTransient() && !(isOverdue(s.blockedSince) && isOverdue(s.BacklogSince)) {
 			condition = spool.Waiting
 		}
-		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition(blockerPrefix+b.Reason, b.Remedy)))
+		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition(blockerPrefix+b.Reason, b.Remedy)).Affecting(s.Backlog, s.BacklogSince))
+	}
+	if r := s.Retries; r.Files > 0 {
+		condition, since := spool.Waiting, time.Unix(r.Since, 0)
+		if isOverdue(since) {
+			condition = spool.Stuck
+		}
+		all = append(all, subject.Issue("each-retrying", condition(retryReason(r), r.Remedy)).Affecting(r.Files, since))
 	}
 	if s.Waiting > 0 {
 		add("each-left", s.Waiting, "files are waiting for `bucket-relay each`, which is not running",
@@ -78,6 +125,15 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 const blockerPrefix = "`bucket-relay each` cannot process files: "
 
 const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
+
+// retryReason names the oldest file whose upload will be retried, and why it has failed.
+func retryReason(r each.RetryStatus) string {
+	others := ""
+	if r.Files > 1 {
+		others = fmt.Sprintf(" and %d more", r.Files-1)
+	}
+	return fmt.Sprintf("`bucket-relay each` will retry the upload of %q%s: %s", r.Oldest, others, r.Reason)
+}
 
 // blockedReason names the first file that holds back others, and says what has happened to it.
 func blockedReason(b each.BlockedKeys, state string) string {

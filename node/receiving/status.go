@@ -32,6 +32,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 			Collector: r.cfg, Address: r.server.Addr(), Stopped: r.stopReason(), Warnings: box.Warnings(),
 			Stats: box.Stats(), Each: *r.each.status.Load(),
 		}
+		s.Each = s.Each.withBacklog(s.Stats.Unread)
 		if r.listener != nil {
 			s.RefusedConns = r.listener.Refused()
 		}

@@ -130,11 +130,15 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 		Each: &httpapi.EachCounts{
 			Dead: s.Each.Dead, Left: s.Each.Waiting, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
 			Cause: string(s.Each.Blocker.Cause), HeldBack: s.Each.Order.Dead.Files + s.Each.Order.Retrying.Files,
+			Retrying: s.Each.Retries.Files, Backlog: s.Each.Backlog,
 		},
 	}
 	out.SetCondition(worst)
 	if st.Unread.Files >= 0 {
 		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: timeOf(st.Oldest)}
+	}
+	if since := s.Each.BacklogSince; !since.IsZero() {
+		out.Each.BacklogS = max(0, time.Since(since).Seconds())
 	}
 	if s.Each.Err != nil {
 		out.Each.Unreadable = s.Each.Err.Error()
