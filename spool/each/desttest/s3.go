@@ -2,6 +2,7 @@ package desttest
 
 import (
 	"bytes"
+	"crypto/md5"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -149,7 +150,6 @@ type fakeUpload struct {
 
 func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, readErr := io.ReadAll(r.Body)
-	sum := sha256.Sum256(body)
 	bucket, key, _ := strings.Cut(r.URL.Path[1:], "/")
 	path, query := filepath.Join(f.root, bucket, key), r.URL.Query()
 	f.mu.Lock()
@@ -161,7 +161,7 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		S3Error(w, http.StatusForbidden, "InvalidAccessKeyId")
 	case bucketErr != nil:
 		S3Error(w, http.StatusNotFound, "NoSuchBucket")
-	case readErr != nil || r.Method == http.MethodPut && r.Header.Get("X-Amz-Checksum-Sha256") != base64.StdEncoding.EncodeToString(sum[:]):
+	case readErr != nil || r.Method == http.MethodPut && !acknowledge(w, r, body):
 		S3Error(w, http.StatusBadRequest, "BadDigest")
 	case query.Has("uploads") || query.Has("uploadId"):
 		f.multipart(w, r, key, path, body)
@@ -179,6 +179,20 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", fmt.Sprint(st.Size()))
 		w.Header().Set(fingerprintHeader, f.fingerprints[path])
 	}
+}
+
+// acknowledge reports whether a request has a checksum that matches its body, and sets the headers with
+// which S3 confirms that.
+func acknowledge(w http.ResponseWriter, r *http.Request, body []byte) bool {
+	if want := r.Header.Get("X-Amz-Checksum-Sha256"); want != "" {
+		sum := sha256.Sum256(body)
+		w.Header().Set("X-Amz-Checksum-Sha256", want)
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sum[:16])) // not the MD5, as with a KMS key
+		return want == base64.StdEncoding.EncodeToString(sum[:])
+	}
+	sum := md5.Sum(body)
+	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sum))
+	return r.Header.Get("Content-Md5") == base64.StdEncoding.EncodeToString(sum[:])
 }
 
 func (f *fakeS3) store(w http.ResponseWriter, r *http.Request, path, fingerprint string, content []byte) bool {

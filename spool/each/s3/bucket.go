@@ -1,19 +1,17 @@
 package s3
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
+	"errors"
 	"fmt"
-	"io"
-	"mime"
+	"io/fs"
 	"net/http"
-	"path"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 
-	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -21,25 +19,24 @@ import (
 
 const (
 	fingerprintHeader = "X-Amz-Meta-Relay-Fingerprint"
-	checksumHeader    = "X-Amz-Checksum-Sha256"
-	// probeName is the object below the prefix with which Check tests the store.
-	probeName = ".bucket-relay-probe"
 	// maxKeyBytes is the limit of S3 for the prefix and the name together.
 	maxKeyBytes = 1024
-	// blindPutBytes is the size up to which an object is written without asking whether its name is
-	// taken. A store may reset the connection when it rejects a larger body, which hides its response.
-	blindPutBytes = 64 << 10
-	// raceTries is how often a name is tried while other writers create and delete it.
-	raceTries = 4
 )
 
 // Bucket delivers files to a prefix of a bucket. It is safe for concurrent use.
 type Bucket struct {
-	host, name, prefix string
-	overwrite          bool
-	client             *minio.Core
-	creds              *credentials.Credentials
-	transport          *http.Transport
+	prefix    string
+	probeName string
+	overwrite bool
+	client    *client
+
+	// A store may accept a checksum for whole objects and reject it for parts.
+	objectChecksum, partChecksum checksumChoice
+	// probeWasRefused is set if the last check has ended with the S3 error for a failed condition. It
+	// shows that the endpoint is a store and had kept the probe object.
+	probeWasRefused atomic.Bool
+	probing         sync.Mutex // held while the probe object is in use
+	interrupted     sync.Map   // the *upload of each upload ID that the next delivery can continue
 }
 
 // New validates the configuration. It does not contact the store.
@@ -48,61 +45,50 @@ func New(cfg Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	b := &Bucket{prefix: prefix, probeName: cmp.Or(cfg.ProbeName, "."+probeMark), overwrite: cfg.Overwrite}
+	if !strings.Contains(b.probeName, probeMark) || !fs.ValidPath(b.probeName) {
+		return nil, fmt.Errorf("--probe-name must be a relative path that contains %q, because that object is replaced and deleted", probeMark)
+	}
+	h, err := parseHeaders(cfg)
+	if err != nil {
+		return nil, err
+	}
 	s, err := resolve(cfg)
 	if err != nil {
 		return nil, err
 	}
-	b := &Bucket{host: s.endpoint.Host, name: name, prefix: prefix, overwrite: cfg.Overwrite}
-	if b.transport, err = newTransport(s.caBundle); err != nil {
+	transport, err := newTransport(s.caBundle)
+	if err != nil {
 		return nil, err
 	}
-	b.creds = credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: b.transport})
-	// The library must not repeat requests. A repeated start of a multipart upload would leave one behind.
-	b.client, err = minio.NewCore(b.host, &minio.Options{
-		Creds: b.creds, Secure: s.endpoint.Scheme == "https", Transport: b.transport, Region: s.region, MaxRetries: 1,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("S3 endpoint %s: %w", b.host, err)
+	s.endpoint.bucket = name
+	b.client = &client{
+		endpoint: s.endpoint, headers: h, transport: transport,
+		creds: credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
 	}
+	b.client.route.Store(new(s.endpoint.start(s.region)))
+	b.objectChecksum.usesMD5.Store(s.prefersMD5)
+	b.partChecksum.usesMD5.Store(s.prefersMD5)
 	return b, nil
 }
 
 // Close closes the idle connections.
 func (b *Bucket) Close() error {
-	b.transport.CloseIdleConnections()
+	b.client.transport.CloseIdleConnections()
 	return nil
-}
-
-// Check implements each.Destination. It writes a probe object twice, and fails if the store lets the
-// second write replace the first.
-func (b *Bucket) Check(ctx context.Context) error {
-	b.creds.Expire()
-	write := func() error {
-		text := rand.Text()
-		return b.put(ctx, probeName, strings.NewReader(text), int64(len(text)), sha256.Sum256([]byte(text)), text)
-	}
-	err := write()
-	if err == nil && !b.overwrite {
-		if err = write(); err == nil {
-			err = &each.Failure{
-				Cause: each.Unsupported, Reason: b.host + " ignores conditional writes, so a file could replace an object of the same name",
-				Remedy: "upgrade the store, or accept that with --overwrite",
-			}
-		}
-	}
-	if statusOf(err) == http.StatusPreconditionFailed || isRace(err) {
-		err = nil
-	}
-	if err == nil || each.CauseOf(err) != "" {
-		_ = b.client.RemoveObject(ctx, b.name, b.prefix+probeName, minio.RemoveObjectOptions{}) // the permission is optional
-	}
-	return b.failure(err)
 }
 
 // Deliver implements each.Destination.
 func (b *Bucket) Deliver(ctx context.Context, f *each.File) (string, error) {
-	if err := b.abortSaved(ctx, f); err != nil {
-		return "", err
+	as, err := b.deliver(ctx, f)
+	return as, b.failure(err)
+}
+
+func (b *Bucket) deliver(ctx context.Context, f *each.File) (string, error) {
+	if _, canContinue := b.interrupted.Load(f.Progress.Upload); !canContinue {
+		if err := b.abortSaved(ctx, f); err != nil {
+			return "", err
+		}
 	}
 	for _, name := range f.Names() {
 		if len(b.prefix)+len(name) > maxKeyBytes {
@@ -111,13 +97,20 @@ func (b *Bucket) Deliver(ctx context.Context, f *each.File) (string, error) {
 				Remedy: "use a shorter prefix, or send the file again with a shorter name",
 			}
 		}
-		stored, err := b.storeAs(ctx, f, name)
-		if err != nil {
-			return "", b.failure(err)
+		who, err := b.storeAs(ctx, f, name)
+		if _, isLeft := b.interrupted.Load(f.Progress.Upload); err == nil && (isLeft || who == anotherFile) {
+			err = b.abortSaved(ctx, f) // an interrupted upload is of no use if its name is taken
 		}
-		if stored {
+		if err != nil {
+			return "", err
+		}
+		if who == thisFile {
 			return name, nil
 		}
+	}
+	// A web server that has a page for every path also looks like this.
+	if err := b.Probe(ctx); err != nil {
+		return "", err
 	}
 	return "", &each.Failure{Cause: each.Conflict, Reason: "other objects have the name and all its alternatives", Remedy: "remove some of them"}
 }
@@ -131,78 +124,74 @@ const (
 	anotherFile
 )
 
-// storeAs stores a file under one name. It returns false if another object has the name.
-func (b *Bucket) storeAs(ctx context.Context, f *each.File, name string) (stored bool, err error) {
-	if !b.overwrite && (f.Size > blindPutBytes || name != f.Name) {
-		// Without s3:ListBucket, S3 responds with 403 for a missing object. The write then decides.
-		if who, err := b.ownerOf(ctx, f, name); who != nobody || err != nil && statusOf(err) != http.StatusForbidden {
-			return who == thisFile, err
+// storeAs stores a file under one name, unless anotherFile has that name.
+func (b *Bucket) storeAs(ctx context.Context, f *each.File, name string) (owner, error) {
+	o := object{key: b.prefix + name, fingerprint: f.Fingerprint, size: f.Size, isConditional: !b.overwrite}
+	if name == f.Progress.Name && f.Progress.Step == stepDamaged && !b.overwrite {
+		return anotherFile, nil
+	}
+	if !b.overwrite && (f.Size > smallBodyBytes || name != f.Name) {
+		// A response to HEAD names no cause, and without s3:ListBucket it is 403 for a missing object. The
+		// write then decides.
+		if who, err := b.ownerOf(ctx, o); who != nobody || err != nil && statusOf(err)/100 != 4 {
+			return who, err
 		}
 	}
 	// A repeat must start at this name, even if an earlier one has become free meanwhile.
-	if name != f.Name {
+	if name != f.Name && name != f.Progress.Name {
 		if err := f.Save(each.Progress{Name: name}); err != nil {
-			return false, err
+			return nobody, err
 		}
 	}
-	for range raceTries {
-		if len(f.Digests) == 1 {
-			err = b.put(ctx, name, f.Part(0), f.Size, f.Digests[0], f.Fingerprint)
-		} else {
-			err = b.putParts(ctx, f, name)
-		}
-		if statusOf(err) != http.StatusPreconditionFailed && !isRace(err) {
-			return err == nil, err
-		}
-		who, err := b.ownerOf(ctx, f, name)
-		if statusOf(err) == http.StatusForbidden {
-			return false, &each.Failure{
-				Cause: each.Conflict, Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
-				Remedy: "allow them s3:GetObject below the prefix",
-			}
-		}
-		if who != nobody || err != nil {
-			return who == thisFile, err
+	var err error
+	if len(f.Digests) == 1 {
+		err = b.put(ctx, o, payload{f.Part(0), f.Digests[0]})
+	} else {
+		err = b.putParts(ctx, f, name, o)
+	}
+	switch {
+	case err == nil, isUnverifiable(err) && b.probeWasRefused.Load():
+		return thisFile, nil
+	case errors.Is(err, errStoredDamaged):
+		// The object has this file's fingerprint, so the next attempt must not take it for the file.
+		return nobody, cmp.Or(f.Save(each.Progress{Name: name, Step: stepDamaged}), err)
+	case statusOf(err) == http.StatusPreconditionFailed && o.isConditional:
+		return b.ownerOfTaken(ctx, o)
+	case codeOf(err) == "NoSuchUpload":
+		// The response to an earlier request that completed the upload may have been lost.
+		if who, _ := b.ownerOf(ctx, o); who == thisFile {
+			return thisFile, nil
 		}
 	}
-	return false, &each.Failure{Cause: each.Conflict, Reason: "another program keeps writing and deleting an object of this name", Remedy: "give that program another prefix"}
+	return nobody, err
 }
 
-func (b *Bucket) ownerOf(ctx context.Context, f *each.File, name string) (owner, error) {
-	object, err := b.client.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+// ownerOfTaken returns the owner of a name for which the store has refused a conditional write.
+func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
+	switch who, err := b.ownerOf(ctx, o); {
+	case statusOf(err) == http.StatusForbidden:
+		return nobody, &each.Failure{
+			Cause: each.Conflict, Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
+			Remedy: "allow them s3:GetObject below the prefix",
+		}
+	case statusOf(err) == http.StatusBadRequest: // only one of the two has a key provided by the customer
+		return anotherFile, nil
+	case who == nobody && err == nil:
+		return nobody, &each.Failure{Cause: each.Busy, Reason: "another program writes and deletes an object of this name", Remedy: remedyBusy}
+	default:
+		return who, err
+	}
+}
+
+func (b *Bucket) ownerOf(ctx context.Context, o object) (owner, error) {
+	res, err := b.client.send(ctx, request{op: headObject, key: o.key})
 	switch {
 	case statusOf(err) == http.StatusNotFound:
 		return nobody, nil
 	case err != nil:
 		return nobody, err
-	case object.Metadata.Get(fingerprintHeader) == f.Fingerprint && object.Size == f.Size:
+	case res.header.Get(fingerprintHeader) == o.fingerprint && res.header.Get("Content-Length") == strconv.FormatInt(o.size, 10):
 		return thisFile, nil
 	}
 	return anotherFile, nil
 }
-
-// put writes an object with one request. The digest travels both as the checksum, which the store
-// keeps, and in the signature, which older stores verify too.
-func (b *Bucket) put(ctx context.Context, name string, content io.Reader, size int64, digest [32]byte, fingerprint string) error {
-	opts := b.conditional(objectOptions(name, fingerprint))
-	opts.UserMetadata[checksumHeader] = checksum(digest)
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, "", hex.EncodeToString(digest[:]), opts)
-	return err
-}
-
-func objectOptions(name, fingerprint string) minio.PutObjectOptions {
-	return minio.PutObjectOptions{
-		ContentType: mime.TypeByExtension(path.Ext(name)), UserMetadata: map[string]string{fingerprintHeader: fingerprint},
-		DisableContentSha256: true, // do not compute it again
-	}
-}
-
-// conditional adds If-None-Match: *, unless objects may be replaced.
-func (b *Bucket) conditional(opts minio.PutObjectOptions) minio.PutObjectOptions {
-	if !b.overwrite {
-		opts.SetMatchETagExcept("*")
-	}
-	return opts
-}
-
-func checksum(digest [32]byte) string { return base64.StdEncoding.EncodeToString(digest[:]) }

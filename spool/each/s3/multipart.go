@@ -1,12 +1,15 @@
 package s3
 
 import (
+	"cmp"
 	"context"
-	"encoding/hex"
+	"encoding/xml"
 	"net/http"
+	"net/url"
+	"strconv"
+	"sync/atomic"
 	"time"
 
-	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -17,70 +20,158 @@ const (
 	stepMultipart = "multipart"
 	// parallelParts is the number of parts of one file that are in flight. They are streamed from the disk.
 	parallelParts = 4
-	// partTries is how often a part is sent before the whole upload starts again.
-	partTries = 5
+	// stepTries is how often a part or the completion is sent before the runner is told of the failure.
+	stepTries = 5
 	// abortTimeout limits the cleanup after a failure. If it fails, the next attempt repeats it.
 	abortTimeout = 5 * time.Second
 )
 
-// putParts writes an object with a multipart upload, and aborts the upload after a failure. It uses
-// the low-level calls, because the library's PutObject drops the condition for a multipart upload.
-func (b *Bucket) putParts(ctx context.Context, f *each.File, name string) (err error) {
-	if err := b.abortSaved(ctx, f); err != nil {
-		return err
-	}
-	if err := f.Save(each.Progress{Name: name, Step: stepMultipart}); err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
+// upload is a multipart upload that this process has started.
+type upload struct {
+	id      string
+	usesMD5 bool
+	parts   []part // a part without an ETag has not been stored
+}
+
+// part is an element of the request that completes an upload.
+type part struct {
+	PartNumber     int
+	ETag           string
+	ChecksumSHA256 string `xml:",omitempty"`
+}
+
+// putParts writes an object with a multipart upload. It continues the file's interrupted upload, if
+// there is one.
+func (b *Bucket) putParts(ctx context.Context, f *each.File, name string, o object) error {
+	return b.partChecksum.try(func(useMD5 bool) (err error) {
+		var u *upload
+		if saved, ok := b.interrupted.LoadAndDelete(f.Progress.Upload); ok {
+			u = saved.(*upload)
+		} else {
+			u, err = b.startUpload(ctx, f, name, o, useMD5)
+		}
+		if err == nil {
+			err = b.finishUpload(ctx, f, o, u)
+		}
+		switch cause := each.CauseOf(b.failure(err)); {
+		case err == nil:
+		case u != nil && ctx.Err() == nil && (isOutage(cause) || cause == each.Credentials):
+			b.interrupted.Store(u.id, u)
+		default:
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 			defer cancel()
 			_ = b.abortSaved(ctx, f) // the saved Progress makes the next attempt try again
 		}
-	}()
-	opts := objectOptions(name, f.Fingerprint)
-	opts.UserMetadata["X-Amz-Checksum-Algorithm"] = "SHA256"
-	id, err := b.client.NewMultipartUpload(ctx, b.name, b.prefix+name, opts)
+		return err
+	})
+}
+
+// startUpload does not repeat its request, because a lost response leaves an upload behind.
+func (b *Bucket) startUpload(ctx context.Context, f *each.File, name string, o object, useMD5 bool) (*upload, error) {
+	if err := b.abortSaved(ctx, f); err != nil {
+		return nil, err
+	}
+	if err := f.Save(each.Progress{Name: name, Step: stepMultipart}); err != nil {
+		return nil, err
+	}
+	header := o.metadata()
+	if !useMD5 {
+		header.Set("X-Amz-Checksum-Algorithm", "SHA256")
+	}
+	res, err := b.client.send(ctx, request{op: createUpload, key: o.key, query: url.Values{"uploads": {""}}, header: header})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := f.Save(each.Progress{Name: name, Step: stepMultipart, Upload: id}); err != nil {
-		return err
+	var result struct {
+		ID string `xml:"UploadId"`
 	}
-	parts := make([]minio.CompletePart, len(f.Digests))
-	g, sending := errgroup.WithContext(ctx)
+	if res.decode("InitiateMultipartUploadResult", &result) != nil || result.ID == "" {
+		return nil, res.unproven()
+	}
+	u := &upload{id: result.ID, usesMD5: useMD5, parts: make([]part, len(f.Digests))}
+	return u, f.Save(each.Progress{Name: name, Step: stepMultipart, Upload: u.id})
+}
+
+// finishUpload sends the missing parts and completes the upload. After a failure, the parts that are in
+// flight may finish, so that they need not be sent again.
+func (b *Bucket) finishUpload(ctx context.Context, f *each.File, o object, u *upload) error {
+	var g errgroup.Group
+	var hasFailed atomic.Bool
 	g.SetLimit(parallelParts)
-	for i := range parts {
-		g.Go(func() (err error) {
-			parts[i], err = b.putPart(sending, f, name, id, i)
+	for i := range u.parts {
+		if u.parts[i].ETag != "" || hasFailed.Load() {
+			continue
+		}
+		g.Go(func() error {
+			err := b.retry(ctx, func() error { return b.putPart(ctx, o, u, i, payload{f.Part(i), f.Digests[i]}) })
+			hasFailed.CompareAndSwap(false, err != nil)
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	_, err = b.client.CompleteMultipartUpload(ctx, b.name, b.prefix+name, id, parts, b.conditional(minio.PutObjectOptions{ContentType: opts.ContentType}))
-	return err
+	return b.retry(ctx, func() error { return b.complete(ctx, o, u) })
 }
 
-// putPart sends the part with index i, and repeats that after a transient failure.
-func (b *Bucket) putPart(ctx context.Context, f *each.File, name, id string, i int) (minio.CompletePart, error) {
-	for try := 1; ctx.Err() == nil; try++ {
-		content := f.Part(i)
-		part, err := b.client.PutObjectPart(ctx, b.name, b.prefix+name, id, i+1, content, content.Size(), minio.PutObjectPartOptions{
-			Sha256Hex: hex.EncodeToString(f.Digests[i][:]), DisableContentSha256: true,
-			CustomHeader: http.Header{checksumHeader: {checksum(f.Digests[i])}},
-		})
-		if try == partTries || !each.CauseOf(b.failure(err)).IsTransient() {
-			return minio.CompletePart{PartNumber: i + 1, ETag: part.ETag, ChecksumSHA256: part.ChecksumSHA256}, err
+// retry repeats one step of an upload after a transient failure.
+func (b *Bucket) retry(ctx context.Context, step func() error) error {
+	for try := 1; ; try++ {
+		if err := step(); try == stepTries || !isOutage(each.CauseOf(b.failure(err))) {
+			return err
 		}
 		select {
 		case <-time.After(time.Duration(try-1) * time.Second):
 		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
-	return minio.CompletePart{}, ctx.Err()
+}
+
+// isOutage reports whether the same request may succeed later. That excludes each.Busy, because S3
+// requires a new upload after a conflict.
+func isOutage(c each.Cause) bool { return c == each.Unreachable || c == each.ServerError }
+
+func (b *Bucket) putPart(ctx context.Context, o object, u *upload, i int, body payload) error {
+	header := http.Header{}
+	if err := body.addChecksum(header, u.usesMD5); err != nil {
+		return err
+	}
+	query := url.Values{"uploadId": {u.id}, "partNumber": {strconv.Itoa(i + 1)}}
+	res, err := b.client.send(ctx, request{op: uploadPart, key: o.key, query: query, header: header, body: body})
+	if err != nil {
+		return err
+	}
+	if !res.isAcknowledgement() {
+		return res.unproven()
+	}
+	checksum := res.header.Get(checksumHeader)
+	if checksum != "" && checksum != body.checksum() {
+		return &each.Failure{Cause: each.Damaged, Reason: res.host + " reports another checksum for a part of the file", Remedy: remedyDamaged}
+	}
+	u.parts[i] = part{PartNumber: i + 1, ETag: res.header.Get("ETag"), ChecksumSHA256: checksum}
+	return nil
+}
+
+func (b *Bucket) complete(ctx context.Context, o object, u *upload) error {
+	text, err := xml.Marshal(struct {
+		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUpload"`
+		Parts   []part   `xml:"Part"`
+	}{Parts: u.parts})
+	if err != nil {
+		return err
+	}
+	// Some stores take the content type of the object from this request.
+	header := o.withCondition(http.Header{"Content-Type": {cmp.Or(b.client.headers["Content-Type"], o.metadata().Get("Content-Type"))}})
+	res, err := b.client.send(ctx, request{op: completeUpload, key: o.key, query: url.Values{"uploadId": {u.id}}, header: header, body: payloadOf(text)})
+	if err != nil {
+		return err
+	}
+	err = res.decode("CompleteMultipartUploadResult", nil)
+	if err != nil && res.hasRequestID() { // the store sends the status first, and may then give up
+		return &each.Failure{Cause: each.ServerError, Reason: res.host + " does not confirm that it has completed a multipart upload", Remedy: remedyServer}
+	}
+	return err
 }
 
 // abortSaved aborts the unfinished multipart upload of a file, if it has one.
@@ -91,24 +182,26 @@ func (b *Bucket) abortSaved(ctx context.Context, f *each.File) error {
 	return f.Save(each.Progress{Name: f.Progress.Name})
 }
 
-// Abandon implements each.Destination.
-func (b *Bucket) Abandon(ctx context.Context, p each.Progress) error {
+// Abandon implements each.Destination. A missing permission is no error, because the file would
+// otherwise never arrive. The upload then stays until a lifecycle rule removes it.
+func (b *Bucket) Abandon(ctx context.Context, p each.Progress) (err error) {
 	switch {
 	case p.Step != stepMultipart:
-		return nil
 	case p.Upload != "":
-		return b.failure(b.abort(ctx, b.prefix+p.Name, p.Upload))
+		b.interrupted.Delete(p.Upload)
+		err = b.abort(ctx, b.prefix+p.Name, p.Upload)
+	default:
+		err = b.abortEmpty(ctx, b.prefix+p.Name)
 	}
-	// An empty upload costs nothing, so a missing permission to list uploads must not hold the file.
-	if err := b.abortEmpty(ctx, b.prefix+p.Name); statusOf(err) != http.StatusForbidden && statusOf(err) != http.StatusNotImplemented {
-		return b.failure(err)
+	if cause := each.CauseOf(b.failure(err)); cause == each.Denied || statusOf(err) == http.StatusNotImplemented {
+		return nil
 	}
-	return nil
+	return b.failure(err)
 }
 
 func (b *Bucket) abort(ctx context.Context, key, id string) error {
-	err := b.client.AbortMultipartUpload(ctx, b.name, key, id)
-	if minio.ToErrorResponse(err).Code == "NoSuchUpload" {
+	_, err := b.client.send(ctx, request{op: abortUpload, key: key, query: url.Values{"uploadId": {id}}})
+	if statusOf(err) == http.StatusNotFound {
 		return nil
 	}
 	return err
@@ -117,17 +210,24 @@ func (b *Bucket) abort(ctx context.Context, key, id string) error {
 // abortEmpty aborts the uploads of a key that have no parts. No part is sent before the ID is saved, so
 // this finds an upload whose ID was lost and spares those that other programs are working on.
 func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
-	list, err := b.client.ListMultipartUploads(ctx, b.name, key, "", "", "", 1000)
-	if err != nil {
+	var uploads struct {
+		Upload []struct {
+			Key string
+			ID  string `xml:"UploadId"`
+		}
+	}
+	res, err := b.client.send(ctx, request{op: listUploads, query: url.Values{"uploads": {""}, "prefix": {key}}})
+	if err != nil || res.decode("ListMultipartUploadsResult", &uploads) != nil { // an empty upload costs nothing
 		return err
 	}
-	for _, upload := range list.Uploads {
-		if upload.Key != key {
+	for _, u := range uploads.Upload {
+		if u.Key != key {
 			continue
 		}
-		parts, err := b.client.ListObjectParts(ctx, b.name, key, upload.UploadID, 0, 1)
-		if err == nil && len(parts.ObjectParts) == 0 {
-			err = b.abort(ctx, key, upload.UploadID)
+		var parts struct{ Part []struct{} }
+		res, err := b.client.send(ctx, request{op: listParts, key: key, query: url.Values{"uploadId": {u.ID}, "max-parts": {"1"}}})
+		if err == nil && res.decode("ListPartsResult", &parts) == nil && len(parts.Part) == 0 {
+			err = b.abort(ctx, key, u.ID)
 		}
 		if err != nil && statusOf(err) != http.StatusNotFound {
 			return err

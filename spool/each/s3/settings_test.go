@@ -1,8 +1,6 @@
 package s3
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -20,18 +18,10 @@ func TestSplitURL(t *testing.T) {
 }
 
 func TestFlagsOverrideVariablesAndVariablesTheProfile(t *testing.T) {
-	config := filepath.Join(t.TempDir(), "config")
-	text := "[profile p]\nregion = file\nendpoint_url = http://127.0.0.1:1\ns3 =\n  addressing_style = path\n[profile q]\nservices = x\n"
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{"AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"} {
-		t.Setenv(name, "")
-	}
-	t.Setenv("AWS_CONFIG_FILE", config)
+	isolate(t, "[profile p]\nregion = file\nendpoint_url = http://127.0.0.1:1\ns3 =\n  addressing_style = path\n[profile q]\nservices = x\n", "")
 	check := func(cfg Config, want string) {
 		t.Helper()
-		if s, err := resolve(cfg); err != nil && !strings.Contains(err.Error(), want) || err == nil && s.region+" "+s.endpoint.Host != want {
+		if s, err := resolve(cfg); err != nil && !strings.Contains(err.Error(), want) || err == nil && s.region+" "+s.endpoint.configured.Host != want {
 			t.Errorf("got %+v, %v; want %s", s, err, want)
 		}
 	}
