@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,7 @@ func newJoin() *cobra.Command {
 		Short: "Configure this machine from an invitation",
 		Long: `Configure this machine as a site or member of a network. The command reads an
 invitation from 'bucket-relay invite' from FILE, or else from standard input.
+The invitation may be wrapped, in quotes or a code fence, or saved as UTF-16.
 
 It first verifies that the servers belong to the network and accept the
 invitation. It then writes the configuration and the token or network key,
@@ -96,14 +98,20 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 	return nil
 }
 
+// errInvitationArgument is the error for an invitation on the command line.
+var errInvitationArgument = errors.New("give 'bucket-relay join' the invitation in a file or on standard input; other users can see the arguments of a command")
+
+// secretRun matches an argument that may be a token or a piece of an invitation, and must not be printed.
+var secretRun = regexp.MustCompile(`[\w-]{60}`)
+
 // readInvitation reads the invitation from the file that the argument names, or from standard input.
 func readInvitation(ctx context.Context, c *call) (setup.Invitation, error) {
 	source, in := "standard input", c.stdin
 	if len(c.args) > 0 && c.args[0] != "-" {
-		if strings.HasPrefix(c.args[0], setup.Prefix) && strings.Contains(c.args[0], ":") {
-			return setup.Invitation{}, usageError{errors.New("pass the invitation in a file or on standard input; other users can see the arguments of a command")}
-		}
 		f, err := os.Open(c.args[0])
+		if err != nil && secretRun.MatchString(c.args[0]) {
+			return setup.Invitation{}, usageError{fmt.Errorf("the argument is not a readable file (%w); %w", errors.Unwrap(err), errInvitationArgument)}
+		}
 		if err != nil {
 			return setup.Invitation{}, err
 		}

@@ -202,3 +202,16 @@ func TestInviteExplainsAnOlderMember(t *testing.T) {
 	got.check(t, 1)
 	got.checkStderr(t, "the cluster trackign does not exist yet", "upgrade the members first")
 }
+
+func TestInvitationInAnArgumentIsNeverPrinted(t *testing.T) {
+	text := setup.Invitation{Name: "shop", Token: strings.Repeat("secret", 20)}.Text()
+	for _, args := range [][]string{
+		{"join", `"` + text + `"`}, {"join", " " + text}, {"join", "```\n" + text + "\n```"}, {"join", text[1:]}, {"join", text[60:]},
+		{"join", "--proxy=" + text}, {"join", "--" + text}, {"join", text[:60], text[60:]}, {text}, {"start", "--config", text},
+	} {
+		got := runLocal(t, args...)
+		if got.code != 2 || strings.Contains(got.out+got.err, text[70:90]) || !strings.Contains(got.err, "in a file or on standard input") {
+			t.Errorf("%.30q: exit code %d: %s%s", args, got.code, got.out, got.err)
+		}
+	}
+}

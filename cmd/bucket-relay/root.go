@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 )
 
 // streams are where a command reads and writes. Stdout carries results only.
@@ -33,6 +35,9 @@ const hasOwnAction = "has_own_action"
 func run(ctx context.Context, args []string, std streams) int {
 	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
 	root := newRoot()
+	if slices.ContainsFunc(args, setup.Contains) { // many errors would print the argument
+		return report(std.err, root, usageError{errInvitationArgument})
+	}
 	root.SetArgs(args)
 	root.SetIn(std.in)
 	root.SetOut(std.out)

@@ -1,12 +1,16 @@
 package setup
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -22,10 +26,12 @@ const (
 
 // Errors of Parse. No error includes any part of the invitation.
 var (
-	// ErrNoInvitation is returned for a text that does not start like an invitation.
+	// ErrNoInvitation is returned for a text that contains no invitation.
 	ErrNoInvitation = errors.New("this is not an invitation; create one with 'bucket-relay invite' on a member")
 	// ErrDamaged is returned for an invitation that was cut off or changed.
 	ErrDamaged = errors.New("the invitation is incomplete or damaged; copy it again")
+	// ErrSeveral is returned for a text with more than one invitation.
+	ErrSeveral = errors.New("this text contains several invitations; keep only the one for this machine")
 	// ErrVersion is returned for an invitation in an unknown format.
 	ErrVersion = errors.New("the invitation comes from a newer version of bucket-relay; upgrade this machine")
 )
@@ -44,20 +50,66 @@ type Invitation struct {
 	NetworkID string `json:"network_id,omitempty"`
 }
 
-// Parse reads the result of [Invitation.Text]. It ignores white space, so lines may have been wrapped.
+var (
+	// header matches the start of an invitation, and captures its version.
+	header = regexp.MustCompile(Prefix + `(\d+):`)
+	// payload matches the base64url after the header.
+	payload = regexp.MustCompile(`^[\w-]*`)
+	// paragraphEnd matches an empty line.
+	paragraphEnd = regexp.MustCompile(`\n[\s\x00>]*\n`)
+)
+
+// Parse finds the result of [Invitation.Text] in a text. The invitation may be wrapped, quoted, fenced or
+// surrounded by other text, and the text may be in UTF-16.
 func Parse(text string) (Invitation, error) {
-	text = strings.Join(strings.Fields(strings.TrimPrefix(text, "\ufeff")), "")
-	rest, ok := strings.CutPrefix(text, Prefix)
-	if !ok {
-		return Invitation{}, ErrNoInvitation
+	inv, err := parseCompact(compact(text))
+	if errors.Is(err, ErrDamaged) { // the words of the next paragraph may have been taken for its end
+		for _, paragraph := range paragraphEnd.Split(text, -1) {
+			if inv, err := parseCompact(compact(paragraph)); err == nil {
+				return inv, nil
+			}
+		}
 	}
-	format, encoded, ok := strings.Cut(rest, ":")
-	if ok && format != version {
+	return inv, err
+}
+
+// Contains reports whether a text has the start of an invitation, and must therefore be kept secret.
+func Contains(text string) bool { return header.MatchString(compact(text)) }
+
+// compact removes what editors, mail and chat insert into a long line: white space, invisible characters and
+// the marks of a quoted mail. An invitation is ASCII, so removing NUL and invalid UTF-8 also decodes UTF-16.
+func compact(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r == 0 || r == '>' || r == unicode.ReplacementChar || unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) {
+			return -1
+		}
+		return r
+	}, text)
+}
+
+func parseCompact(text string) (Invitation, error) {
+	found := header.FindAllStringSubmatchIndex(text, 2)
+	switch {
+	case len(found) == 0 && strings.Contains(text, Prefix):
+		return Invitation{}, ErrDamaged
+	case len(found) == 0:
+		return Invitation{}, ErrNoInvitation
+	case len(found) > 1:
+		return Invitation{}, ErrSeveral
+	case text[found[0][2]:found[0][3]] != version:
 		return Invitation{}, ErrVersion
 	}
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(payload.FindString(text[found[0][1]:]))
+	if err != nil || !json.Valid(raw) {
+		return Invitation{}, ErrDamaged
+	}
+	decoder := json.NewDecoder(bytes.NewReader(raw))
+	if fields := raw[:max(0, len(raw)-len(checksum(nil)))]; string(raw[len(fields):]) != checksum(fields) {
+		// Release 0.4.0 writes no checksum. A wrong checksum is an unknown field, even if its name is damaged.
+		decoder.DisallowUnknownFields()
+	}
 	var inv Invitation
-	raw, err := base64.RawURLEncoding.DecodeString(encoded)
-	if err != nil || json.Unmarshal(raw, &inv) != nil || !inv.isComplete() {
+	if decoder.Decode(&inv) != nil || !inv.isComplete() {
 		return Invitation{}, ErrDamaged
 	}
 	return inv, inv.CheckNames()
@@ -66,7 +118,13 @@ func Parse(text string) (Invitation, error) {
 // Text returns the invitation as one line.
 func (inv Invitation) Text() string {
 	raw, _ := json.Marshal(inv) // strings always encode
-	return Prefix + version + ":" + base64.RawURLEncoding.EncodeToString(raw)
+	fields := raw[:len(raw)-1]
+	return Prefix + version + ":" + base64.RawURLEncoding.EncodeToString(append(fields, checksum(fields)...))
+}
+
+// checksum returns the end of an invitation's JSON object: a field with the CRC of all bytes before it.
+func checksum(fields []byte) string {
+	return fmt.Sprintf(`,"crc32":"%08x"}`, crc32.ChecksumIEEE(fields))
 }
 
 // IsMember reports whether the invitation is for a member rather than a site.
