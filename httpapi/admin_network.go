@@ -103,7 +103,11 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	if err := a.checkOwner(r, r.PathValue("id"), reg.Node, reg.External); err != nil {
 		return err
 	}
-	got, err := n.PutCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), reg)
+	ctx := r.Context()
+	if site := a.caller(r).Site; fsm.CheckIdent(site) == nil {
+		ctx = WithSite(ctx, site)
+	}
+	got, err := n.PutCollector(ctx, r.PathValue("name"), r.PathValue("id"), reg)
 	if err != nil {
 		return err
 	}

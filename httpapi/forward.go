@@ -11,12 +11,16 @@ import (
 // ID that ensures that a retried change is applied only once.
 const headerForwarded = "Relay-Forwarded"
 
+// headerSite, in a forwarded request, has the site that the client's token names. Older nodes ignore it.
+const headerSite = "Relay-Forwarded-Site"
+
 // maxRequestID limits that ID in bytes. Raft log commands have the same limit.
 const maxRequestID = 64
 
 type (
 	outgoingKey struct{}
 	incomingKey struct{}
+	siteKey     struct{}
 )
 
 // Forward returns a context that makes a [Client] mark its requests as forwarded, so that the
@@ -35,10 +39,25 @@ func RequestID(ctx context.Context) string {
 	return id
 }
 
+// WithSite returns the context for a change that the holder of a site's token has requested. The name
+// stays with the change when it is forwarded.
+func WithSite(ctx context.Context, site string) context.Context {
+	return context.WithValue(ctx, siteKey{}, site)
+}
+
+// SiteOf returns the name that was passed to WithSite on this node or on the forwarding node, or "".
+func SiteOf(ctx context.Context) string {
+	site, _ := ctx.Value(siteKey{}).(string)
+	return site
+}
+
 // markForwarded sets headerForwarded on an outgoing request if its context comes from Forward.
 func markForwarded(req *http.Request) {
 	if id, ok := req.Context().Value(outgoingKey{}).(string); ok {
 		req.Header.Set(headerForwarded, id)
+		if site := SiteOf(req.Context()); site != "" {
+			req.Header.Set(headerSite, site)
+		}
 	}
 }
 
@@ -53,5 +72,6 @@ func forwarded(r *http.Request) (*http.Request, error) {
 	if len(ids) > 1 || len(ids[0]) > maxRequestID || fsm.CheckIdent(ids[0]) != nil {
 		return r, problemf(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
 	}
-	return r.WithContext(context.WithValue(r.Context(), incomingKey{}, ids[0])), nil
+	ctx := WithSite(r.Context(), r.Header.Get(headerSite))
+	return r.WithContext(context.WithValue(ctx, incomingKey{}, ids[0])), nil
 }

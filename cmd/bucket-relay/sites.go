@@ -34,7 +34,11 @@ its token expires. STATUS is ok, waiting (recovers by itself) or stuck (an
 operator must act). A site that has missed three heartbeats is silent.
 
 A name with a ~ belongs to a site that claims the name of another node. A site
-of an older version sends no reports, and is listed under its node id.`,
+of an older version sends no reports, and is listed under its node id.
+
+Every client node that has a collector is listed. If several machines use a
+token that was issued for one site, they are stuck until an operator removes
+them or gives each its own token. They still send and receive files.`,
 		Example: `  bucket-relay sites
   bucket-relay sites --problems
   bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'

@@ -15,7 +15,7 @@ import (
 const (
 	// missedContacts is how many intervals may pass without a contact before a site is silent.
 	missedContacts = 3
-	// maxSites bounds the records of a book. Further sites work, but are not listed.
+	// maxSites bounds the records of a book. Further sites work, but are listed only if they have a collector.
 	maxSites = 20_000
 	// maxPerNamedToken bounds the records for a token that names a site. Its holder can create any
 	// number of node ids, but uses a new one only after losing its data directory.
@@ -87,7 +87,7 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 
 // RecordBeat records the heartbeat of a site's collector, which repeats its registration. replicated is the
 // time of its last heartbeat in raft's log. RecordBeat returns false if the book is full, or if the site has
-// a token and is not listed. Only a poll lists such a site, because a registration does not say whether its
+// a token and no record. Only a poll records such a site, because a registration does not say whether its
 // token names a site and is therefore limited.
 func (b *Book) RecordBeat(put fsm.CollectorPut, replicated time.Time) bool {
 	node, collector := put.Node, put.ID
@@ -129,6 +129,14 @@ func (b *Book) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) {
 			}
 		}
 	}
+}
+
+// Has reports whether the book has a record of a site that is not removed.
+func (b *Book) Has(node string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := b.entries[node]
+	return e != nil && !e.Removed
 }
 
 // Remove removes a site from the list of all members. The site returns with its next report.
@@ -248,7 +256,7 @@ func (b *Book) hasRoomLocked(node string, caller httpapi.Caller) bool {
 	}
 	if !room && !b.isFull {
 		b.isFull = true
-		b.log.Warn("site is not listed, because the network or its token has too many sites; remove retired sites with `bucket-relay sites rm`",
+		b.log.Warn("reports of a site are dropped, because the network or its token has too many sites; remove retired sites with `bucket-relay sites rm`",
 			"node", node, "site", caller.Site, "token", caller.Token, "limit", maxSites, "limit_per_named_token", maxPerNamedToken)
 	}
 	return room

@@ -340,3 +340,44 @@ func TestRunningSiteKeepsItsFiguresAfterARemoval(t *testing.T) {
 		}
 	})
 }
+
+func TestSecondMachineWithASitesTokenIsAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBook()
+		want := func(step string, names ...string) {
+			t.Helper()
+			var got []string
+			for _, s := range b.List(Surroundings{}) {
+				if s.Status == httpapi.StatusStuck && strings.Contains(s.Reason, "2 machines use its token token-shop") {
+					got = append(got, s.Name)
+				}
+			}
+			if !slices.Equal(got, names) {
+				t.Errorf("%s: %q have the problem, want %q", step, got, names)
+			}
+		}
+		b.RecordContact(contactOf("x", "one", ""))
+		b.RecordContact(contactOf("y", "two", ""))
+		b.RecordContact(contactOf("a", "", "shop"))
+		want("a fleet shares a token without a name")
+		b.RecordContact(contactOf("b", "", "shop"))
+		want("both machines run", "shop", "shop~a")
+		time.Sleep(time.Hour)
+		b.RecordContact(contactOf("b", "", "shop"))
+		want("the first machine was replaced", "shop~a")
+		renewed := contactOf("a", "", "shop")
+		renewed.Caller.Token = "new"
+		b.RecordContact(renewed)
+		want("each machine has its own token")
+	})
+}
+
+func TestReceiverWithoutARecordIsListed(t *testing.T) {
+	b, last := newBook(), time.Now().Add(-time.Hour)
+	b.RecordContact(contactOf("a", "", "shop"))
+	sites := b.List(Surroundings{Receivers: map[string]Receiver{"a": {}, "b": {Token: "token-shop", Contact: last, Silent: true}, "c": {Contact: last}}})
+	if len(sites) != 3 || sites[0].Name != "c" || sites[1].Name != "shop" || sites[1].Version == "" ||
+		sites[2].Name != "shop~b" || !sites[2].Silent || !sites[2].LastContact.Equal(last) {
+		t.Errorf("the sites are %+v", sites)
+	}
+}

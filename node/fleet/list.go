@@ -2,7 +2,9 @@ package fleet
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -20,6 +22,16 @@ type Surroundings struct {
 	Members []string // names and node ids, which no site may use as its name
 	// HasOlderMembers is set if a site may be in contact with a member that does not share its contacts.
 	HasOlderMembers bool
+	// Receivers has the sites with a collector that the book may have no record of, by node id. They are
+	// listed too, so that the limits of the book never hide a machine that receives files.
+	Receivers map[string]Receiver
+}
+
+// Receiver is what the table says about a site.
+type Receiver struct {
+	Token   string    // id of the token that registered its collectors
+	Contact time.Time // of their last heartbeat
+	Silent  bool
 }
 
 // List returns the sites, sorted by name.
@@ -30,13 +42,19 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 			collectors[c.Node] = append(collectors[c.Node], string(c.ID))
 		}
 	}
-	entries := b.listed(now)
+	entries := withReceivers(b.listed(now), around.Receivers, now)
 	names := assignNames(entries, around.Members)
 	sites := make([]httpapi.Site, len(entries))
+	machines := map[string][]int{} // indexes in sites, by the id of a token that names a site
 	for i, e := range entries {
 		sites[i] = e.site(names[i], now)
+		if e.TokenName != "" {
+			machines[e.Token] = append(machines[e.Token], i)
+		}
+	}
+	for i, e := range entries {
 		sites[i].Collectors = slices.Sorted(slices.Values(collectors[e.NodeID]))
-		sites[i].SetCondition(e.condition(sites[i], around, now))
+		sites[i].SetCondition(e.condition(sites[i], e.sharedToken(sites, i, machines[e.Token]), around, now))
 	}
 	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
 	return sites
@@ -54,6 +72,48 @@ func (b *Book) listed(now time.Time) []entry {
 		}
 	}
 	return entries
+}
+
+// withReceivers adds an entry for each receiver that has none. The table does not say which site a token
+// names, so that comes from another entry with the same token.
+func withReceivers(entries []entry, receivers map[string]Receiver, now time.Time) []entry {
+	if len(receivers) == 0 {
+		return entries
+	}
+	missing, byToken := maps.Clone(receivers), map[string]httpapi.SiteRecord{}
+	for _, e := range entries {
+		if delete(missing, e.NodeID); e.Token != "" {
+			byToken[e.Token] = e.SiteRecord
+		}
+	}
+	for node, r := range missing {
+		entries = append(entries, entry{heard: now, SiteRecord: httpapi.SiteRecord{
+			NodeID: node, Contact: r.Contact.UTC(), Silent: r.Silent,
+			Token: r.Token, TokenName: byToken[r.Token].TokenName, TokenExpires: byToken[r.Token].TokenExpires,
+		}})
+	}
+	return entries
+}
+
+// sharedToken returns the condition of sites[self], the entry's site, if several machines use a token that
+// was issued for one site. machines has their indexes. If all others are silent, the machine that has the
+// site's name has replaced them, and only they have a problem.
+func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool.Condition {
+	const maxNamed = 3
+	if len(machines) < 2 || sites[self].Verified && !slices.ContainsFunc(machines, func(i int) bool { return i != self && !sites[i].Silent }) {
+		return spool.Condition{}
+	}
+	var names []string
+	for _, i := range machines[:min(len(machines), maxNamed)] {
+		names = append(names, sites[i].Name)
+	}
+	if len(machines) > maxNamed {
+		names = append(names, "…")
+	}
+	return spool.Stuck(
+		fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, strings.Join(names, ", ")),
+		fmt.Sprintf("remove a machine that was replaced with `bucket-relay sites rm NAME --force`; otherwise give each of your machines its own token "+
+			"with `bucket-relay invite` and `bucket-relay join --renew`, reload it, and then run `bucket-relay token revoke %s`", e.Token))
 }
 
 // site converts the entry, except for its condition and its collectors.
@@ -91,7 +151,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 }
 
 // condition returns the worst of what the site has reported and what the members observe.
-func (e entry) condition(s httpapi.Site, around Surroundings, now time.Time) spool.Condition {
+func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Surroundings, now time.Time) spool.Condition {
 	var token, silence, reported spool.Condition
 	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
 	renew := "give the site a new token and reload it; " + retire
@@ -114,7 +174,7 @@ func (e entry) condition(s httpapi.Site, around Surroundings, now time.Time) spo
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, silence, reported)
+	return spool.Worst(token, sharedToken, silence, reported)
 }
 
 // Issues returns an issue for each site that is silent or stuck. A site logs its own lesser problems.

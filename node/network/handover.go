@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
@@ -98,6 +99,11 @@ func (c *claims) forget(id fsm.CollectorID) {
 func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	switch b := cmd.Body.(type) {
 	case fsm.CollectorPut:
+		done, err := m.quota.admit(m.peer.FSM(), b, httpapi.SiteOf(ctx))
+		if err != nil {
+			return fsm.Result{}, err
+		}
+		defer done()
 		return m.proposePut(ctx, cmd, b)
 	case fsm.CollectorDelete:
 		if err := m.inheritClaims(ctx); err != nil {

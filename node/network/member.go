@@ -54,6 +54,7 @@ type member struct {
 	sites    *fleet.Book // the client nodes
 	offers   *portOffers // used while this node is the leader
 	claims   claims      // recorded by every raft member, used by the leader
+	quota    quota       // used while this node is the leader
 	gaps     gapFilter   // owned by stateLoop
 
 	ctx  context.Context // ends when close begins

@@ -42,11 +42,11 @@ func (n *Network) Sites() []httpapi.Site {
 }
 
 func (m *member) listSites() []httpapi.Site {
-	if m.sites.IsEmpty() {
-		return nil
-	}
 	around := fleet.Surroundings{}
 	around.Table, _ = m.tables.get()
+	if around.Receivers = m.unrecordedReceivers(around.Table); len(around.Receivers) == 0 && m.sites.IsEmpty() {
+		return nil
+	}
 	for _, one := range m.pool.Members() {
 		around.Members = append(around.Members, one.Name, one.NodeID)
 		around.HasOlderMembers = around.HasOlderMembers || reachable(one) && one.Level < fsm.LevelFleet
@@ -55,6 +55,31 @@ func (m *member) listSites() []httpapi.Site {
 		around.Members = append(around.Members, one.Name, one.ID)
 	}
 	return m.sites.List(around)
+}
+
+// unrecordedReceivers returns what the table says about the client nodes with a token that have a
+// collector, but no record in the book.
+func (m *member) unrecordedReceivers(table fsm.Table) map[string]fleet.Receiver {
+	receivers := map[string]fleet.Receiver{}
+	absent, _ := m.tables.absentees()
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			if !c.External || m.sites.Has(c.Node) || !keyring.IsClient(c.Node) {
+				continue
+			}
+			r := fleet.Receiver{Token: c.Token}
+			if r.Contact, r.Silent = absent[c.ID]; !r.Silent {
+				r.Contact = m.peer.FSM().Beat(c.ID).Last
+			}
+			if r.Contact.IsZero() { // a member outside raft knows only that the collector is present
+				r.Contact = time.Now()
+			}
+			if r.Contact.After(receivers[c.Node].Contact) {
+				receivers[c.Node] = r
+			}
+		}
+	}
+	return receivers
 }
 
 // ListSites implements httpapi.Sites.
@@ -117,6 +142,9 @@ func (n *Network) RemoveSite(ctx context.Context, name string, force bool) error
 		if err := n.DeleteCollector(ctx, string(c.Cluster), id); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
 			return fmt.Errorf("remove collector %s: %w", id, err)
 		}
+	}
+	if len(site.Collectors) > 0 {
+		_ = n.Confirm(ctx) // after an error, the site stays listed until the removals reach the local table
 	}
 	m.sites.Remove(site.NodeID)
 	return nil
