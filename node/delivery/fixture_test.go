@@ -39,6 +39,8 @@ type fixture struct {
 
 	ready   intake.Readiness
 	ordered bool
+	archive string
+	limits  outbox.Limits
 	openDir func(path string) (disk.Dir, error) // nil for the real disk
 }
 
@@ -113,7 +115,8 @@ func (b *fixture) start() {
 // startWith starts the uploader with the given links.
 func (b *fixture) startWith(open link.Opener) {
 	b.t.Helper()
-	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Ordered: b.ordered, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge, OpenDir: b.openDir})
+	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Ordered: b.ordered, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge,
+		Archive: b.archive, Limits: b.limits, OpenDir: b.openDir})
 	if err != nil {
 		b.t.Fatal(err)
 	}

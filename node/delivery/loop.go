@@ -142,7 +142,7 @@ func expiredReason(maxAge time.Duration, lastFailure string) string {
 func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second, maxAge/8) }
 
 // load reads as many files into memory as the schedule asks for. It loads urgent files last, because
-// takeUrgent finds only the files that are in memory, and only take scans the directory.
+// takeUrgent finds the files of earlier runs only after take has scanned the directory.
 func (q *queue) load() {
 	q.loadWith(q.schedule.ToLoad, q.dir.take)
 	if q.dir.files.HasUrgent() {

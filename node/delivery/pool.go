@@ -74,7 +74,7 @@ func (p *pool) distributeUrgent() error {
 			return nil
 		}
 		items, err := p.files.DequeueUrgent(p.u.ctx, schedule.MaxBatchFiles)
-		if err != nil {
+		if err != nil || len(items) == 0 {
 			p.files.Return(items...)
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -145,6 +146,33 @@ func TestInterruptedUploadFailsOverInTheNextWindowAsAPossibleDuplicate(t *testin
 }
 
 // No normal file may serve as a trial outside the window, and the pool needs a healthy collector.
+func TestUrgentFilesBeyondTheMemoryLimitNeedNoSendWindow(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne} {
+		for _, restart := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				b := newWindowFixture(t, "12:00-13:00", mode)
+				b.cfg.Window, b.limits = 8, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
+				down, normal, urgent := b.unreachable("a"), numbered("f", 40), numbered("urgent", 40)
+				b.start()
+				for _, names := range [][]string{normal, urgent} {
+					b.drop(names...)
+					b.advance(time.Minute)
+				}
+				if restart {
+					b.stop()
+					b.start()
+				}
+				down.Store(false)
+				b.advance(time.Hour)
+				b.wantHas("a", urgent...)
+				b.advance(12 * time.Hour)
+				b.wantHas("a", append(normal, urgent...)...)
+				b.wantEmpty()
+			})
+		}
+	}
+}
+
 func TestUrgentFileReachesACollectorThatFailedInTheLastWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWindowFixture(t, "00:00-00:10", fsm.ModeOne)

@@ -203,7 +203,7 @@ func (q *Queue) lowestSeqs() (old, now uint64) {
 	if !q.scanned {
 		held.earlierSeq = 1
 	}
-	count := func(k fileKey) { held.add(k, false, k.epoch == q.o.ids.epoch) }
+	count := func(k fileKey) { held.add(diskFile{fileKey: k}, k.epoch == q.o.ids.epoch) }
 	for k := range q.dequeued {
 		count(k)
 	}

@@ -45,7 +45,7 @@ type Queue struct {
 	onDisk diskBacklog
 	// aboveWatermark lists the files in onDisk whose ids may be higher than a pending id. A scan skips such
 	// ids, so it needs this list to count them.
-	aboveWatermark []fileKey
+	aboveWatermark []diskFile
 	addedSinceScan *diskBacklog // counts files added since the current scan began; nil between scans
 	// scanned reports that the directory has been scanned completely at least once.
 	scanned  bool
@@ -83,17 +83,28 @@ func parseNamedEntry(e disk.Entry) (w queueEntry, name string, ok bool) {
 	return queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)}, name, ok && (isMarker(e) || e.Type.IsRegular())
 }
 
+// diskFile is what a queue counts of a file that is only on disk.
+type diskFile struct {
+	fileKey
+	shared, urgent bool
+}
+
+func (w queueEntry) onDisk() diskFile { return diskFile{w.fileKey, w.shared, w.urgent} }
+
 // diskBacklog summarizes the files of a queue that are only on disk.
 type diskBacklog struct {
-	files, shared          int
+	files, shared, urgent  int
 	earlierSeq, currentSeq uint64 // lower bounds of the seqs of earlier runs and of this run; 0 if none
 }
 
 // add counts one more file.
-func (l *diskBacklog) add(k fileKey, shared, now bool) {
+func (l *diskBacklog) add(k diskFile, now bool) {
 	l.files++
-	if shared {
+	if k.shared {
 		l.shared++
+	}
+	if k.urgent {
+		l.urgent++
 	}
 	low := &l.earlierSeq
 	if now {
@@ -262,7 +273,7 @@ func (q *Queue) addLocked(w queueEntry) {
 	now := w.epoch == q.o.ids.epoch
 	limit := q.o.perQueue(q.o.cfg.Limits.Names)
 	if w.urgent && q.urgent >= limit || !w.urgent && (!q.scanned && now || q.onDisk.before(w.fileKey, now)) {
-		q.leaveOnDiskLocked(w.fileKey, w.shared)
+		q.leaveOnDiskLocked(w.onDisk())
 		return
 	}
 	q.insertLocked(w)
@@ -271,7 +282,7 @@ func (q *Queue) addLocked(w queueEntry) {
 		for q.loaded[last].urgent {
 			last--
 		}
-		q.leaveOnDiskLocked(q.loaded[last].fileKey, q.loaded[last].shared)
+		q.leaveOnDiskLocked(q.loaded[last].onDisk())
 		q.loaded = slices.Delete(q.loaded, last, last+1)
 	}
 }
@@ -292,11 +303,11 @@ func (q *Queue) insertLocked(w queueEntry) {
 }
 
 // leaveOnDiskLocked leaves a file on disk for the next scan.
-func (q *Queue) leaveOnDiskLocked(k fileKey, shared bool) {
+func (q *Queue) leaveOnDiskLocked(k diskFile) {
 	now := k.epoch == q.o.ids.epoch
-	q.onDisk.add(k, shared, now)
+	q.onDisk.add(k, now)
 	if q.addedSinceScan != nil {
-		q.addedSinceScan.add(k, shared, now)
+		q.addedSinceScan.add(k, now)
 	}
 	if !now {
 		return
@@ -308,8 +319,8 @@ func (q *Queue) leaveOnDiskLocked(k fileKey, shared bool) {
 }
 
 // aboveLocked returns the entries of q.aboveWatermark whose seq is higher than upTo.
-func (q *Queue) aboveLocked(upTo uint64) []fileKey {
-	return slices.DeleteFunc(q.aboveWatermark, func(k fileKey) bool { return k.seq <= upTo })
+func (q *Queue) aboveLocked(upTo uint64) []diskFile {
+	return slices.DeleteFunc(q.aboveWatermark, func(k diskFile) bool { return k.seq <= upTo })
 }
 
 // hold records a file that is in the directory but not yet available to Dequeue.

@@ -23,6 +23,9 @@ type loadScan struct {
 	trimmed  int         // length of found after the last trim
 	// newest holds the last file in found of each priority that has reached its limit, and otherwise nil.
 	newest [2]*fileKey
+	// inMemory is the number of normal files that were in memory when a scan for urgent files began. They
+	// count against the limit.
+	inMemory int
 }
 
 // noProgressPause is the delay after a scan that found nothing although files remain. Their ids are
@@ -68,7 +71,7 @@ func (q *Queue) beginScan() (bool, error) {
 	q.aboveWatermark = q.aboveLocked(r.upTo)
 	q.addedSinceScan = &diskBacklog{}
 	for _, k := range q.aboveWatermark {
-		q.addedSinceScan.add(k, false, true)
+		q.addedSinceScan.add(k, true)
 	}
 	var err error
 	if r.list, err = q.dir.List(); err != nil {
@@ -98,7 +101,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 		}
 		newest := r.newest[countUrgent(w)]
 		if newest != nil && q.o.ids.before(*newest, w.fileKey) { // trimFound would defer it, but only after a sort
-			r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
+			r.deferred.add(w.onDisk(), w.epoch == q.o.ids.epoch)
 			return true
 		}
 		return false
@@ -133,13 +136,13 @@ func (q *Queue) compare(w queueEntry, k fileKey) int {
 // disk.
 func (q *Queue) trimFound(r *loadScan, limit int) {
 	slices.SortFunc(r.found, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
-	var kept [2]int // normal and urgent files
+	kept := [2]int{r.inMemory, 0} // normal and urgent files
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool {
 		n := &kept[countUrgent(w)]
 		if *n++; *n == limit {
 			r.newest[countUrgent(w)] = new(w.fileKey)
 		} else if *n > limit {
-			r.deferred.add(w.fileKey, w.shared, w.epoch == q.o.ids.epoch)
+			r.deferred.add(w.onDisk(), w.epoch == q.o.ids.epoch)
 		}
 		return *n > limit
 	})
@@ -161,7 +164,7 @@ func (q *Queue) loadFound(r *loadScan) {
 			q.insertLocked(w)
 		}
 	}
-	r.found, r.trimmed, r.newest = nil, 0, [2]*fileKey{}
+	r.found, r.trimmed, r.newest, r.inMemory = nil, 0, [2]*fileKey{}, 0
 }
 
 // endScan applies the result of a complete scan and reports whether it found any files.
@@ -176,7 +179,7 @@ func (q *Queue) endScan() bool {
 	q.onDisk = r.deferred
 	q.onDisk.merge(*q.addedSinceScan)
 	q.addedSinceScan, q.scanned = nil, true
-	if !found && q.onDisk.files > 0 {
+	if !found && q.onDisk.files > 0 || q.urgent == 0 && q.onDisk.urgent > 0 {
 		time.AfterFunc(noProgressPause, q.signal)
 	}
 	return found
@@ -196,6 +199,7 @@ func (q *Queue) abandonScan() {
 func (l *diskBacklog) merge(m diskBacklog) {
 	l.files += m.files
 	l.shared += m.shared
+	l.urgent += m.urgent
 	for _, pair := range [][2]*uint64{{&l.earlierSeq, &m.earlierSeq}, {&l.currentSeq, &m.currentSeq}} {
 		if low, other := pair[0], *pair[1]; *low == 0 || other != 0 && other < *low {
 			*low = other

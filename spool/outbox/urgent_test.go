@@ -25,8 +25,8 @@ func mustClaim(t *testing.T, d outboxDir, o *Outbox, prefix string, n int) {
 	}
 }
 
-// Urgent files are found behind a backlog that is only on disk. Those that exceed the memory limit
-// follow later, and no watermark passes a waiting file.
+// Urgent files are found behind a backlog that is only on disk. That includes those that exceed the
+// memory limit. No watermark passes a waiting file.
 func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 	limits := Limits{Names: 16, Items: 4, Chunk: 8, Read: 16}
 	small := func(c *Config) { c.Ready, c.Limits = intake.Rename, limits }
@@ -35,7 +35,7 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		o := d.mustOpen(small)
 		o.SetUrgent(isAlarm)
 		mustClaim(t, d, o, "f", 100)
-		mustClaim(t, d, o, "alarm", 20)
+		mustClaim(t, d, o, "alarm", 40)
 		mustClaim(t, d, o, "g", 100) // some file systems list the newest names first
 		if restart {
 			mustClose(t, o)
@@ -47,9 +47,10 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		want(t, "error", err, nil)
 		q.Return(first...)
 		urgent, err := q.DequeueUrgent(t.Context(), 100)
-		if err != nil || len(urgent) != limits.Names || !urgent[0].Urgent || !isAlarm(urgent[0].Name) || q.HasUrgent() {
+		if err != nil || len(urgent) != 40 || !urgent[0].Urgent || !isAlarm(urgent[0].Name) || q.HasUrgent() {
 			t.Fatalf("restart %t: urgent files %v, %v", restart, itemNames(urgent), err)
 		}
+		want(t, "names in memory", len(q.loaded), limits.Names)
 		mustFinishIn(t, q, urgent...)
 		marks, _ := q.Watermarks(true)
 		for _, m := range marks {
@@ -59,7 +60,7 @@ func TestUrgentFilesOvertakeFilesOnDisk(t *testing.T) {
 		}
 		rest, err := q.Dequeue(t.Context(), 1000)
 		want(t, "error", err, nil)
-		want(t, "other files", len(rest), 220-len(urgent))
+		want(t, "other files", len(rest), 240-len(urgent))
 		want(t, "files known", q.Len(), len(rest))
 		mustClose(t, o)
 	}
