@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -111,6 +112,19 @@ func (d *osDir) Link(name string, to Dir, newName string) error {
 func (d *osDir) Symlink(target, name string) error {
 	if err := retry(func() error { return unix.Symlinkat(target, d.fd(), name) }); err != nil {
 		return &os.LinkError{Op: "symlink", Old: target, New: filepath.Join(d.path, name), Err: err}
+	}
+	return nil
+}
+
+func (d *osDir) SetLinkTime(name string, mtime time.Time) error {
+	at, err := unix.TimeToTimespec(mtime)
+	if err == nil {
+		err = retry(func() error {
+			return unix.UtimesNanoAt(d.fd(), name, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
+		})
+	}
+	if err != nil {
+		return d.fail("utimens", name, err)
 	}
 	return nil
 }

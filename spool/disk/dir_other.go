@@ -131,6 +131,10 @@ func (d *osDir) Symlink(target, name string) error {
 	return os.Symlink(target, filepath.Join(d.path, name))
 }
 
+func (d *osDir) SetLinkTime(name string, _ time.Time) error {
+	return d.fail("utimens", name, errors.ErrUnsupported)
+}
+
 func (d *osDir) Readlink(name string) (string, error) {
 	return os.Readlink(filepath.Join(d.path, name))
 }

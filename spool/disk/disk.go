@@ -51,6 +51,9 @@ type Dir interface {
 	Symlink(target, name string) error
 	// Readlink returns the target of a symbolic link.
 	Readlink(name string) (string, error)
+	// SetLinkTime sets the modification time of a symbolic link, not that of its target. It returns
+	// errors.ErrUnsupported on systems other than Linux.
+	SetLinkTime(name string, mtime time.Time) error
 	Remove(name string) error
 	// Sub opens a subdirectory and does not follow a symbolic link. If create is set, it first
 	// creates a missing directory with mode 0o750.

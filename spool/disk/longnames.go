@@ -8,6 +8,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"time"
 	"unicode/utf8"
 )
 
@@ -63,6 +64,10 @@ func (d *longDir) Open(name string) (File, error)       { return d.Dir.Open(stor
 func (d *longDir) Append(name string) (File, error)     { return d.Dir.Append(storedName(name)) }
 func (d *longDir) Stat(name string) (Stat, error)       { return d.Dir.Stat(storedName(name)) }
 func (d *longDir) Readlink(name string) (string, error) { return d.Dir.Readlink(storedName(name)) }
+
+func (d *longDir) SetLinkTime(name string, mtime time.Time) error {
+	return d.Dir.SetLinkTime(storedName(name), mtime)
+}
 
 func (d *longDir) Overwrite(name string, text []byte) error {
 	return d.Dir.Overwrite(storedName(name), text)
@@ -285,3 +290,6 @@ func hashName(name string) string {
 	sum := sha256.Sum256([]byte(name))
 	return hex.EncodeToString(sum[:hashBytes/2])
 }
+
+// StoredName returns the directory entry under which a view from [WithLongNames] stores a name.
+func StoredName(name string) string { return storedName(name) }

@@ -125,6 +125,11 @@ func (d *monitoredDir) Symlink(target, name string) error {
 	return d.Dir.Symlink(target, name)
 }
 
+func (d *monitoredDir) SetLinkTime(name string, mtime time.Time) error {
+	defer d.m.begin().Add(-1)
+	return d.Dir.SetLinkTime(name, mtime)
+}
+
 func (d *monitoredDir) Remove(name string) error {
 	defer d.m.begin().Add(-1)
 	return d.Dir.Remove(name)
