@@ -1525,13 +1525,16 @@ components:
         queued: { type: integer }
         skipped: { type: integer, description: 'Counts the matching files that the rules do not send to any cluster, or not to that of To.' }
         shortened: { type: integer, description: 'Counts the selected files whose long names could not be recovered in full.' }
+        unarchived: { type: integer, description: 'Counts the selected files that are not in the archive yet, because they still wait for another collector or are dead letters there.' }
+        ordered: { type: boolean, description: 'Reports that files of an ordered outbox are selected.' }
+        approximate: { type: integer, description: 'Counts the selected files of ordered outboxes whose positions were not recorded.' }
         failed: { type: integer, description: 'files that could not be queued' }
         sample: { type: array, items: { type: string }, description: 'Has the first few selected names.' }
         problems: { type: array, items: { type: string }, description: 'Names the first few skipped files and the first few failed files, each with the reason.' }
         waiting: { type: string, description: 'what the resend is waiting for' }
         done: { type: boolean }
         error: { type: string, description: 'why the resend stopped before it had tried all files' }
-        until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted.' }
+        until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted. It omits the unarchived files that have entered the archive since then.' }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object

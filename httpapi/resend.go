@@ -40,7 +40,14 @@ type Resent struct {
 	Skipped int `json:"skipped,omitempty"`
 	// Shortened counts the selected files whose long names could not be recovered in full.
 	Shortened int `json:"shortened,omitempty"`
-	Failed    int `json:"failed,omitempty"` // files that could not be queued
+	// Unarchived counts the selected files that are not in the archive yet, because they still wait for
+	// another collector or are dead letters there.
+	Unarchived int `json:"unarchived,omitempty"`
+	// Ordered reports that files of an ordered outbox are selected.
+	Ordered bool `json:"ordered,omitempty"`
+	// Approximate counts the selected files of ordered outboxes whose positions were not recorded.
+	Approximate int `json:"approximate,omitempty"`
+	Failed      int `json:"failed,omitempty"` // files that could not be queued
 	// Sample has the first few selected names.
 	Sample []string `json:"sample,omitempty"`
 	// Problems names the first few skipped files and the first few failed files, each with the reason.
@@ -49,13 +56,13 @@ type Resent struct {
 	Done     bool     `json:"done,omitempty"`
 	Error    string   `json:"error,omitempty"` // why the resend stopped before it had tried all files
 	// Until is the effective [Resend.Until]. After a dry run, a request that passes this time affects only
-	// files that were counted.
+	// files that were counted. It omits the unarchived files that have entered the archive since then.
 	Until time.Time `json:"until,omitzero"`
 }
 
 // Resender sends archived files again.
 type Resender interface {
-	// Resend receives a request that has passed Check and has Until set. It calls progress from its own
+	// Resend receives a request that has passed Check. A zero Until means no bound. It calls progress from its own
 	// goroutine. The files counted in Queued are durable in their queues. Once it has called progress,
 	// it reports a failure in the field Error.
 	//
@@ -96,7 +103,8 @@ func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
 	if req.Since.After(now) {
 		return problemf(ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
 	}
-	if req.Until.IsZero() || req.Until.After(now) {
+	unbounded := req.Until.IsZero() || req.Until.After(now)
+	if unbounded {
 		req.Until = now
 	}
 	if err := req.Check(); err != nil {
@@ -111,7 +119,11 @@ func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
 			_, written = http.NewResponseController(w).Flush(), time.Now()
 		}
 	}
-	done, err := a.cfg.Resender.Resend(r.Context(), req, report)
+	selection := req
+	if unbounded { // a file that waits for another collector may enter the archive during the listing
+		selection.Until = time.Time{}
+	}
+	done, err := a.cfg.Resender.Resend(r.Context(), selection, report)
 	if err != nil {
 		return err
 	}

@@ -154,6 +154,7 @@ node has the outbox open. If the command is interrupted, run it again.
 
 The next program sends the files to every collector, so a collector that already
 has a file receives it twice. The command reports how many files this affects.
+The files of an ordered outbox lose their order.
 
 If a newer file has the same name, the older file is renamed: a.json becomes
 a~2.json. Dead letters remain dead letters, in the format of the older version.

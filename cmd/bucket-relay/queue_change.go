@@ -21,8 +21,12 @@ func newQueueMove() *cobra.Command {
 		Use:   "move QUEUE [--to COLLECTOR]",
 		Short: "Move a queue's files to another collector",
 		Long: `Move the files of a queue to another collector. Without --to, the files are
-routed again by the current rules, as if they were new. Files that are also
-addressed to other collectors cannot be routed again, and need --to.
+routed again by the current rules, as if they were new. A file that is also
+addressed to other clusters goes to another collector of this queue's cluster.
+In a cluster of mode all, files that the other collectors also receive need --to.
+
+For an ordered queue, drain the collector and omit --to. The files then keep
+their order, and no file is moved past a file that cannot be routed.
 
 QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
 enough if it matches only one queue. --to accepts:
@@ -54,8 +58,9 @@ func newQueueDrop() *cobra.Command {
 		Short: "Discard a queue's files permanently",
 		Long: `Discard the files of a queue, so that its collector never receives them. Other
 collectors that are waiting for the same files still receive them. A file that
-is in no other queue is deleted, and the node keeps no other copy. To redirect
-the files instead, use 'bucket-relay queue move'.
+is in no other queue is deleted, unless another collector has received it and
+the outbox has an archive. The file is then archived. To redirect the files
+instead, use 'bucket-relay queue move'.
 
 QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
 enough if it matches only one queue.
@@ -118,6 +123,9 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	}
 	if queue.Ordered && q.verb == "move" && found.Files > 0 {
 		fmt.Fprintln(c.stderr, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
+		if change.To != "" {
+			fmt.Fprintln(c.stderr, "warning: the moved files arrive after any later files that the destination already has")
+		}
 	}
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
@@ -145,7 +153,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		fmt.Fprintf(w, "%s %s\n", console.Count(done.Files, "file", "files"), q.past)
 	})
 	if found.Left > 0 {
-		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged(found.Left <= shared))
+		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged(queue, found.Left <= shared))
 	}
 	return failUnless(found.Left == 0, err)
 }
@@ -164,10 +172,13 @@ func targetOf(from httpapi.Queue, to string) (string, error) {
 
 // whyUnchanged explains why files stayed in their queue and what to do. allShared means that the dry
 // run already counted them as files that other collectors also receive.
-func (q *queueChange) whyUnchanged(allShared bool) string {
+func (q *queueChange) whyUnchanged(queue httpapi.Queue, allShared bool) string {
 	switch {
 	case allShared:
 		return "files that other collectors also receive cannot be routed again; use --to"
+	case q.verb == "move" && q.to == "" && queue.Ordered:
+		return "drain the collector, check that the rules lead to an active collector, and run the command again; " +
+			"if the files still stay, the rules cannot route the first of them, so use --to"
 	case q.verb == "move" && q.to == "":
 		return "run the command again, and if they still stay, the rules cannot route them, so use --to"
 	}

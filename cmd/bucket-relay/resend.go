@@ -20,7 +20,9 @@ func newResend() *cobra.Command {
 		Short: "Send archived files again",
 		Long: `Send files from the archives of a node's outboxes again, under their original
 names and oldest first. Run the command against the node that sent the files.
-The archive stays unchanged.
+The archive stays unchanged. Files that are not archived yet, because they wait
+for another collector or are dead letters there, are included. An ordered outbox
+repeats the order in which its files were completed.
 
 The files are routed like new files, so in a cluster of mode all every collector
 gets them again. With --to, only that collector gets the files that the rules
@@ -82,7 +84,10 @@ terminal, it requires --yes. It ends when the files are queued, and
 				return err
 			}
 		}
-		r.DryRun, r.Until = false, found.Until
+		// An unarchived file that enters the archive from now on would fall outside the counted period.
+		if r.DryRun = false; found.Unarchived == 0 {
+			r.Until = found.Until
+		}
 		return resend(ctx, c, r, len(found.Problems))
 	})
 }
@@ -122,7 +127,11 @@ func describeResend(r httpapi.Resend, found httpapi.Resent) string {
 	if r.To != "" {
 		to = "to collector " + r.To
 	}
-	return fmt.Sprintf("resend %s (%s) %s, starting with %s", console.Count(found.Files, "archived file", "archived files"),
+	files := console.Count(found.Files-found.Unarchived, "archived file", "archived files")
+	if found.Unarchived > 0 {
+		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other collectors have yet to receive"
+	}
+	return fmt.Sprintf("resend %s (%s) %s, starting with %s", files,
 		console.Bytes(found.Bytes), to, console.Printable(strings.Join(found.Sample, ", ")))
 }
 
@@ -136,6 +145,13 @@ func printResendProblems(w io.Writer, r httpapi.Resend, found httpapi.Resent) {
 			remedy = "add --ignore-rules to include them"
 		}
 		fmt.Fprintf(w, "the rules exclude %s; %s\n", console.Count(found.Skipped, "matching file", "matching files"), remedy)
+	}
+	if found.Approximate > 0 {
+		fmt.Fprintf(w, "warning: the order is approximate for %s without a recorded position; version 0.4.0 and earlier recorded none\n",
+			console.Count(found.Approximate, "file", "files"))
+	}
+	if found.Ordered {
+		fmt.Fprintln(w, "note: the outbox is ordered, and the resent files arrive after any newer files that are already queued or delivered")
 	}
 	if found.Shortened > 0 {
 		fmt.Fprintf(w, "the archive may have shortened the names of %s, and the full names are unknown\n", console.Count(found.Shortened, "file", "files"))

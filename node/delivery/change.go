@@ -34,6 +34,11 @@ func (u *Uploader) CountMove(ctx context.Context, name, to string) (Changed, err
 		return u.Count(ctx, name)
 	}
 	d, err := u.depth(ctx, name)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, movable := u.router.clusterForShared(name); movable {
+		return Changed{Files: d.Files}, err
+	}
 	return Changed{Files: d.Files - d.Shared, Left: d.Shared}, err
 }
 
@@ -67,8 +72,7 @@ func (u *Uploader) find(name string) (handle, error) {
 }
 
 // Move moves the files of a queue that were claimed before the given time to the queue named to. If
-// to is empty, the files are routed by the rules as if they were new, except for files shared with
-// other queues, which stay. Move first waits for requests in flight.
+// to is empty, the files are routed again; see [reroute]. Move first waits for requests in flight.
 func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) (Changed, error) {
 	var target *outbox.Queue
 	fixed := false
@@ -81,6 +85,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			return Changed{}, fmt.Errorf("%w: %w", ErrTarget, err)
 		}
 	}
+	again := &reroute{u: u}
 	c, err := u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		passed := slices.Clone(items)
 		for i, it := range items {
@@ -89,19 +94,25 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			passed[i].Note = next
 		}
 		if target == nil {
-			n, left, err := u.outbox.Reroute(ctx, from, passed, u.admitFrom(name))
+			n, left, err := again.batch(ctx, from, passed)
 			return n, unmoved(items, left), err
 		}
 		for i := range passed {
 			passed[i].Fixed = fixed
 		}
-		moved, left, err := from.Move(ctx, passed, target)
-		u.events.moved(from.Name(), to, moved, "moved by an operator")
-		target.Return(moved...)
-		return len(moved), unmoved(items, left), err
+		n, left, err := u.moveTo(ctx, from, target, passed)
+		return n, unmoved(items, left), err
 	})
 	u.endClaim()
 	return c, err
+}
+
+// moveTo moves files for an operator. It returns their number and the files that stay.
+func (u *Uploader) moveTo(ctx context.Context, from, target *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+	moved, left, err := from.Move(ctx, items, target)
+	u.events.moved(from.Name(), target.Name(), moved, "moved by an operator")
+	target.Return(moved...)
+	return len(moved), left, err
 }
 
 // unmoved returns the items that have the ids of left. A file that could not be moved must keep its
@@ -170,16 +181,17 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	}
 	var c Changed
 	var stay []outbox.Item
+	behindNewer := false // in an ordered queue, a file that stays holds back the later files
 	for err == nil {
 		var items, old []outbox.Item
 		if items, err = h.files.Dequeue(ctx, schedule.MaxBatchFiles); len(items) == 0 {
 			break
 		}
 		for _, it := range items {
-			if it.Since.Before(before) {
+			if it.Since.Before(before) && !behindNewer {
 				old = append(old, it)
 			} else {
-				stay = append(stay, it)
+				stay, behindNewer = append(stay, it), u.outbox.Ordered()
 			}
 		}
 		if len(old) == 0 {

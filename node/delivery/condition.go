@@ -84,6 +84,10 @@ func (d diagnosis) unlisted() spool.Condition {
 	c := spool.Stuck(fmt.Sprintf("%s is not registered in cluster %s", d.collector(), q.cluster),
 		fmt.Sprintf("start its node again, move the files to a collector that does not have them with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
 			"or delete them with `bucket-relay queue drop %[1]s`", q.name))
+	if q.u.outbox.Ordered() { // with --to, later files may have arrived already or go to another collector
+		c.Remedy = fmt.Sprintf("start its node again, or start another collector with the id %[2]s; in mode one or key, "+
+			"`bucket-relay queue move %[1]s` gives the files to the other collectors in order; `bucket-relay queue drop %[1]s` deletes them", q.name, q.id)
+	}
 	c.Since = q.collector.unlistedSince
 	return c
 }
@@ -170,8 +174,11 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
 			"upgrade the node of that collector; the files are then delivered within a minute")
 	case link.CodeLegacyName:
-		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
-			"replace that collector with a bucket-relay node, or stop this node, run `bucket-relay queue unpack` and give the files shorter names")
+		remedy := "replace that collector with a bucket-relay node"
+		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order
+			remedy += ", or stop this node, run `bucket-relay queue unpack` and give the files shorter names"
+		}
+		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoSubdirectories:
 		return spool.Stuck(fmt.Sprintf("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
 			"set `subdirectories: true` for that collector and reload its node; an older version must be upgraded first, "+

@@ -16,7 +16,8 @@ import (
 // goroutine, which sends, moves or removes it.
 type file struct {
 	item   outbox.Item
-	digest *spool.Digest // cached digest of a large file
+	digest *spool.Digest        // cached digest of a large file
+	damage *outbox.CorruptError // why the file blocks its ordered queue; nil unless it is corrupt
 
 	attempts     int
 	blamed       int               // failed attempts that the file itself may have caused
@@ -70,7 +71,7 @@ func (f *file) inDoubt() bool { return !f.doubtSince.IsZero() }
 // forNextQueue returns the state that follows the file to another queue.
 func (f *file) forNextQueue() *file {
 	return &file{
-		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason,
+		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason, damage: f.damage,
 		duplicate: f.duplicate || f.inDoubt(),
 	}
 }

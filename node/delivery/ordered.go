@@ -120,7 +120,7 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 	c.Reason += fmt.Sprintf("; the ordered queue waits with %s in front", first.item.Name)
 	if q.collector.listed && q.schedule.Breaker.Open() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
 		c.Remedy = fmt.Sprintf("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
-			"run `bucket-relay drain %s` and `bucket-relay queue move %s`", d.collector(), q.id, q.name)
+			"run `bucket-relay drain %s` (in a static network, remove it from the static file) and `bucket-relay queue move %s`", d.collector(), q.id, q.name)
 	}
 	return c
 }
@@ -132,7 +132,8 @@ func (d diagnosis) blocked(first *file) spool.Condition {
 		c = spool.Stuck(fmt.Sprintf("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the collector, and the file is retried")
 	}
 	if first.code == outbox.CodeCorrupt {
-		c = spool.Stuck(first.reason, "check the disk")
+		c = spool.Stuck(first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+
+			"(to send the file unchanged, run touch on it)", first.item.Path()))
 	}
 	c.Reason = fmt.Sprintf("%s blocks the ordered queue: %s", first.item.Name, c.Reason)
 	c.Remedy += fmt.Sprintf("; or run `bucket-relay queue skip %s`, which makes the file a dead letter and sends the later files without it", d.q.name)

@@ -1,11 +1,13 @@
 package delivery
 
 import (
+	"errors"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 const (
@@ -69,7 +71,7 @@ func (r *request) send() {
 			r.results[i].Err = link.ErrBehind
 			continue
 		}
-		o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f))
+		o, release, err := r.open(f)
 		if release != nil {
 			releases = append(releases, release)
 		}
@@ -99,6 +101,27 @@ func (r *request) send() {
 	r.took, r.windowClosed = time.Since(began), r.interrupted()
 }
 
+// open opens a file as [reader.open] does. A file of an ordered queue that was repaired or touched keeps
+// its id, because a new id would put it behind all other files.
+func (r *request) open(f *file) (o link.Offer, release func(), err error) {
+	u, files := r.from.u, r.from.dir.files
+	o, release, err = u.reader.open(u.ctx, files, f, !r.legacy && mayStream(f))
+	if errors.Is(err, outbox.ErrChanged) && u.outbox.Ordered() {
+		if release != nil {
+			release()
+		}
+		if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
+			return o, nil, err
+		}
+		f.digest = nil
+		o, release, err = u.reader.open(u.ctx, files, f, false)
+	}
+	if err == nil {
+		f.damage = nil
+	}
+	return o, release, err
+}
+
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
 // earlier epochs, it gets only the watermark of the current epoch.
 func (r *request) watermarks() (marks []spool.Watermark) {
@@ -118,7 +141,7 @@ func mayStream(f *file) bool {
 // finish records the results and acts on the result of each file.
 func (r *request) finish() {
 	q, u := r.from, r.from.u
-	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, stopping: u.ctx.Err() != nil || r.windowClosed}
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: u.outbox.Ordered(), stopping: u.ctx.Err() != nil || r.windowClosed}
 	if r.toStandIn() {
 		r.to.mu.Lock()
 		r.recordLocked(t.now, t.stopping)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -79,6 +80,31 @@ func (r *Resend) Skips(f outbox.Archived) (reason string) {
 		return "the rules do not send it to cluster " + cluster
 	}
 	return ""
+}
+
+// IsPending reports whether all collectors that the resend would give a file to are still due to get
+// its original, from their queues or their dead letters. Such a file is not resent.
+func (r *Resend) IsPending(f outbox.Archived) bool {
+	if !f.Unarchived() {
+		return false
+	}
+	r.u.mu.Lock()
+	routes := r.u.router.Routes
+	r.u.mu.Unlock()
+	if name, _, _ := outbox.CutQueueName(r.to); r.to != "" {
+		return f.IsPendingFor(intake.Recipient{Queue: r.to, Fixed: routing.IsAll(routes.Table.Clusters[fsm.ClusterName(name)].Mode)})
+	}
+	clusters, _ := routes.Rules.Clusters(f.Name, f.Size)
+	for _, name := range clusters {
+		cl := routes.Table.Clusters[name]
+		for _, c := range cl.Collectors {
+			to := intake.Recipient{Queue: outbox.QueueName(string(name), string(c.ID)), Fixed: routing.IsAll(cl.Mode)}
+			if c.State != fsm.StateDraining && !f.IsPendingFor(to) {
+				return false
+			}
+		}
+	}
+	return len(clusters) > 0
 }
 
 func (r *Resend) admit(f intake.File) intake.File {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // codeSkipped is the code of a dead letter that an operator has taken from an ordered queue.
@@ -56,6 +54,9 @@ func (u *Uploader) Skip(ctx context.Context, queue, name string, dryRun bool) (S
 	if skipped.Reason != "" {
 		f.reason += "; last error: " + skipped.Reason
 	}
+	if f.damage != nil {
+		f.reason += "; " + corruptDeadLetterRemedy(f.item)
+	}
 	f.duplicate = f.duplicate || f.item.FromEarlierRun && !f.blocks
 	if kept := q.dir.deadLetter(ctx, []*file{f}); len(kept) > 0 {
 		h.files.Return(items...)
@@ -94,23 +95,4 @@ func (q *queue) setChanging(changing bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.order.changing = changing
-}
-
-// admitFrom returns admit for files that are routed again from the named queue. In an ordered outbox,
-// a file stays if the rules lead to the same queue, because it would return behind later files.
-func (u *Uploader) admitFrom(queue string) func(intake.File) intake.File {
-	if !u.outbox.Ordered() {
-		return u.admit
-	}
-	return func(f intake.File) intake.File {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		u.router.emptied = u.queues[queue]
-		routed := u.router.admit(f)
-		u.router.emptied = nil
-		if slices.ContainsFunc(routed.To, func(to intake.Recipient) bool { return to.Queue == queue }) {
-			routed.To = nil
-		}
-		return routed
-	}
 }

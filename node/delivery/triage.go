@@ -27,6 +27,7 @@ type triage struct {
 	now      time.Time
 	took     time.Duration // of the request
 	stopping bool          // the uploader has canceled its requests
+	ordered  bool
 
 	delivered []*file // the collector has the file
 	vanished  []*file // the file is no longer on disk
@@ -154,20 +155,30 @@ func (t *triage) final(f *file, e *link.Error) bool {
 // corrupt, or because the disk has failed.
 func (t *triage) unreadable(f *file, err error) {
 	f.digest = nil
+	damage, corrupt := errors.AsType[*outbox.CorruptError](err)
 	switch {
 	case t.stopping:
 		t.schedule.Delay(f, t.now)
 	case errors.Is(err, fs.ErrNotExist):
 		t.vanished = append(t.vanished, f)
+	case errors.Is(err, outbox.ErrChanged) && f.damage != nil: // an operator is still restoring the content
+		t.dead = append(t.dead, f)
 	case errors.Is(err, outbox.ErrChanged):
 		t.changed = append(t.changed, f)
-	case errors.Is(err, outbox.ErrCorrupt):
-		f.code, f.reason = outbox.CodeCorrupt, err.Error()
+	case corrupt && t.ordered: // the file blocks its queue; see failedFirst
+		f.code, f.reason, f.damage = outbox.CodeCorrupt, damage.Error(), damage
+		t.dead = append(t.dead, f)
+	case corrupt:
+		f.code, f.reason = outbox.CodeCorrupt, damage.Error()+"; "+corruptDeadLetterRemedy(f.item)
 		t.dead = append(t.dead, f)
 	default:
 		f.code, f.reason = codeUnreadable, err.Error()
 		t.delay(f, 0)
 	}
+}
+
+func corruptDeadLetterRemedy(it outbox.Item) string {
+	return "check the disk, then restore the content of " + it.DeadPath() + " and retry it (to send the file unchanged, run touch on it before the retry)"
 }
 
 // delay retries a file after its own backoff, or after the collector's retryAfter if that is longer.

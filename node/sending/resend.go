@@ -34,7 +34,10 @@ func (o *Outboxes) Resend(ctx context.Context, req httpapi.Resend, progress func
 		if files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches); err != nil {
 			return tally.Resent, fmt.Errorf("%w: cannot read the archive of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
 		}
-		files[i] = slices.DeleteFunc(files[i], func(f outbox.Archived) bool { return !tally.selects(f, resends[i].Skips(f)) })
+		files[i] = slices.DeleteFunc(files[i], func(f outbox.Archived) bool {
+			return resends[i].IsPending(f) || !tally.selects(f, resends[i].Skips(f))
+		})
+		tally.Ordered = tally.Ordered || r.outbox.Ordered() && len(files[i]) > 0
 	}
 	if req.DryRun {
 		return tally.Resent, nil
@@ -99,6 +102,12 @@ func (t *resendTally) selects(f outbox.Archived, skipped string) bool {
 	t.Files, t.Bytes = t.Files+1, t.Bytes+f.Size
 	if f.Shortened {
 		t.Shortened++
+	}
+	if f.Unarchived() {
+		t.Unarchived++
+	}
+	if f.Approximate {
+		t.Approximate++
 	}
 	if len(t.Sample) < maxResendExamples && !slices.Contains(t.Sample, f.Name) {
 		t.Sample = append(t.Sample, f.Name)

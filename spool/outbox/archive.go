@@ -22,6 +22,7 @@ type archive struct {
 	path    string
 	openDir func(path string) (disk.Dir, error)
 	wasLink bool // the path was a symbolic link when it was opened
+	order   orderLog
 
 	// mu is read-locked while files are put into the archive; see acquire.
 	mu        sync.RWMutex
@@ -113,6 +114,17 @@ func archiveNames(it Item) []string {
 		names = append(names, flat)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return spool.CheckPath(name) != nil })
+}
+
+// findArchived returns the name of an item in the archive, or "". The names with a suffix come first,
+// because an earlier file under the plain name may have the same size and time.
+func findArchived(d *disk.Tree, it Item) string {
+	for _, name := range slices.Backward(archiveNames(it)) {
+		if st, err := d.Stat(name); err == nil && st.Size == it.Size && isStoredTime(st.MTime, it.MTime) {
+			return name
+		}
+	}
+	return ""
 }
 
 // isNameTaken reports whether err means that an existing entry blocks a name.

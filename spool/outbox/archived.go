@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The archive has no index, so that operators can move, restore and delete its files freely. A file's
+// A resend needs no index, so that operators can move, restore and delete archived files freely. A file's
 // original name is recovered from its name in the archive:
 //
 //	stock~cc70408a5f7f5.csv       the suffix is the seq, which must be a plausible time
@@ -28,24 +28,32 @@ import (
 // ErrNoArchive is returned when the outbox deletes delivered files.
 var ErrNoArchive = errors.New("the outbox has no archive")
 
-// Archived is a file in the archive.
+// Archived is a file in the archive, or a shared file that has yet to enter it.
 type Archived struct {
 	Name string // the original name
-	Path string // the name in the archive
+	Path string // the name in the archive, or the path in the outbox if the file is [Archived.Unarchived]
 	Size int64
 	// At is when the file entered the archive, or was last restored or changed. It is the modification
 	// time on a system without ctime.
 	At time.Time
 	// Shortened reports that the archive had to shorten Name, and that the full name is unknown.
 	Shortened bool
+	// Approximate reports that the outbox is ordered and that the file's position was not recorded.
+	Approximate bool
 
+	position fileKey         // zero if it is unknown
+	markers  []pendingMarker // of an unarchived file
 	modified time.Time
 	version  time.Time // orders the files of one name: the time of the claim, or else the modification time
 }
 
 // Archived returns the files that entered the archive in a period and whose original names match,
 // oldest first. A zero until means no bound. Files with the same name are in the order in which they
-// were produced, even if they were delivered in another order.
+// were produced, even if they were delivered in another order. An ordered outbox returns all files in
+// the order in which they were completed.
+//
+// The result includes the shared files that are still queued or are dead letters, because other
+// collectors may have received them.
 func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches func(name string) bool) (files []Archived, err error) {
 	if o.archive == nil {
 		return nil, ErrNoArchive
@@ -56,6 +64,27 @@ func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches f
 	}
 	d := disk.NewTree(top)
 	defer func() { err = errors.Join(err, d.Close()) }()
+	unarchived, err := o.unarchivedFiles(ctx, d, matches) // first, because they may enter the archive at any time
+	if err != nil {
+		return nil, err
+	}
+	inPeriod := func(f Archived) bool { return !f.At.Before(since) && (until.IsZero() || f.At.Before(until)) }
+	if files, err = o.listArchive(ctx, d, inPeriod, matches); err != nil {
+		return nil, err
+	}
+	unarchived = slices.DeleteFunc(unarchived, func(f Archived) bool { return !inPeriod(f) })
+	if unarchived, err = o.withoutListed(d, unarchived, files); err != nil {
+		return nil, err
+	}
+	files = append(files, unarchived...)
+	if sortArchived(files); o.cfg.Ordered {
+		err = o.sortByPosition(ctx, d, files)
+	}
+	return files, err
+}
+
+// listArchive returns the selected files of the archive in unspecified order.
+func (o *Outbox) listArchive(ctx context.Context, d *disk.Tree, inPeriod func(Archived) bool, matches func(name string) bool) (files []Archived, err error) {
 	var long []string // names that a shortened name may stem from
 	err = o.eachArchived(d, func(e disk.Entry) error {
 		if e.Type != 0 || spool.CheckPath(e.Name) != nil {
@@ -75,15 +104,13 @@ func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches f
 		if f.At, f.Size, f.modified = st.Changed(), st.Size, st.MTime; f.version.IsZero() {
 			f.version = st.MTime
 		}
-		if err == nil && !f.At.Before(since) && (until.IsZero() || f.At.Before(until)) {
+		if err == nil && inPeriod(f) {
 			files = append(files, f)
 		}
 		return cmp.Or(err, ctx.Err())
 	})
 	restoreShortened(files, long)
-	files = slices.DeleteFunc(files, func(f Archived) bool { return !matches(f.Name) })
-	sortArchived(files)
-	return files, err
+	return slices.DeleteFunc(files, func(f Archived) bool { return !matches(f.Name) }), err
 }
 
 // sortArchived sorts by the time of archiving, and then reorders the versions of each name among
@@ -100,16 +127,20 @@ func sortArchived(files []Archived) {
 	for i, f := range files {
 		positions[f.Name] = append(positions[f.Name], i)
 	}
-	var versions []Archived
 	for _, at := range positions {
-		versions = versions[:0]
-		for _, i := range at {
-			versions = append(versions, files[i])
-		}
-		slices.SortFunc(versions, byVersion)
-		for k, i := range at {
-			files[i] = versions[k]
-		}
+		sortAmong(files, at, byVersion)
+	}
+}
+
+// sortAmong sorts the files at the given ascending indexes, and leaves the other files in their places.
+func sortAmong(files []Archived, indexes []int, compare func(a, b Archived) int) {
+	chosen := make([]Archived, len(indexes))
+	for k, i := range indexes {
+		chosen[k] = files[i]
+	}
+	slices.SortFunc(chosen, compare)
+	for k, i := range indexes {
+		files[i] = chosen[k]
 	}
 }
 

@@ -204,7 +204,7 @@ func (o *Outbox) placeInQueues(c *claimBatch, f *claim) bool {
 }
 
 // abandonClaim abandons the claim of a file and records the reason. A file from a queue is returned to
-// that queue after a delay.
+// that queue after a delay. An ordered queue gets it back at once, before later files can leave.
 func (o *Outbox) abandonClaim(c *claimBatch, f *claim, err error) {
 	o.removeFromQueues(f)
 	if !c.requeued {
@@ -213,7 +213,9 @@ func (o *Outbox) abandonClaim(c *claimBatch, f *claim, err error) {
 		return
 	}
 	o.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
-	if c.source != nil {
+	if c.source != nil && c.source.kind == deliveryQueue && o.cfg.Ordered {
+		c.source.Return(f.sourceItem)
+	} else if c.source != nil {
 		time.AfterFunc(o.cfg.Settle, func() {
 			c.source.Return(f.sourceItem)
 			o.finder.Signal()

@@ -1,11 +1,13 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -328,6 +330,7 @@ func (o *Outbox) RemoveSelectedDead(ctx context.Context, selects DeadSelector, m
 }
 
 // eachDeadBatch reads the selected dead letters once and passes the matching ones to do, in batches.
+// The dead letters of a queue are in the order that they had in that queue.
 func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
 	if err := o.beginCall(); err != nil {
 		return 0, err
@@ -346,10 +349,14 @@ func (o *Outbox) eachDeadBatch(ctx context.Context, selects DeadSelector, match 
 			return nil
 		})
 		errs = append(errs, err)
+		slices.SortFunc(ds, func(a, b Dead) int { return cmp.Compare(a.ID.Seq, b.ID.Seq) })
 		for len(ds) > 0 && ctx.Err() == nil {
 			n := min(len(ds), deadBatch)
 			done, err := do(queue, ds[:n])
 			total, errs, ds = total+done, append(errs, err), ds[n:]
+			if err != nil && o.cfg.Ordered {
+				break
+			}
 		}
 	}
 	return total, errors.Join(append(errs, ctx.Err())...)

@@ -11,7 +11,6 @@ import (
 	"hash/maphash"
 	"io"
 	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -302,14 +301,12 @@ func ignoreNotExist(err error) error {
 func (f *File) Sealed() bool { return f.recorded != nil }
 
 // Verify compares the SHA-256 of the content that was read with the recorded digest. It returns
-// ErrCorrupt if they differ, and nil if they match or the file is not sealed.
+// a *CorruptError if they differ, and nil if they match or the file is not sealed.
 func (f *File) Verify(sum spool.Digest) error {
 	if f.recorded == nil || *f.recorded == sum {
 		return nil
 	}
-	path := filepath.Join(f.item.queue.o.dirs.dead.Path(), f.item.queue.name, f.item.fileName())
-	return fmt.Errorf("%w: its SHA-256 was %s and is now %s; check the disk, then restore the content of %s and retry it "+
-		"(to send the file unchanged, run touch on it before the retry)", ErrCorrupt, f.recorded, sum, path)
+	return &CorruptError{Recorded: *f.recorded, Found: sum, mtime: f.item.MTime}
 }
 
 // CodeCorrupt is the code of a dead letter that failed Verify.

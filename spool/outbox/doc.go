@@ -19,6 +19,7 @@
 //	    shared/<id>                       the body (content) of a shared file
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go
+//	    positions/                        the first ids of moved files of an ordered outbox; see position.go
 //	    links/                            reveals a copy that lost its hard links; see relink.go
 //	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
@@ -29,6 +30,9 @@
 //	    old/                              claims of version 1 that are not yet in queues
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
+//	<archive>/
+//	  <name>                              a delivered file; see archived.go
+//	  .relay-order/                       the positions of the files of ordered outboxes; see orderlog.go
 //
 // An id is <epoch, 16 hex digits>.<seq, hex>. Each Open starts a run with a random epoch, and the
 // seq encodes the time of the claim; see ids.go. Prefixed with the UUID of the outbox, the id is

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -27,8 +28,8 @@ func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, true)
 }
 
-// Drop removes files from the queue without checking for changes and without archiving them. Its
-// results have the same meaning as in Finish.
+// Drop removes files from the queue without checking for changes. It archives only a shared file that
+// another collector has received and that no other queue has. Its results have the same meaning as in Finish.
 func (q *Queue) Drop(ctx context.Context, items []Item) ([]error, error) {
 	return q.remove(ctx, items, false)
 }
@@ -42,15 +43,18 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	defer o.endCall()
 	disk.Crash(disk.PointBeforeRemove)
 	last := make([]bool, len(items)) // this queue removes the content
+	keep := make([]bool, len(items)) // the content belongs in the archive, if there is one
 	for i, it := range items {
 		if errs[i] = ctx.Err(); errs[i] == nil && delivered {
 			errs[i] = q.checkSent(it)
 		}
 		if errs[i] == nil {
-			last[i], errs[i] = q.releaseMarker(it)
+			var received bool
+			last[i], received, errs[i] = q.releaseMarker(it, delivered)
+			keep[i] = last[i] && o.archive != nil && (delivered || received && o.isIntact(ctx, it))
 		}
 	}
-	if err := o.removeLast(q, items, last, errs, delivered); err != nil {
+	if err := o.removeLast(q, items, last, keep, errs); err != nil {
 		return errs, err
 	}
 	disk.Crash(disk.PointRemoved)
@@ -63,11 +67,12 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		q.forget(it)
-		if id := digestIDOf(q.name, it.key(), it.body); last[i] && o.digests().mayHave(id) {
+		if id := digestIDOf(q.name, it.key(), it.body); last[i] && (o.keepsPositions() || o.digests().mayHave(id)) {
 			records = append(records, id)
 		}
 	}
 	o.digests().remove(records...)
+	o.removePositions(records)
 	return errs, nil
 }
 
@@ -107,28 +112,31 @@ func (q *Queue) checkSent(it Item) error {
 }
 
 // releaseMarker removes the item's marker unless it is the last one. It reports whether this queue must
-// remove the file's content.
-func (q *Queue) releaseMarker(it Item) (last bool, err error) {
+// remove the file's content, and whether another collector is known to have received the file.
+func (q *Queue) releaseMarker(it Item, delivered bool) (last, received bool, err error) {
 	if !it.Shared() {
-		return true, nil
+		return true, false, nil
 	}
 	// Without the lock, two queues could each see the other's marker and leak the body.
 	q.o.markerMu.Lock()
 	defer q.o.markerMu.Unlock()
 	st, err := q.dir.Stat(it.fileName())
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil // removed by an earlier call
+		return false, false, nil // removed by an earlier call
 	}
 	if err != nil || st.Links <= 1 {
-		return err == nil, err
+		return err == nil, wasReceived(st), err
 	}
-	return false, q.dir.Remove(it.fileName())
+	if delivered && q.o.archive != nil && !wasReceived(st) {
+		q.flagReceived(it)
+	}
+	return false, wasReceived(st), q.dir.Remove(it.fileName())
 }
 
 // removeLast removes or archives the content of the items that no other queue has.
-func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, delivered bool) error {
+func (o *Outbox) removeLast(q *Queue, items []Item, last, keep []bool, errs []error) error {
 	to := o.archive
-	if !delivered {
+	if !slices.Contains(keep, true) {
 		to = nil
 	}
 	if to != nil {
@@ -137,9 +145,10 @@ func (o *Outbox) removeLast(q *Queue, items []Item, last []bool, errs []error, d
 		}
 		defer to.mu.RUnlock()
 	}
-	resent, archived := o.findResent(to, items, last)
+	resent, archived := o.findResent(to, items, last, keep)
 	defer resent.close()
 	if to != nil {
+		o.logOrder(to, q, items, archived)
 		if err := to.copyAll(q, items, archived, errs); err != nil {
 			return err
 		}

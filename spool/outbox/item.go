@@ -50,6 +50,9 @@ type Item struct {
 	// written so far. Later writes are lost with the file.
 	exclusive bool
 	preread   *preread // nil unless the file is small and exclusive is set
+	// rechecked is the digest that Recheck has accepted. The digest record is not rewritten, because the
+	// other queues of a shared file need it for their own Recheck.
+	rechecked *spool.Digest
 }
 
 func (it Item) key() fileKey { return keyOf(it.ID.Epoch, it.ID.Seq) }
@@ -70,7 +73,7 @@ func (it Item) Shared() bool { return it.body != "" }
 // withStat returns the item updated with the metadata in st.
 func (it Item) withStat(st disk.Stat) Item {
 	it.stat, it.Size, it.MTime = st, st.Size, st.MTime
-	it.exclusive, it.preread = false, nil // not established for this metadata
+	it.exclusive, it.preread, it.rechecked = false, nil, nil // not established for this metadata
 	return it
 }
 
@@ -125,9 +128,9 @@ func (q *Queue) Open(it Item) (*File, error) {
 		return nil, err
 	}
 	defer q.o.endCall()
-	recorded, err := q.o.digests().lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
+	recorded, err := q.recordedDigest(it)
 	if err != nil {
-		return nil, fmt.Errorf("read digest record: %w", err)
+		return nil, err
 	}
 	if text, ok := it.preread.take(); ok {
 		// The content was read between the item's stat and this one. Without this check, a file

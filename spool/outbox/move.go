@@ -36,6 +36,11 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 		return nil, items, err
 	}
 	defer q.o.endCall()
+	if q != to {
+		if err := q.o.finishEarlierMoves(); err != nil {
+			return nil, items, err
+		}
+	}
 	m := &move{alloc: q.o.ids.begin(), source: q, target: to}
 	var errs []error
 	for _, it := range items {
@@ -74,6 +79,9 @@ func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	if err != nil {
 		return it, err
 	}
+	if m.source != m.target { // a modified file counts as completed again
+		o.carryPosition(it, is.digestID())
+	}
 	if err := m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName()); err != nil {
 		if carried { // the file keeps its old id
 			_, _ = o.digests().carry(is.digestID(), it.digestID())
@@ -105,6 +113,7 @@ func (o *Outbox) syncMove(m *move) error {
 			m.target.track(it.unsealed())
 		}
 	}
+	o.syncPositions()
 	err := m.target.dir.Sync()
 	if err == nil && m.carried {
 		err = o.digests().sync()
@@ -119,7 +128,7 @@ func (o *Outbox) syncMove(m *move) error {
 	}
 	m.source.forget(m.before...)
 	if m.alloc != nil {
-		o.removeOldDigests(m.before)
+		o.removeOldRecords(m.before)
 		o.ids.end(m.alloc)
 	}
 	if m.target.kind == deadLetters {
@@ -132,9 +141,9 @@ func (o *Outbox) syncMove(m *move) error {
 	return nil
 }
 
-// removeOldDigests removes the records that files had before they got new ids. The record of a
-// shared file stays, because its name does not depend on the marker.
-func (o *Outbox) removeOldDigests(items []Item) {
+// removeOldRecords removes the digest and position records that files had before they got new ids. The
+// records of a shared file stay, because their names do not depend on the marker.
+func (o *Outbox) removeOldRecords(items []Item) {
 	var ids []digestID
 	for _, it := range items {
 		if !it.Shared() {
@@ -142,17 +151,21 @@ func (o *Outbox) removeOldDigests(items []Item) {
 		}
 	}
 	o.digests().remove(ids...)
+	o.removePositions(ids)
 }
 
 // Reroute routes items of q that the caller owns as if they were new files. It returns the number
 // of rerouted files and the items that the caller still owns. Those include items without a
 // recipient, and shared items, because the rules do not show which collectors lack them. A file whose
-// claim fails returns to q after a delay.
+// claim fails returns to q. An ordered outbox reroutes no file after a file that stays.
 func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
 	if err := o.beginCall(); err != nil {
 		return 0, items, err
 	}
 	defer o.endCall()
+	if err := o.finishEarlierMoves(); err != nil {
+		return 0, items, err
+	}
 	o.claiming.mu.Lock()
 	defer o.claiming.mu.Unlock()
 	if err := o.finishClaims(); err != nil {
@@ -163,7 +176,7 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 	var errs []error
 	for _, it := range items {
 		r := admit(intake.File{Name: it.Name, Stat: it.stat})
-		if it.Shared() || len(r.To) == 0 {
+		if it.Shared() || len(r.To) == 0 || len(left) > 0 && o.cfg.Ordered {
 			left = append(left, it)
 			continue
 		}
@@ -174,6 +187,7 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 		}
 		c.add(q.dir.Dir, it, id, r.To)
 	}
+	o.syncPositions()
 	taken := c.onQueued
 	c.onQueued = func(files []*claim) error {
 		if err := errors.Join(o.digests().sync(), taken(files)); err != nil {
@@ -183,24 +197,28 @@ func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func
 		for i, f := range files {
 			was[i] = f.sourceItem
 		}
-		o.removeOldDigests(was)
+		o.removeOldRecords(was)
 		return nil
 	}
 	errs = append(errs, o.enqueue(c), ctx.Err())
 	return len(c.files), left, errors.Join(errs...)
 }
 
-// carryToRecipients carries the digest record of a file that is about to be claimed under a new id.
+// carryToRecipients carries the records of a file that is about to be claimed under a new id.
 func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) error {
 	sum, err := o.digests().lookup(it.digestID(), it.MTime)
-	if sum == nil {
+	if err != nil {
 		return err
 	}
 	if len(to) > 1 && !o.claiming.needsCopies {
 		to = []intake.Recipient{{}} // one record for the shared file
 	}
 	for _, r := range to {
-		err = errors.Join(err, o.digests().put(digestID{keyOf(id.Epoch, id.Seq), r.Queue}, digestRecord{*sum, it.MTime.UnixNano()}))
+		next := digestID{keyOf(id.Epoch, id.Seq), r.Queue}
+		o.carryPosition(it, next)
+		if sum != nil {
+			err = errors.Join(err, o.digests().put(next, digestRecord{*sum, it.MTime.UnixNano()}))
+		}
 	}
 	return err
 }

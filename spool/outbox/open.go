@@ -73,6 +73,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.removeResendCopies,
 		o.countShared,
 		o.countDeadLetters,
+		o.removeStalePositions,
 		o.checkMarkers, // needs all queues and dead letters
 	}
 	for _, step := range steps {

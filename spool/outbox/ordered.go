@@ -34,5 +34,21 @@ func (o *Outbox) continueAboveWaitingIDs() error {
 	return nil
 }
 
+// finishEarlierMoves completes the moves that a disk error has interrupted. Their files are withheld
+// until then, so the files of another move would overtake them.
+func (o *Outbox) finishEarlierMoves() error {
+	if !o.cfg.Ordered {
+		return nil
+	}
+	o.claiming.mu.Lock()
+	defer o.claiming.mu.Unlock()
+	if c := o.claiming.unfinished; c != nil && c.source != nil {
+		if err := o.finishClaims(); err != nil {
+			return err
+		}
+	}
+	return o.retryUnsyncedMoves()
+}
+
 // Ordered reports whether the outbox keeps the order of its files.
 func (o *Outbox) Ordered() bool { return o.cfg.Ordered }

@@ -40,6 +40,9 @@ type Outbox struct {
 		claims  atomic.Int64 // files that are being claimed from the outbox
 		preread atomic.Int64 // bytes that were read ahead
 	}
+	// positionsFail reports that the last attempt to record a position has failed.
+	positionsFail atomic.Bool
+
 	deadMu     sync.Mutex          // serializes retries and removals of dead letters
 	setAsideMu sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored
 	removers   *semaphore.Weighted // limits the extra goroutines of forEachConcurrently

@@ -18,7 +18,7 @@ import (
 // A resend never changes the archive. It handles a batch of files in these steps:
 //
 //	R1 durably copy each file to .relay/resend-<n>    a crash leaves copies, which Open removes
-//	R2 write .relay/resent/<hash> for each copy       holds the file's name in the archive
+//	R2 write .relay/resent/<hash> for each copy       holds the path of the original; see [Archived.Path]
 //	R3 claim the copies under the original names      from here on they are ordinary queued files
 //
 // A hard link would save the copy, but would change the ctime from which the archive counts a file's
@@ -31,7 +31,8 @@ const (
 )
 
 // Resend durably queues copies of archived files under their original names and new ids, in the order
-// given. admit chooses the recipients. The caller limits the size of the batch.
+// given. admit chooses the recipients, of which those that will get the original are left out. The
+// caller limits the size of the batch.
 //
 // The first result has one entry per file, which is nil if the file is queued. The second result is
 // an error of the whole batch. It is spool.ErrFull if the copies do not fit on the outbox's disk, in
@@ -67,7 +68,7 @@ func (o *Outbox) Resend(ctx context.Context, files []Archived, admit func(intake
 		wg.Go(func() {
 			for i := worker; i < len(files); i += maxRemovers {
 				if errs[i] = ctx.Err(); errs[i] == nil {
-					stats[i], errs[i] = o.stageResend(archive, records, files[i], resendName(i))
+					stats[i], errs[i] = o.stageResend(ctx, archive, records, files[i], resendName(i))
 				}
 			}
 		})
@@ -106,8 +107,8 @@ func (o *Outbox) checkResendSpace(files []Archived) error {
 }
 
 // stageResend performs R1 and R2 for one file.
-func (o *Outbox) stageResend(archive *disk.Tree, records disk.Dir, f Archived, staged string) (st disk.Stat, err error) {
-	src, err := archive.Open(f.Path)
+func (o *Outbox) stageResend(ctx context.Context, archive *disk.Tree, records disk.Dir, f Archived, staged string) (st disk.Stat, err error) {
+	src, path, err := o.openOriginal(ctx, archive, f)
 	if err != nil {
 		return st, err
 	}
@@ -126,7 +127,7 @@ func (o *Outbox) stageResend(archive *disk.Tree, records disk.Dir, f Archived, s
 	if err != nil {
 		return st, err
 	}
-	_, err = record.Write([]byte(f.Path))
+	_, err = record.Write([]byte(path))
 	return st, errors.Join(err, record.Close())
 }
 
@@ -149,6 +150,8 @@ func (o *Outbox) claimResent(files []Archived, stats []disk.Stat, errs []error, 
 		} else if errs[i] == nil {
 			if routed = admit(intake.File{Name: f.Name, Stat: stats[i]}); len(routed.To) == 0 {
 				errs[i] = errors.New(routed.Reason)
+			} else if routed.To = slices.DeleteFunc(routed.To, f.IsPendingFor); len(routed.To) == 0 {
+				errs[i] = errors.New("all its collectors have yet to receive the original")
 			}
 		}
 		if errs[i] != nil {
@@ -222,19 +225,19 @@ type resentFiles struct {
 	found   []string // the record of each item, or ""
 }
 
-// findResent returns which items must be archived: those in last, except for copies of files that the
-// archive still has. to is nil if nothing is archived. The caller must call close.
-func (o *Outbox) findResent(to *archive, items []Item, last []bool) (r resentFiles, archived []bool) {
-	if o.archive == nil {
-		return r, last
+// findResent returns which items must be archived: those in keep, except for copies of files that the
+// archive still has or will get. to is nil if nothing is archived. The caller must call close.
+func (o *Outbox) findResent(to *archive, items []Item, last, keep []bool) (r resentFiles, archived []bool) {
+	if o.archive == nil || !slices.Contains(last, true) {
+		return r, keep
 	}
 	records, err := o.dirs.relay.Sub(resentName, false)
 	if err != nil {
-		return r, last
+		return r, keep
 	}
 	r, archived = resentFiles{o, records, make([]string, len(items))}, make([]bool, len(items))
 	for i, it := range items {
-		if archived[i] = last[i]; !last[i] {
+		if archived[i] = keep[i]; !last[i] {
 			continue
 		}
 		name := resentRecord(it.Name, it.stat)
@@ -242,12 +245,31 @@ func (o *Outbox) findResent(to *archive, items []Item, last []bool) (r resentFil
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if r.found[i] = name; err == nil && to != nil && spool.CheckPath(string(at)) == nil {
-			st, err := to.dir.Stat(string(at))
-			archived[i] = err != nil || st.Size != it.Size || !isStoredTime(it.MTime, st.MTime)
-		}
+		r.found[i] = name
+		archived[i] = keep[i] && !hasOriginal(to.dir, string(at), it.stat)
 	}
 	return r, archived
+}
+
+// hasOriginal reports whether the archive has or will get the original of a resent copy. path is the
+// content of the copy's record.
+func hasOriginal(archive *disk.Tree, path string, resent disk.Stat) bool {
+	if spool.CheckPath(path) != nil {
+		return strings.HasPrefix(path, unarchivedPrefix)
+	}
+	st, err := archive.Stat(path)
+	return err == nil && st.Size == resent.Size && isStoredTime(resent.MTime, st.MTime)
+}
+
+// isRedundantCopy reports whether a queued file is a resent copy whose original the archive has or will get.
+func (o *Outbox) isRedundantCopy(archive *disk.Tree, name string, st disk.Stat) bool {
+	records, err := o.dirs.relay.Sub(resentName, false)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = records.Close() }() // it was only read
+	at, err := disk.ReadSmall(records, resentRecord(name, st), spool.MaxPathBytes)
+	return err == nil && hasOriginal(archive, string(at), st)
 }
 
 // forget removes the record of an item whose content is gone.

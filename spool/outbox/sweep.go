@@ -31,8 +31,8 @@ var errArchiveIsSpool = errors.New("the directory contains " + relayName + ", so
 
 // SweepArchive removes the regular files that were archived before the given time, and returns
 // their number. With Subdirectories it also removes files in subdirectories, but not the
-// directories. It keeps hidden files and files whose archive time is unknown. It continues after a
-// failed removal and returns the first such error.
+// directories. It keeps hidden files and files whose archive time is unknown, and it prunes the order
+// log. It continues after a failed removal and returns the first such error.
 //
 // A sweep of a very large archive takes minutes. It stops early when ctx ends, and with
 // spool.ErrClosed when the outbox is closed. Only one sweep may run per directory, even across
@@ -64,6 +64,9 @@ func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed in
 		}
 		return nil
 	})
+	if err == nil && failed == nil {
+		err = sweepOrderLog(top, before)
+	}
 	return removed, errors.Join(err, failed, d.Close())
 }
 

@@ -1,0 +1,121 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// CorruptError is ErrCorrupt with the digests of the file.
+type CorruptError struct {
+	Recorded, Found spool.Digest
+
+	mtime time.Time // of the file when it had the digest Found
+}
+
+// Error states both digests.
+func (e *CorruptError) Error() string {
+	return fmt.Sprintf("%v: its SHA-256 was %s and is now %s", ErrCorrupt, e.Recorded, e.Found)
+}
+
+// Unwrap returns ErrCorrupt.
+func (e *CorruptError) Unwrap() error { return ErrCorrupt }
+
+// Path returns the path of the item's content while the item is in its queue.
+func (it Item) Path() string {
+	d, name := it.queue.locate(it)
+	return filepath.Join(d.Path(), disk.StoredName(name))
+}
+
+// DeadPath returns the path that the item's content has once the item is a dead letter.
+func (it Item) DeadPath() string {
+	if it.Shared() {
+		return it.Path()
+	}
+	return filepath.Join(it.queue.o.dirs.dead.Path(), it.queue.name, disk.StoredName(it.fileName()))
+}
+
+// Recheck decides whether an item for which Open has returned ErrChanged can keep its id, and with it
+// its position. That is the case if its content matches the recorded digest. Recheck then returns the
+// item with its current metadata.
+//
+// damage is the last CorruptError of the item, or nil. If the content is still that of damage and only
+// the modification time is new, an operator has accepted the content with touch. It keeps the id too.
+//
+// Errors: a *CorruptError if damage is set and the content is not restored, ErrChanged if the file has
+// new content or is being written, and disk errors.
+func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Item, error) {
+	if err := q.o.beginCall(); err != nil {
+		return it, err
+	}
+	defer q.o.endCall()
+	recorded, err := q.recordedDigest(it)
+	if damage != nil { // the sealer may have replaced the record since the file was modified
+		recorded, err = &damage.Recorded, nil
+	}
+	changed := fmt.Errorf("%s: %w", it.Name, ErrChanged)
+	if recorded == nil {
+		return it, cmp.Or(err, changed)
+	}
+	f, st, err := q.open(it)
+	if err != nil {
+		return it, err
+	}
+	defer func() { _ = f.Close() }()
+	if busy, _ := f.Writer(); busy { // without leases, the hash below still notices a write
+		return it, changed
+	}
+	current := it.withStat(st)
+	sum, err := hashWhile(f, func() error {
+		now, err := f.Stat()
+		return cmp.Or(ctx.Err(), err, current.checkUnchanged(now))
+	})
+	switch {
+	case err != nil:
+		return it, err
+	case sum == *recorded, damage != nil && sum == damage.Found && !st.MTime.Equal(damage.mtime):
+		current.rechecked = &sum
+		return current, nil
+	case damage != nil:
+		return it, &CorruptError{Recorded: *recorded, Found: sum, mtime: st.MTime}
+	}
+	return it, changed
+}
+
+// recordedDigest returns the digest that the item's content must have, or nil if it is unknown.
+func (q *Queue) recordedDigest(it Item) (*spool.Digest, error) {
+	if it.rechecked != nil {
+		return it.rechecked, nil
+	}
+	sum, err := q.o.digests().lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
+	if err != nil {
+		return nil, fmt.Errorf("read digest record: %w", err)
+	}
+	return sum, nil
+}
+
+// openVerified opens the body of a shared file. It returns a *CorruptError if the content differs from
+// the recorded digest.
+func (o *Outbox) openVerified(ctx context.Context, body string) (disk.File, error) {
+	f, err := o.dirs.shared.Open(body)
+	if err != nil {
+		return nil, err
+	}
+	recorded, err := o.digests().lookup(digestIDOf("", fileKey{}, body), f.Opened().MTime)
+	if recorded != nil {
+		var sum spool.Digest
+		if sum, err = hashWhile(f, ctx.Err); err == nil && sum != *recorded {
+			err = &CorruptError{Recorded: *recorded, Found: sum}
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
