@@ -6,12 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"syscall"
 	"time"
 )
-
-// lookupTimeout limits a name lookup. A resolver usually waits 5 s for each of up to three servers.
-const lookupTimeout = 20 * time.Second
 
 var (
 	// nearKeepAlive detects within half a minute that a peer lost power while a response is pending.
@@ -26,7 +22,7 @@ var (
 type Dialer struct {
 	// Timeout limits the TCP handshake on a LAN. It is longer for a distant host, while this
 	// process's other connections fill the link, and after each expiry. With 0, only the context
-	// limits the handshake. A name lookup has its own limit of 20 s.
+	// limits the handshake. It applies to each address of a name. A name lookup has its own limit of 20 s.
 	Timeout time.Duration
 	// Stall is how long a peer on a LAN may acknowledge none of the data that was written. It is
 	// longer for a distant peer. The connection then fails with [os.ErrDeadlineExceeded]. With 0, it
@@ -34,23 +30,26 @@ type Dialer struct {
 	Stall time.Duration
 }
 
-// Dial connects to address, which is host:port, and returns a *[Conn]. An error is a [*net.OpError].
+// Dial connects to address, which is host:port, and returns a *[Conn]. If the host has several
+// addresses, Dial uses the first that responds. An error is a [*net.OpError].
 func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	a := &attempt{base: d.Timeout, paths: machine, cancel: cancel}
-	a.mu.Lock()
-	a.timer = time.AfterFunc(lookupTimeout, a.onTimer)
-	a.mu.Unlock()
-	conn, err := (&net.Dialer{KeepAlive: -1, Control: a.onSocket}).DialContext(ctx, "tcp", address)
-	took := a.end()
+	return d.dial(ctx, net.DefaultResolver.LookupIPAddr, address)
+}
+
+// handshaken is a new connection with the duration of its handshake.
+type handshaken struct {
+	net.Conn
+	took time.Duration
+}
+
+func (d Dialer) dial(ctx context.Context, lookup lookupFunc, address string) (net.Conn, error) {
+	first, err := connectAny(ctx, lookup, address, d.connect)
 	if err != nil {
-		if expired, ok := errors.AsType[*net.OpError](context.Cause(ctx)); ok {
-			return nil, expired
-		}
 		return nil, err
 	}
-	c := newConn(conn, address, took, d.Stall, a.paths)
+	opened := first.(handshaken)
+	conn := opened.Conn
+	c := newConn(conn, address, opened.took, d.Stall, machine)
 	keepAlive := nearKeepAlive
 	if !c.near {
 		keepAlive = farKeepAlive
@@ -73,30 +72,40 @@ func (d Dialer) Check(ctx context.Context, address string) error {
 	return nil
 }
 
-// attempt times one call to Dial: first the name lookup, and then the TCP handshake.
-type attempt struct {
-	base   time.Duration
-	paths  *paths
-	cancel context.CancelCauseFunc
-
-	mu       sync.Mutex // guards the fields below
-	timer    *time.Timer
-	start    time.Time      // of the latest handshake; zero during the lookup
-	to       netip.AddrPort // of the latest handshake
-	expiries int            // consecutive connect timeouts of that address when the handshake began
-	ended    bool
+// connect makes the TCP handshake with one IP address, and returns a handshaken connection.
+func (d Dialer) connect(ctx context.Context, target string) (net.Conn, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	to, _ := netip.ParseAddrPort(target) // an address without a host is timed as an unknown host
+	a := &attempt{base: d.Timeout, paths: machine, cancel: cancel, start: time.Now(), to: to, expiries: machine.expiries(to)}
+	if a.base > 0 {
+		a.mu.Lock()
+		a.timer = time.AfterFunc(a.base, a.onTimer)
+		a.mu.Unlock()
+		defer a.end()
+	}
+	conn, err := (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", target)
+	if err == nil {
+		return handshaken{conn, time.Since(a.start)}, nil
+	}
+	if expired, ok := errors.AsType[*net.OpError](context.Cause(ctx)); ok {
+		return nil, expired
+	}
+	return nil, err
 }
 
-// onSocket runs when the name is resolved, before the handshake with each of its addresses.
-func (a *attempt) onSocket(_, address string, _ syscall.RawConn) error {
-	to, _ := netip.ParseAddrPort(address) // an address without a host is timed as an unknown host
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.start, a.to, a.expiries = time.Now(), to, a.paths.expiries(to)
-	if a.timer.Stop(); a.base > 0 && !a.ended {
-		a.timer.Reset(a.base)
-	}
-	return nil
+// attempt times the TCP handshake with one IP address.
+type attempt struct {
+	base     time.Duration
+	paths    *paths
+	cancel   context.CancelCauseFunc
+	start    time.Time
+	to       netip.AddrPort
+	expiries int // consecutive connect timeouts of that address when the handshake began
+
+	mu    sync.Mutex // guards the fields below
+	timer *time.Timer
+	ended bool
 }
 
 // onTimer cancels the attempt, unless its connect timeout has grown and has not expired yet.
@@ -104,10 +113,6 @@ func (a *attempt) onTimer() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.ended {
-		return
-	}
-	if a.start.IsZero() {
-		a.cancel(&net.OpError{Op: "dial", Net: "tcp", Err: &net.DNSError{Err: "timed out", IsTimeout: true}})
 		return
 	}
 	if left := a.paths.connectTimeout(a.to.Addr(), a.base, a.expiries, a.start) - time.Since(a.start); left > 0 {
@@ -118,11 +123,10 @@ func (a *attempt) onTimer() {
 	a.cancel(&net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(a.to), Err: context.DeadlineExceeded})
 }
 
-// end stops the timer and returns the duration of the latest handshake.
-func (a *attempt) end() time.Duration {
+// end stops the timer.
+func (a *attempt) end() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.ended = true
 	a.timer.Stop()
-	return time.Since(a.start)
 }

@@ -80,6 +80,13 @@ func (p *paths) measured(address string) Measurement {
 	return p.hosts[p.resolved[address]].Measurement
 }
 
+// lastAddr returns the IP address of the last connection to address, or the zero Addr.
+func (p *paths) lastAddr(address string) netip.Addr {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.resolved[address]
+}
+
 // expiries returns how many consecutive connects to an address have timed out.
 func (p *paths) expiries(to netip.AddrPort) int {
 	p.mu.Lock()
