@@ -38,7 +38,8 @@ var (
 )
 
 // Route returns the route for a setting, which is "", FromEnv or http://[user:password@]host[:port].
-// It returns a nil route for "", and ErrSetting for an invalid setting.
+// It returns a nil route for "", and ErrSetting for an invalid setting or an unparsable
+// HTTPS_PROXY. The error completes a sentence that begins with the setting's name and "is".
 //
 // With a URL, loopback destinations bypass the proxy unless the proxy is on loopback too. FromEnv
 // follows [http.ProxyFromEnvironment], which never uses a proxy for them.
@@ -69,6 +70,9 @@ func chooser(setting string) (func(address string) (*url.URL, error), error) {
 	case "":
 		return nil, nil
 	case FromEnv:
+		if err := CheckEnvironment("https"); err != nil {
+			return nil, fmt.Errorf("env, but %w", err)
+		}
 		return fromEnvironment, nil
 	}
 	via, err := url.Parse(setting)
@@ -92,7 +96,7 @@ func fromEnvironment(address string) (*url.URL, error) {
 }
 
 func isSupported(via *url.URL) bool {
-	return via.Scheme == "http" && via.Hostname() != "" && strings.Trim(via.Path, "/") == ""
+	return via.Scheme == "http" && isWellFormed(via) && strings.Trim(via.Path, "/") == ""
 }
 
 func isLoopback(host string) bool {

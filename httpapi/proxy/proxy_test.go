@@ -69,14 +69,36 @@ func TestLoopbackBypassesARemoteProxy(t *testing.T) {
 }
 
 func TestInvalidSettingIsNotQuoted(t *testing.T) {
-	for _, setting := range []string{"proxy:3128", "socks5://a:secret@proxy", "http://a:secret@", "http://a:secret%@proxy", "http://proxy/secret"} {
+	for _, setting := range []string{"proxy:3128", "socks5://a:secret@proxy", "http://a:secret@", "http://a:secret%@proxy", "http://proxy/secret", "http://secret:1#2@proxy"} {
 		if _, err := Route(setting); !errors.Is(err, ErrSetting) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", setting, err)
 		}
 	}
 }
 
-// Package http reads the environment once, so no other test may use FromEnv.
+func TestUnparsableVariableIsReported(t *testing.T) {
+	for _, name := range []string{"HTTPS_PROXY", "https_proxy"} {
+		for _, value := range []string{"a:secret%@proxy:3128", "http://a:secret@proxy:port", "proxy :3128", "http://[secret", "http://secret:1/2@proxy", " "} {
+			t.Setenv("HTTPS_PROXY", "")
+			t.Setenv(name, value)
+			_, routeErr := Route(FromEnv)
+			_, requestErr := FromEnvironment(httptest.NewRequest(http.MethodPost, "https://hook.test/", nil))
+			for _, err := range []error{routeErr, requestErr} {
+				if !errors.Is(err, ErrSetting) || !strings.Contains(strings.ToUpper(err.Error()), "HTTPS_PROXY") || strings.Contains(err.Error(), "secret") {
+					t.Errorf("%s=%s: %v", name, value, err)
+				}
+			}
+		}
+	}
+	for _, value := range []string{"proxy:3128", "a:s%40cret@proxy:3128", "http://[::1]:3128/", "socks5://proxy"} {
+		t.Setenv("HTTPS_PROXY", value)
+		if err := CheckEnvironment("https"); err != nil {
+			t.Errorf("%s: %v", value, err)
+		}
+	}
+}
+
+// Package http reads the environment once, so no other test may let it select a proxy.
 func TestEnvironmentHasExceptions(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://proxy.example:3128")
 	t.Setenv("NO_PROXY", ".lan.example,192.0.2.0/24")
