@@ -137,8 +137,7 @@ func request(conn net.Conn, user *url.Userinfo, address string) error {
 	err := req.Write(conn)
 	var resp *http.Response
 	if err == nil {
-		// The buffer cannot swallow data from the destination, because the client speaks first.
-		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxResponseBytes)), req)
+		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(byteReader{conn}, maxResponseBytes)), req)
 	}
 	if err != nil {
 		return fmt.Errorf("did not respond to CONNECT: %.200s", dial.Cause(err))
@@ -155,3 +154,9 @@ func request(conn net.Conn, user *url.Userinfo, address string) error {
 	}
 	return fmt.Errorf("cannot connect to %s (HTTP %d)", address, resp.StatusCode)
 }
+
+// byteReader reads one byte at a time. A buffer above it therefore takes no data from a destination that
+// speaks first, as an SSH server does.
+type byteReader struct{ io.Reader }
+
+func (r byteReader) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), 1)]) }

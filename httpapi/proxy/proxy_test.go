@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -45,6 +46,29 @@ func TestConnect(t *testing.T) {
 		} else if text := dial.Cause(err); c.failure == "" || !strings.Contains(text, c.failure) || strings.Contains(text, "cret") || errors.Is(err, ErrDenied) != c.denied {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+func TestConnectKeepsTheGreetingOfTheDestination(t *testing.T) {
+	const greeting = "SSH-2.0-test\r\n"
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			_, _ = io.WriteString(conn, "HTTP/1.0 200 OK\r\nVia: test\r\n\r\n"+greeting) // the client checks the result
+			_ = conn.Close()
+		}
+	}))
+	defer server.Close()
+	route, err := Route(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := route.Dial(t.Context(), dial.Dialer{}, "partner.test:22")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	if got, err := io.ReadAll(conn); string(got) != greeting {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
 
