@@ -53,14 +53,14 @@ func (d *destinationFlags) open() (destination, error) {
 		return nil, fmt.Errorf("--%s needs --to s3://BUCKET", forS3)
 	case scheme != "sftp" && forSFTP != "":
 		return nil, fmt.Errorf("--%s needs --to sftp://USER@HOST", forSFTP)
-	case scheme != "s3" && d.overwrite:
-		return nil, errors.New("--overwrite needs --to s3://BUCKET")
+	case d.url == "" && d.overwrite:
+		return nil, errors.New("--overwrite needs --to")
 	case d.url == "":
 		return nil, nil
 	case scheme == "s3":
 		return d.s3.open(d.url, d.overwrite)
 	case scheme == "sftp":
-		return d.sftp.open(d.url)
+		return d.sftp.open(d.url, d.overwrite)
 	}
 	return nil, errors.New("--to must begin with s3:// or sftp://; to publish a command's output in a directory, use --out")
 }

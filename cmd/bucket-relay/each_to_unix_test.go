@@ -95,7 +95,8 @@ func TestEachToRejectsContradictingFlags(t *testing.T) {
 		"--to /srv/out":                    "must begin with s3:// or sftp://",
 		"--to sftp://a@127.0.0.1:1/x":      "needs --identity or --password-file",
 		"--in-place -- cat":                "needs --to sftp://",
-		sftp + " --overwrite":              "needs --to s3://",
+		"--overwrite -- cat":               "--overwrite needs --to",
+		sftp + " --region x":               "needs --to s3://",
 		sftp + " -- cat":                   "cannot be combined with a command",
 		sftp + " --identity /nonexistent/": "cannot read the private key",
 	} {

@@ -3,12 +3,12 @@ package sftp
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"strings"
+	"unicode"
 
 	"github.com/pkg/sftp"
-	"golang.org/x/crypto/ssh"
-	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/each/remote"
@@ -16,6 +16,25 @@ import (
 
 // localError marks an error of the local disk, which would otherwise look like one of the server.
 type localError struct{ error }
+
+// requestError says what the server was asked to do.
+type requestError struct {
+	action string // completes "permission to …"
+	advice string // an additional remedy, or ""
+	err    error
+}
+
+func (e *requestError) Error() string { return e.action + ": " + e.err.Error() }
+
+func (e *requestError) Unwrap() error { return e.err }
+
+// during adds the action to an error response that has none yet. It returns other errors unchanged.
+func during(action string, err error) error {
+	if _, has := errors.AsType[*requestError](err); has || !isResponse(err) {
+		return err
+	}
+	return &requestError{action: action, err: err}
+}
 
 // isResponse reports whether the server has responded with an error. After any other error it is
 // unknown whether the server has carried out the request.
@@ -29,35 +48,89 @@ func hasStatus(err, code error) bool {
 	return ok && errors.Is(status.FxCode(), code)
 }
 
-// nearlyFullBytes is the free space below which a failure is attributed to a full disk.
-const nearlyFullBytes = 1 << 20
+// statusText returns the server's words for an error response.
+func statusText(err error) string {
+	if status, ok := errors.AsType[*sftp.StatusError](err); ok {
+		return printable(strings.TrimPrefix(status.Error(), "sftp: "))
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return "no such file or directory"
+	}
+	return "permission denied"
+}
 
-// failure turns an error of a request into an each.Failure. It passes nil and a Failure through.
+// maxServerTextRunes limits the text of a server that a message repeats.
+const maxServerTextRunes = 300
+
+// printable turns text from the server into one short line without control characters.
+func printable(text string) string {
+	words := strings.FieldsFunc(strings.ToValidUTF8(text, " "), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+	return fmt.Sprintf("%.*s", maxServerTextRunes, strings.Join(words, " "))
+}
+
+// badName returns a Failure if err means that the server cannot have a file of this name. OpenSSH
+// reports EINVAL and ENAMETOOLONG as a bad message.
+func badName(err error) error {
+	if !hasStatus(err, sftp.ErrSSHFxBadMessage) {
+		return nil
+	}
+	return &each.Failure{Cause: each.Rejected, Reason: "the server does not accept the name", Remedy: "send the file again with a shorter or simpler name"}
+}
+
+// failure turns an error of a request into an each.Failure, and marks a connection that is no longer
+// usable. It passes nil, a localError and a Failure through.
 func (s *Server) failure(c *conn, err error) error {
-	if local, ok := errors.AsType[localError](err); ok {
-		return local.error
-	}
-	switch {
-	case err == nil || each.CauseOf(err) != "":
+	if _, isLocal := errors.AsType[localError](err); isLocal || err == nil || each.CauseOf(err) != "" {
 		return err
-	case !isResponse(err):
-		return remote.Unreachable(s.address, err)
-	case errors.Is(err, fs.ErrPermission):
-		return &each.Failure{
-			Cause: each.Denied, Reason: fmt.Sprintf("%s denies user %s access to %s", s.address, s.user, s.dir),
-			Remedy: "ask the server's operator to let that user create, stat and rename files there",
-		}
-	case hasStatus(err, sftp.ErrSSHFxOpUnsupported):
-		return &each.Failure{Cause: each.Unsupported, Reason: fmt.Sprintf("%s does not support a request: %.200v", s.address, err), Remedy: "try --in-place"}
 	}
-	if full := s.checkSpace(c); full != nil {
-		return full
+	if !isResponse(err) {
+		c.isBroken = true
+		return s.sessionFailure(c, err)
+	}
+	request, ok := errors.AsType[*requestError](err)
+	if !ok {
+		request = &requestError{action: "store files in " + s.dir}
+	}
+	f := &each.Failure{MayConcernFile: true, Reason: fmt.Sprintf("%s cannot %s (%s)", s.address, request.action, statusText(err))}
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		f.Cause, f.Reason = each.Denied, fmt.Sprintf("%s denies user %s permission to %s", s.address, s.user, request.action)
+		f.Remedy = "ask the server's operator which names, sizes and requests that user is allowed"
+	case errors.Is(err, fs.ErrNotExist):
+		f.Cause, f.Remedy = each.Missing, "create the directory, or correct --to"
+	case hasStatus(err, sftp.ErrSSHFxOpUnsupported):
+		f.Cause, f.Remedy = each.Unsupported, "try --in-place together with --overwrite, which needs the fewest features"
+	default:
+		if full := s.checkSpace(c); full != nil {
+			return full
+		}
+		f.Cause, f.Remedy = each.ServerError, "if this persists, ask the server's operator to check the free space, the quota, the size limit and the log"
+	}
+	if request.advice != "" {
+		f.Remedy = request.advice + "; otherwise " + f.Remedy
+	}
+	return f
+}
+
+// sessionFailure describes a request that got no valid response.
+func (s *Server) sessionFailure(c *conn, err error) error {
+	if errors.Is(err, sftp.ErrSSHFxConnectionLost) {
+		err = io.EOF
+	}
+	if !remote.IsNetworkError(err) {
+		return remote.Describe(s.address, err)
+	}
+	if !c.isAlive() {
+		return remote.Unreachable(s.address, err)
 	}
 	return &each.Failure{
-		Cause: each.ServerError, Reason: fmt.Sprintf("%s cannot store files in %s: %.200v", s.address, s.dir, err),
-		Remedy: "if this persists, ask the server's operator to check the free space, the quota and the log",
+		Cause: each.ServerError, MayConcernFile: true, Reason: s.address + " has ended the SFTP session during a request, although the connection works",
+		Remedy: "if this persists, ask the server's operator to check the log and the account's limit on file sizes",
 	}
 }
+
+// nearlyFullBytes is the free space below which a failure is attributed to a full disk.
+const nearlyFullBytes = 1 << 20
 
 // checkSpace returns a Failure if the server reports a full disk. SFTP has no status for that.
 func (s *Server) checkSpace(c *conn) error {
@@ -66,51 +139,4 @@ func (s *Server) checkSpace(c *conn) error {
 		return nil
 	}
 	return &each.Failure{Cause: each.Full, Reason: fmt.Sprintf("the disk of %s on %s is full", s.dir, s.address), Remedy: "ask the server's operator to free up space"}
-}
-
-// refusedPrompt is how package ssh reports that the server has rejected a keyboard-interactive login
-// without a prompt. OpenSSH does that if it runs without PAM.
-const refusedPrompt = "unexpected message type 51 (expected 60)"
-
-// loginFailure describes a failed handshake. The libraries have no error values for a rejected login
-// or a missing subsystem.
-func (s *Server) loginFailure(err error) error {
-	if f, ok := errors.AsType[*each.Failure](err); ok {
-		return f
-	}
-	_, noAlgorithm := errors.AsType[*ssh.AlgorithmNegotiationError](err)
-	switch text := err.Error(); {
-	case strings.Contains(text, "unable to authenticate"), strings.Contains(text, "authentication failures"), strings.Contains(text, refusedPrompt):
-		return &each.Failure{
-			Cause: each.Credentials, Reason: fmt.Sprintf("%s rejects the login of user %s", s.address, s.user),
-			Remedy: "correct the user in --to, --identity or --password-file, or ask the server's operator to install the public key",
-		}
-	case noAlgorithm, strings.Contains(text, "subsystem request failed"):
-		return &each.Failure{
-			Cause: each.Unsupported, Reason: fmt.Sprintf("cannot start SFTP with %s: %.300v", s.address, err),
-			Remedy: "ask the server's operator to enable SFTP and current SSH algorithms",
-		}
-	}
-	return remote.Unreachable(s.address, err)
-}
-
-// hostKeyFailure describes the result of a host key check. It returns nil if err is nil.
-func (s *Server) hostKeyFailure(key ssh.PublicKey, err error) error {
-	if err == nil {
-		return nil
-	}
-	state := "is not accepted (" + err.Error() + ")"
-	if mismatch, ok := errors.AsType[*knownhosts.KeyError](err); ok && len(mismatch.Want) > 0 {
-		state = "has changed"
-	} else if ok {
-		state = "is unknown"
-	}
-	return &each.Failure{
-		Cause: each.Untrusted, Remedy: s.remedyHostKey(),
-		Reason: fmt.Sprintf("the host key of %s %s: the server presents %s %s", s.address, state, key.Type(), ssh.FingerprintSHA256(key)),
-	}
-}
-
-func (s *Server) remedyHostKey() string {
-	return "get the host key with ssh-keyscan, confirm its fingerprint with the server's operator, and put it in " + s.cfg.KnownHosts
 }

@@ -2,17 +2,14 @@ package sftp
 
 import (
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net"
-	"os"
+	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
-	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/each/remote"
@@ -20,109 +17,229 @@ import (
 
 // dial connects, verifies the host key, logs in and starts SFTP.
 func (s *Server) dial(ctx context.Context) (*conn, error) {
-	config, err := s.clientConfig()
+	l, err := s.newLogin()
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*remote.ConnectTimeout)
 	defer cancel()
-	tcp, err := remote.Dial(ctx, "tcp", s.address)
+	tcp, err := s.connect(ctx)
 	if err != nil {
-		return nil, remote.Unreachable(s.address, err)
+		return nil, err
 	}
 	c := &conn{tcp: tcp}
 	defer context.AfterFunc(ctx, c.abort)()
-	session, channels, requests, err := ssh.NewClientConn(tcp, s.address, config)
-	if err == nil {
-		c.Client, err = sftp.NewClient(ssh.NewClient(session, channels, requests), sftp.UseConcurrentWrites(true))
+	session, channels, requests, err := ssh.NewClientConn(&greetingConn{Conn: tcp, address: s.address}, s.address, l.config())
+	if err != nil {
+		c.abort()
+		if ctx.Err() != nil {
+			return nil, remote.Unreachable(s.address, ctx.Err())
+		}
+		return nil, l.failure(err)
 	}
-	if err == nil {
-		return c, nil
+	c.ssh = ssh.NewClient(session, channels, requests)
+	if output, err := c.startSFTP(); err != nil {
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return nil, ctx.Err()
+		}
+		return nil, s.accountFailure(output, err, ctx.Err() != nil)
 	}
-	c.abort()
-	if ctx.Err() != nil {
-		err = ctx.Err()
-	}
-	return nil, s.loginFailure(err)
+	return c, nil
 }
 
-// clientConfig reads the key, the password and the known hosts.
-func (s *Server) clientConfig() (*ssh.ClientConfig, error) {
-	auth, err := s.authMethods()
-	if err != nil {
-		return nil, &each.Failure{Cause: each.Credentials, Reason: err.Error(), Remedy: "correct --identity or --password-file"}
-	}
-	verify, err := knownhosts.New(s.cfg.KnownHosts)
-	if err != nil {
-		return nil, &each.Failure{Cause: each.Untrusted, Reason: "cannot read the known hosts: " + err.Error(), Remedy: s.remedyHostKey()}
-	}
-	return &ssh.ClientConfig{
-		User: s.user, Auth: auth, HostKeyAlgorithms: s.hostKeyAlgorithms(verify),
-		HostKeyCallback: func(host string, addr net.Addr, key ssh.PublicKey) error {
-			return s.hostKeyFailure(key, verify(host, addr, key))
-		},
-	}, nil
-}
-
-func (s *Server) authMethods() (methods []ssh.AuthMethod, err error) {
-	var password string
-	if s.cfg.PasswordFile != "" {
-		text, err := os.ReadFile(s.cfg.PasswordFile)
+// connect opens the TCP connection, directly or with Config.Dial.
+func (s *Server) connect(ctx context.Context) (net.Conn, error) {
+	if s.cfg.Dial != nil {
+		tcp, err := s.cfg.Dial(ctx, s.address)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the password: %w", err)
+			return nil, err
 		}
-		password = strings.TrimRight(string(text), "\r\n")
-		answer := func(_, _ string, questions []string, _ []bool) ([]string, error) {
-			return slices.Repeat([]string{password}, len(questions)), nil
-		}
-		methods = []ssh.AuthMethod{ssh.Password(password), ssh.KeyboardInteractive(answer)}
+		return remote.Watch(tcp), nil
 	}
-	if s.cfg.Identity == "" {
-		return methods, nil
-	}
-	text, err := os.ReadFile(s.cfg.Identity)
+	tcp, err := remote.Dial(ctx, "tcp", s.address)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the private key: %w", err)
+		return nil, remote.Describe(s.address, err)
 	}
-	signer, err := ssh.ParsePrivateKey(text)
-	if _, encrypted := errors.AsType[*ssh.PassphraseMissingError](err); encrypted {
-		if password == "" {
-			return nil, fmt.Errorf("the private key %s is encrypted, so --password-file must contain its passphrase", s.cfg.Identity)
-		}
-		signer, err = ssh.ParsePrivateKeyWithPassphrase(text, []byte(password))
-		methods = nil // the server must not see the passphrase
-	}
-	if err != nil {
-		if _, _, _, _, err := ssh.ParseAuthorizedKey(text); err == nil {
-			return nil, fmt.Errorf("%s is a public key, but --identity needs the private key", s.cfg.Identity)
-		}
-		return nil, fmt.Errorf("cannot use the private key %s: %w", s.cfg.Identity, err)
-	}
-	return append([]ssh.AuthMethod{ssh.PublicKeys(signer)}, methods...), nil
+	return tcp, nil
 }
 
-// hostKeyAlgorithms prefers the types of the known keys. Otherwise a server with several host keys
-// could present another one, which would look like a changed key. It returns nil for the default order.
-func (s *Server) hostKeyAlgorithms(verify ssh.HostKeyCallback) (algorithms []string) {
-	// The error for a key that no server has lists the known keys.
-	unknown, err := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize))
-	if err != nil {
+// greetingConn recognizes a server that speaks another protocol. SSH allows any text before the
+// version, so the library would wait for the timeout.
+type greetingConn struct {
+	net.Conn
+	address  string
+	greeting []byte // the first greetingBytes bytes
+}
+
+const greetingBytes = 4
+
+var otherProtocols = map[string]string{"220 ": "FTP or FTPS", "220-": "FTP or FTPS", "HTTP": "HTTP"}
+
+func (c *greetingConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if missing := greetingBytes - len(c.greeting); missing > 0 {
+		c.greeting = append(c.greeting, p[:min(n, missing)]...)
+		if protocol, ok := otherProtocols[string(c.greeting)]; ok {
+			return 0, &each.Failure{
+				Cause: each.Unsupported, Reason: fmt.Sprintf("%s speaks %s instead of SSH", c.address, protocol),
+				Remedy: "ask the server's operator for the port of SFTP, and correct --to",
+			}
+		}
+	}
+	return n, err
+}
+
+// login is one SSH handshake. It records what the server says, because the library returns only the
+// last error.
+type login struct {
+	*Server
+	credentials
+	hostKeys *hostKeys
+	changed  func() bool // reports a change of the credential files
+
+	methods      []string // the methods that the server offers next
+	isPartial    bool     // the server has accepted one method and requires another
+	sentPassword bool
+	notice       string // the server's words about an expired or locked account
+	wantsChange  bool   // the server has asked for a new password
+}
+
+// newLogin reads the key, the password and the known hosts.
+func (s *Server) newLogin() (l *login, err error) {
+	l = &login{Server: s, changed: each.WatchFiles(s.cfg.Identity, certificateFile(s.cfg.Identity), s.cfg.PassphraseFile, s.cfg.PasswordFile)}
+	if l.credentials, err = readCredentials(s.cfg); err != nil {
+		return nil, &each.Failure{Cause: each.Credentials, Reason: err.Error(), Remedy: "correct --identity, --passphrase-file or --password-file"}
+	}
+	l.hostKeys, err = readHostKeys(s.address, s.knownHosts)
+	return l, err
+}
+
+func (l *login) config() *ssh.ClientConfig {
+	config := &ssh.ClientConfig{User: l.user, HostKeyAlgorithms: l.hostKeys.algorithms(), HostKeyCallback: l.hostKeys.verify}
+	// The library's default omits two secure methods. It includes the last one, which old servers need.
+	config.KeyExchanges = append(ssh.SupportedAlgorithms().KeyExchanges, ssh.InsecureKeyExchangeDH14SHA1)
+	config.BannerCallback = func(text string) error {
+		l.recordNotice(text)
 		return nil
 	}
-	mismatch, ok := errors.AsType[*knownhosts.KeyError](verify(s.address, &net.TCPAddr{}, unknown))
-	text, err := os.ReadFile(s.cfg.KnownHosts)
-	if !ok || err != nil {
-		return nil
+	config.AuthCallback = func(state *ssh.ClientAuthContext) (ssh.AuthMethod, error) {
+		l.methods, l.isPartial = state.AllowedMethods, len(state.PartialSuccessMethods) > 0
+		return nil, nil // the library chooses among config.Auth
 	}
-	lines := strings.Split(string(text), "\n")
-	for _, known := range mismatch.Want {
-		if known.Line > len(lines) || strings.Contains(lines[known.Line-1], "@cert-authority") {
-			return nil // the default order prefers certificates
-		}
-		if known.Key.Type() == ssh.KeyAlgoRSA {
-			algorithms = append(algorithms, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
-		}
-		algorithms = append(algorithms, known.Key.Type())
+	if len(l.signers) > 0 {
+		config.Auth = append(config.Auth, ssh.PublicKeys(l.signers...))
 	}
-	return append(algorithms, ssh.SupportedAlgorithms().HostKeys...)
+	if l.hasPassword {
+		config.Auth = append(config.Auth, ssh.PasswordCallback(l.usePassword), ssh.KeyboardInteractive(l.answer))
+	}
+	return config
+}
+
+func (l *login) usePassword() (string, error) {
+	l.sentPassword = true
+	return l.password, nil
+}
+
+var (
+	expiryNotice = regexp.MustCompile(`(?i).*((password|account).*(expired|locked|disabled)|change your password|password change required).*`)
+	changePrompt = regexp.MustCompile(`(?i)\b(new|old|current)\b.*password`)
+)
+
+func (l *login) recordNotice(text string) {
+	if line := expiryNotice.FindString(text); line != "" {
+		l.notice = printable(line)
+	}
+}
+
+// answer responds to a keyboard-interactive login. It never takes part in a change of the password.
+func (l *login) answer(_, instruction string, questions []string, _ []bool) ([]string, error) {
+	l.recordNotice(instruction + "\n" + strings.Join(questions, "\n"))
+	if l.sentPassword && slices.ContainsFunc(questions, changePrompt.MatchString) {
+		l.wantsChange = true
+		return nil, errors.New("the server asks for a new password")
+	}
+	l.sentPassword = l.sentPassword || len(questions) > 0
+	return slices.Repeat([]string{l.password}, len(questions)), nil
+}
+
+// Package ssh has no error values for these events, so its texts identify them.
+const (
+	textRejected = "unable to authenticate"
+	// textRejectedPrompt is a keyboard-interactive login that is rejected without a prompt. OpenSSH does
+	// that if it runs without PAM.
+	textRejectedPrompt = "unexpected message type 51 (expected 60)"
+	// textChangeRequest is SSH_MSG_USERAUTH_PASSWD_CHANGEREQ (RFC 4252, section 8).
+	textChangeRequest = "unexpected message type 60 (expected 52)"
+	textDisconnect    = "ssh: disconnect, reason "
+	// textTooManyConnections is SSH_DISCONNECT_TOO_MANY_CONNECTIONS (RFC 4253, section 11.1).
+	textTooManyConnections = textDisconnect + "12:"
+)
+
+// failure describes a failed handshake.
+func (l *login) failure(err error) error {
+	if f, ok := errors.AsType[*each.Failure](err); ok {
+		return f
+	}
+	if mismatch, ok := errors.AsType[*ssh.AlgorithmNegotiationError](err); ok {
+		return l.algorithmFailure(mismatch)
+	}
+	text := err.Error()
+	_, farewell, isDisconnect := strings.Cut(text, textDisconnect)
+	_, farewell, _ = strings.Cut(farewell, ": ")
+	switch {
+	case l.wantsChange || strings.Contains(text, textChangeRequest):
+		f := l.expiredPassword()
+		f.CredentialsChanged = l.changed
+		return f
+	case strings.Contains(text, textTooManyConnections):
+		return &each.Failure{
+			Cause: each.ServerError, Reason: fmt.Sprintf("%s has too many connections: %s", l.address, printable(farewell)),
+			Remedy: "if this persists, ask the server's operator to raise the limit",
+		}
+	case strings.Contains(text, textRejected), strings.Contains(text, textRejectedPrompt), isDisconnect && l.methods != nil:
+		return l.rejection(printable(farewell))
+	case l.sentPassword && remote.IsNetworkError(err): // some servers reject a password in this way
+		return l.rejection("it closes the connection after the password")
+	}
+	return remote.Describe(l.address, err)
+}
+
+// rejection describes a login that the server has rejected. farewell is the text of its disconnect, or "".
+func (l *login) rejection(farewell string) *each.Failure {
+	f := &each.Failure{
+		Cause: each.Credentials, CredentialsChanged: l.changed, Reason: fmt.Sprintf("%s rejects the login of user %s", l.address, l.user),
+		Remedy: "correct the user in --to, --identity or --password-file, or ask the server's operator to install the public key",
+	}
+	offered := printable(strings.Join(l.methods, ", "))
+	switch {
+	case l.notice != "":
+		f.Reason += fmt.Sprintf(": %q", l.notice)
+	case farewell != "":
+		f.Reason += ": " + farewell
+	case l.isPartial:
+		f.Reason += ": it has accepted one method, and also requires " + offered
+		f.Remedy = "set both --identity and --password-file, and check them; an encrypted key then needs --passphrase-file"
+	case offered != "":
+		f.Reason += "; the offered methods are " + offered
+	}
+	return f
+}
+
+// algorithmFailure lists the server's algorithms in full, because its operator needs them.
+func (l *login) algorithmFailure(mismatch *ssh.AlgorithmNegotiationError) *each.Failure {
+	return &each.Failure{
+		Cause:  each.Unsupported,
+		Reason: fmt.Sprintf("%s offers no supported algorithm for the %s, only %s", l.address, mismatch.What, listAlgorithms(mismatch.RequestedAlgorithms)),
+		Remedy: "ask the server's operator to enable one of " + listAlgorithms(mismatch.SupportedAlgorithms),
+	}
+}
+
+func listAlgorithms(names []string) string {
+	var list []string
+	for _, name := range names {
+		if !strings.HasPrefix(name, "kex-strict-") && !strings.HasPrefix(name, "ext-info-") { // these only announce extensions
+			list = append(list, printable(name))
+		}
+	}
+	return strings.Join(list, ", ")
 }

@@ -2,22 +2,35 @@ package sftp
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pkg/sftp"
+	"golang.org/x/crypto/ssh"
+
+	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
 // conn is an SSH connection with one SFTP session.
 type conn struct {
 	*sftp.Client
-	tcp    net.Conn
-	usedAt time.Time
+	ssh      *ssh.Client
+	tcp      net.Conn
+	usedAt   time.Time
+	isBroken bool // a request got no valid response
 }
 
 // abort closes the socket, which ends all requests and goroutines of the connection.
 func (c *conn) abort() { _ = c.tcp.Close() }
+
+// isAlive reports whether the SSH server still responds. Any response to the request will do.
+func (c *conn) isAlive() bool {
+	_, _, err := c.ssh.SendRequest("keepalive@openssh.com", true, nil)
+	return err == nil
+}
 
 const (
 	// maxIdle is how long an unused connection is trusted. Servers and firewalls drop idle connections.
@@ -30,6 +43,8 @@ const (
 // at a time. If the server refuses a further connection, deliveries share the existing ones.
 type pool struct {
 	dial func(context.Context) (*conn, error)
+	// rejection is the failure of the last login, if the server may ban a client that repeats it.
+	rejection atomic.Pointer[each.Failure]
 
 	mu           sync.Mutex
 	idle         []*conn
@@ -84,7 +99,7 @@ func (p *pool) reserve() (*conn, <-chan struct{}) {
 
 // open opens a connection. It returns nil and no error if that fails while other connections exist.
 func (p *pool) open(ctx context.Context) (*conn, error) {
-	c, err := p.dial(ctx)
+	c, err := p.dialUnlessRejected(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer p.wakeLocked()
@@ -97,6 +112,23 @@ func (p *pool) open(ctx context.Context) (*conn, error) {
 	}
 	return c, err
 }
+
+// dialUnlessRejected repeats a rejected login only after forgetRejection or with other credentials.
+// Otherwise each parallel delivery would count as a failed login.
+func (p *pool) dialUnlessRejected(ctx context.Context) (*conn, error) {
+	if last := p.rejection.Load(); last != nil && !last.CredentialsChanged() {
+		return nil, last
+	}
+	c, err := p.dial(ctx)
+	if f, ok := errors.AsType[*each.Failure](err); ok && f.CredentialsChanged != nil {
+		p.rejection.Store(f)
+	} else {
+		p.forgetRejection()
+	}
+	return c, err
+}
+
+func (p *pool) forgetRejection() { p.rejection.Store(nil) }
 
 // put returns a connection to the pool. If it is broken, the idle ones probably are too.
 func (p *pool) put(c *conn, works bool) {

@@ -1,14 +1,12 @@
 package sftp
 
 import (
-	"bytes"
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"path"
 	"strings"
 
 	"github.com/pkg/sftp"
@@ -18,26 +16,73 @@ import (
 
 // The values of each.Progress.Step.
 const (
-	stepRename  = "rename"   // the part is complete and may have been renamed
+	stepRename  = "rename"   // the part is complete, and may have been closed and renamed
 	stepInPlace = "in-place" // the saved name may hold the start of the file
 )
 
-// partName returns the hidden name under which a file is uploaded. It is short enough for any server.
-func partName(f *each.File) string {
-	dir, name := path.Split(f.Name)
-	return dir + "." + strings.ToValidUTF8(name[:min(len(name), 100)], "") + "." + f.Fingerprint[:32] + ".part"
-}
-
-// upload is one call of Deliver. Its names are relative to the destination directory.
+// upload is one call of Deliver.
 type upload struct {
-	*Server
-	conn   *conn
+	directory
 	file   *each.File
-	part   string
-	chosen string // the name that this upload has reserved, or ""
+	part   string   // the temporary name
+	names  []string // the final names that are left to try
+	chosen string   // the final name that this upload has reserved, or ""
 }
 
-func (u *upload) path(name string) string { return path.Join(u.dir, name) }
+var (
+	errNoFreeName = &each.Failure{
+		Cause: each.Conflict, Reason: "other files have the name and all its alternatives",
+		Remedy: "ask the partner to remove some of them, or use --overwrite",
+	}
+	errSameName = &each.Failure{
+		Cause: each.Busy, Reason: "another file with the same name is being uploaded",
+		Remedy: "use --ordered to upload such files one after the other",
+	}
+)
+
+// run delivers the file and returns its name on the server.
+func (u *upload) run() (string, error) {
+	if shared := u.sharedName(); shared != "" {
+		if _, busy := u.exclusive.LoadOrStore(shared, true); busy {
+			return "", errSameName
+		}
+		defer u.exclusive.Delete(shared)
+	}
+	defer u.release()
+	if u.file.Progress.Step == stepRename {
+		u.part, u.names = u.file.Progress.Upload, u.candidates()
+		if as, err := u.resume(); as != "" || err != nil {
+			return as, err
+		}
+	}
+	u.part, u.names = u.temp.expand(u.file.Name, u.file.Fingerprint[:idDigits]), u.candidates()
+	if u.cfg.InPlace {
+		return u.writeInPlace()
+	}
+	if err := u.writePart(); err != nil {
+		return "", err
+	}
+	return u.publish()
+}
+
+// sharedName returns the name on the server that the upload of another file could write at the same
+// time, or "" if there is none.
+func (u *upload) sharedName() string {
+	switch {
+	case !u.temp.hasID():
+		return u.temp.fixed(u.file.Name)
+	case u.cfg.Overwrite:
+		return u.file.Name
+	}
+	return ""
+}
+
+func (u *upload) candidates() []string {
+	if u.cfg.Overwrite {
+		return []string{u.file.Name}
+	}
+	return u.file.Names()
+}
 
 func (u *upload) save(p each.Progress) error {
 	if err := u.file.Save(p); err != nil {
@@ -46,131 +91,101 @@ func (u *upload) save(p each.Progress) error {
 	return nil
 }
 
-// run delivers the file and returns its name on the server.
-func (u *upload) run() (string, error) {
-	if u.file.Progress.Step == stepRename {
-		u.part = u.file.Progress.Upload
-		if as, err := u.resume(); as != "" || err != nil {
-			return as, err
-		}
-	}
-	if u.cfg.InPlace {
-		return u.writeInPlace()
-	}
-	if err := u.write(u.part, os.O_TRUNC); err != nil {
-		return "", err
-	}
-	return u.rename()
-}
-
-// resume continues after a rename whose outcome is unknown. It returns "" if the upload must start again.
-func (u *upload) resume() (string, error) {
-	if err := u.checkDir(u.conn); err != nil { // otherwise an unmounted disk would put the file in doubt
-		return "", err
-	}
-	// Look at the part first. If it is gone, the rename can no longer happen between the two checks.
-	part, err := u.stat(u.part)
+// writePart uploads the part and chooses the final name. The progress is saved before the close, because
+// some partners take a file as soon as it is closed.
+func (u *upload) writePart() error {
+	out, err := u.createPart()
 	if err != nil {
-		return "", err
-	}
-	name := u.file.Progress.Name
-	size, content, err := u.compare(name)
-	switch {
-	case err != nil:
-		return "", err
-	case size == u.file.Size && content == matches && part != nil: // OpenSSH renames with a link and an unlink
-		_ = u.conn.Remove(u.path(u.part)) // a hidden leftover does no harm
-		return name, nil
-	case size == u.file.Size && content != differs && part == nil:
-		return name, nil
-	case part == nil:
-		return "", &each.Failure{
-			Cause: each.InDoubt, Reason: fmt.Sprintf("the rename to %s was interrupted, and the file is no longer on the server", name),
-			Remedy: "ask the partner whether it arrived; `bucket-relay dead retry` sends it again, and `dead rm` discards it",
-		}
-	case part.Size() != u.file.Size || u.cfg.InPlace:
-		return "", u.discardPart()
-	}
-	return u.rename()
-}
-
-// discardPart forgets the rename and removes the part. In the other order, a crash would put the file in doubt.
-func (u *upload) discardPart() error {
-	if err := u.save(each.Progress{}); err != nil {
 		return err
 	}
-	_ = u.conn.Remove(u.path(u.part)) // the next upload truncates it
-	return nil
+	if err = send(out, u.file); err == nil {
+		err = u.chooseName()
+	}
+	if err != nil {
+		return u.abort(out, u.part, err)
+	}
+	if err = out.Close(); err == nil {
+		err = u.checkSize()
+	}
+	if err = u.writeFailure(u.part, err); err != nil && !u.conn.isBroken {
+		return cmp.Or(u.discardPart(), err)
+	}
+	return err
 }
 
-// rename gives the complete part the first free name.
-func (u *upload) rename() (string, error) {
-	for _, name := range u.file.Names() {
-		if free, err := u.reserve(name); err != nil {
-			return "", err
-		} else if !free {
-			continue
-		}
-		if err := u.save(each.Progress{Name: name, Step: stepRename, Upload: u.part}); err != nil {
-			return "", err
-		}
-		refusal := u.conn.Rename(u.path(u.part), u.path(name))
-		if refusal == nil {
-			return name, nil
-		}
-		if !isResponse(refusal) {
-			return "", refusal
-		}
-		// SFTP reports only "failure" for a name that is taken.
-		part, err := u.stat(u.part)
-		if err != nil {
-			return "", err
-		}
-		if part == nil { // the rename of a broken connection may have arrived late
-			return u.resume()
-		}
-		if other, err := u.stat(name); err != nil {
-			return "", err
-		} else if other == nil {
-			return "", u.renameRefused(refusal)
+// createPart opens an empty part. It uses another ID if the part of an interrupted upload can be neither
+// overwritten nor removed.
+func (u *upload) createPart() (*sftp.File, error) {
+	if u.temp.hasDir() { // otherwise the part is in the file's directory
+		if err := u.makeParents(u.file.Name); err != nil {
+			return nil, err
 		}
 	}
-	return "", cmp.Or(u.discardPart(), error(errNoFreeName))
+	out, mayRemain, err := u.recreate(u.part)
+	if mayRemain && u.temp.hasID() {
+		var random [idDigits / 4]byte
+		_, _ = rand.Read(random[:]) // never fails
+		other := u.temp.expand(u.file.Name, fmt.Sprintf("%s%x", u.ownID(), random))
+		if out, err := u.create(other, os.O_TRUNC); !isResponse(err) {
+			u.part = other
+			return out, err
+		}
+	}
+	if bad := badName(err); bad != nil && u.temp == DefaultTempName { // otherwise the pattern may be at fault
+		return nil, bad
+	}
+	if isResponse(err) && each.CauseOf(err) == "" {
+		err = &requestError{
+			action: "create the temporary file " + u.path(u.part), err: err,
+			advice: "if the server accepts only certain names, use --temp-name or --in-place",
+		}
+	}
+	return out, err
 }
 
-var errNoFreeName = &each.Failure{Cause: each.Conflict, Reason: "other files have the name and all its alternatives", Remedy: "ask the partner to remove some of them"}
+// ownID returns the digits with which every ID of this file begins.
+func (u *upload) ownID() string { return u.file.Fingerprint[:idDigits/2] }
 
-// renameRefused removes the part and explains why the server refused to rename it to a free name.
-func (u *upload) renameRefused(refusal error) error {
-	full := u.checkSpace(u.conn)
-	if err := cmp.Or(u.discardPart(), full, badName(refusal)); err != nil {
+// checkSize verifies the size of the part if the server shows it. The rename detects a missing part.
+func (u *upload) checkSize() error {
+	part, err := u.stat(u.part)
+	if err != nil || part.presence != present || part.Size() == u.file.Size {
 		return err
 	}
 	return &each.Failure{
-		Cause: each.Unsupported, Reason: fmt.Sprintf("%s refuses to rename files in %s: %.200v", u.address, u.dir, refusal),
-		Remedy: "ask the server's operator to allow renames, or use --in-place",
+		Cause: each.Damaged, Reason: fmt.Sprintf("the temporary file %s has %d bytes on the server instead of %d", u.path(u.part), part.Size(), u.file.Size),
+		Remedy: "ask the partner to leave temporary files alone, or use --temp-name or --in-place",
 	}
 }
 
-// badName returns a Failure if err means that the server cannot have a file of this name. OpenSSH
-// reports EINVAL and ENAMETOOLONG as a bad message.
-func badName(err error) error {
-	if !hasStatus(err, sftp.ErrSSHFxBadMessage) {
-		return nil
+// chooseName reserves and saves the next name that is not known to be taken.
+func (u *upload) chooseName() error {
+	for len(u.names) > 0 {
+		name := u.names[0]
+		u.names = u.names[1:]
+		switch state, err := u.reserve(name); {
+		case err != nil:
+			return err
+		case state != present || u.cfg.Overwrite:
+			return u.save(each.Progress{Name: name, Step: stepRename, Upload: u.part})
+		}
 	}
-	return &each.Failure{Cause: each.Rejected, Reason: "the server does not accept the name", Remedy: "send the file again with a shorter or simpler name"}
+	return errNoFreeName
 }
 
-// reserve reports whether a name is free, and keeps other deliveries of this process from choosing it.
+// reserve keeps other deliveries of this process from choosing a name, and reports whether it is taken.
 // Some servers replace a file in a rename, against the protocol.
-func (u *upload) reserve(name string) (free bool, err error) {
+func (u *upload) reserve(name string) (presence, error) {
 	u.release()
 	if _, taken := u.reserved.LoadOrStore(name, true); taken {
-		return false, nil
+		return present, nil
 	}
 	u.chosen = name
-	st, err := u.stat(name)
-	return st == nil, err
+	other, err := u.stat(name)
+	if u.cfg.Overwrite && other.presence == present && other.IsDir() {
+		err = &each.Failure{Cause: each.Conflict, Reason: name + " on the server is a directory", Remedy: "ask the partner to remove it"}
+	}
+	return other.presence, err
 }
 
 func (u *upload) release() {
@@ -180,156 +195,97 @@ func (u *upload) release() {
 	}
 }
 
-// writeInPlace writes under the final name. It overwrites only what an earlier attempt has written.
-func (u *upload) writeInPlace() (string, error) {
-	for _, name := range u.file.Names() {
-		free, err := u.reserve(name)
-		if err != nil {
-			return "", err
-		}
-		saved := each.Progress{Name: name, Step: stepInPlace}
-		if free {
-			if err := u.save(saved); err != nil {
-				return "", err
-			}
-			return name, u.write(name, os.O_EXCL)
-		}
-		if u.file.Progress != saved || u.chosen != name {
-			continue
-		}
-		switch size, content, err := u.compare(name); {
-		case err != nil:
-			return "", err
-		case content == matches && size == u.file.Size:
-			return name, nil
-		case content == matches:
-			return name, u.write(name, os.O_TRUNC)
-		}
+// resume continues after a close or a rename whose outcome is unknown. It returns "" if the upload must
+// start again.
+func (u *upload) resume() (string, error) {
+	if err := u.check(); err != nil { // otherwise an unmounted disk would put the file in doubt
+		return "", err
 	}
-	return "", errNoFreeName
-}
-
-// write uploads the content and makes it durable if the server can. If the server responds with an
-// error, write removes the incomplete file.
-func (u *upload) write(name string, flag int) error {
-	out, err := u.create(name, flag)
+	// Look at the part first. If it is gone, the rename can no longer happen between the two checks.
+	part, err := u.statOwnPart()
 	if err != nil {
-		return err
+		return "", err
 	}
-	_, err = out.ReadFrom(localReader{io.NewSectionReader(u.file.Content, 0, u.file.Size)})
-	if err == nil {
-		if err = out.Sync(); hasStatus(err, sftp.ErrSSHFxOpUnsupported) || errors.Is(err, fs.ErrPermission) {
-			err = nil
+	name := u.file.Progress.Name
+	switch done, err := u.hasArrived(name, part.presence); {
+	case err != nil:
+		return "", err
+	case done:
+		if part.presence == present { // OpenSSH renames with a link and an unlink
+			_ = u.remove(u.part) // a leftover with a temporary name does no harm
 		}
+		return name, nil
+	case part.presence == absent:
+		return "", u.inDoubt("the upload was complete when it was interrupted, and neither " + u.path(u.part) + " nor " + u.path(name) + " holds it now")
+	case u.cfg.InPlace || part.presence == present && part.Size() != u.file.Size:
+		return "", u.withdrawPart(part.presence, nil)
 	}
-	if err = cmp.Or(err, out.Close()); err == nil && name == u.part { // the partner may take a file with its final name at once
-		err = u.checkSize(name)
+	if err := u.chooseName(); errors.Is(err, errNoFreeName) {
+		return "", u.withdrawPart(part.presence, err)
+	} else if err != nil {
+		return "", err
 	}
-	if err = u.failure(u.conn, err); err != nil && each.CauseOf(err) != each.Unreachable {
-		_ = u.conn.Remove(u.path(name)) // the next attempt truncates it
-	}
-	if err != nil && each.CauseOf(err) == "" {
-		return localError{err}
-	}
-	return err
+	return u.publish()
 }
 
-func (u *upload) checkSize(name string) error {
-	st, err := u.stat(name)
-	if err != nil || st != nil && st.Size() == u.file.Size {
+// statOwnPart describes the part of an earlier attempt. A name without an ID may hold another file by
+// now, so such a part counts as absent unless its content matches.
+func (u *upload) statOwnPart() (entry, error) {
+	if !strings.Contains(u.part, u.ownID()) {
+		if size, content, err := u.compare(u.part, u.file); err != nil || content != matches || size != u.file.Size {
+			return entry{presence: absent}, err
+		}
+	}
+	return u.stat(u.part)
+}
+
+// hasArrived reports whether an earlier rename has given the file this name.
+func (u *upload) hasArrived(name string, part presence) (bool, error) {
+	if u.cfg.Overwrite && part != absent { // the name may hold an older file with the same content
+		return false, nil
+	}
+	size, content, err := u.compare(name, u.file)
+	// The size is enough if the name was free and the part has gone.
+	return err == nil && size == u.file.Size && (content == matches || content == unreadable && part == absent && !u.cfg.Overwrite), err
+}
+
+// discardPart forgets the rename and removes the part. In the other order, a crash would put the file in doubt.
+func (u *upload) discardPart() error {
+	if err := u.save(each.Progress{}); err != nil {
 		return err
 	}
+	_ = u.remove(u.part) // the next upload replaces it
+	return nil
+}
+
+// withdrawPart removes a complete part and returns why, so that the file can be uploaded again. If
+// nothing shows that the part was still there, the partner may have taken it, and the file is in doubt.
+func (u *upload) withdrawPart(part presence, why error) error {
+	if part == present {
+		if err := u.save(each.Progress{}); err != nil {
+			return err
+		}
+	}
+	switch err := u.remove(u.part); {
+	case errors.Is(err, fs.ErrNotExist):
+		return u.vanished()
+	case err == nil || part == present:
+		return cmp.Or(u.save(each.Progress{}), why)
+	case isResponse(err):
+		return u.inDoubt("the upload to " + u.path(u.part) + " is complete, but the server does not let this user rename, remove or check it")
+	default:
+		return err
+	}
+}
+
+func (u *upload) vanished() error {
+	return u.inDoubt("the upload to " + u.path(u.part) + " was complete, but the file has vanished before its rename")
+}
+
+func (u *upload) inDoubt(reason string) error {
 	return &each.Failure{
-		Cause: each.Damaged, Reason: "the uploaded file is missing on the server or has another size",
-		Remedy: "ask the partner to leave files alone whose names begin with a dot",
+		Cause: each.InDoubt, Reason: reason,
+		Remedy: "ask the partner whether it arrived; `bucket-relay dead retry` sends it again, and `dead rm` discards it; " +
+			"if the partner takes each file as soon as it is closed, use --in-place",
 	}
-}
-
-// create opens a file for writing, and creates its directories below the destination.
-func (u *upload) create(name string, flag int) (*sftp.File, error) {
-	flag |= os.O_WRONLY | os.O_CREATE
-	out, err := u.conn.OpenFile(u.path(name), flag)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return out, cmp.Or(badName(err), err)
-	}
-	if err := u.checkDir(u.conn); err != nil {
-		return nil, err
-	}
-	for i, c := range name {
-		if c != '/' {
-			continue
-		}
-		refusal := u.conn.Mkdir(u.path(name[:i]))
-		if refusal == nil {
-			continue
-		}
-		switch st, err := u.conn.Stat(u.path(name[:i])); {
-		case err != nil:
-			return nil, cmp.Or(badName(refusal), refusal)
-		case !st.IsDir():
-			return nil, &each.Failure{Cause: each.Conflict, Reason: name[:i] + " on the server is not a directory", Remedy: "ask the partner to remove it"}
-		}
-	}
-	return u.conn.OpenFile(u.path(name), flag)
-}
-
-// stat returns nil and no error if the name does not exist.
-func (u *upload) stat(name string) (fs.FileInfo, error) {
-	st, err := u.conn.Lstat(u.path(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return st, cmp.Or(badName(err), err)
-}
-
-// comparison says whether a file on the server holds the start of the local file.
-type comparison int
-
-const (
-	differs comparison = iota // or does not exist
-	matches
-	unreadable // the server does not let this user read it
-)
-
-// compare reads a file on the server. Only a repeat needs that.
-func (u *upload) compare(name string) (size int64, content comparison, err error) {
-	st, err := u.stat(name)
-	if st == nil || !st.Mode().IsRegular() || st.Size() > u.file.Size {
-		return 0, differs, err
-	}
-	in, err := u.conn.Open(u.path(name))
-	if isResponse(err) {
-		return st.Size(), unreadable, nil
-	}
-	if err != nil {
-		return 0, differs, err
-	}
-	defer func() { _ = in.Close() }() // opened for reading
-	theirs, ours := make([]byte, min(st.Size(), 1<<20)), make([]byte, min(st.Size(), 1<<20))
-	for at := int64(0); at < st.Size(); at += int64(len(ours)) {
-		n := min(int64(len(ours)), st.Size()-at)
-		if _, err := u.file.Content.ReadAt(ours[:n], at); err != nil {
-			return 0, differs, localError{err}
-		}
-		switch _, err := in.ReadAt(theirs[:n], at); {
-		case isResponse(err):
-			return st.Size(), unreadable, nil
-		case err != nil:
-			return 0, differs, err
-		case !bytes.Equal(ours[:n], theirs[:n]):
-			return st.Size(), differs, nil
-		}
-	}
-	return st.Size(), matches, nil
-}
-
-// localReader marks the errors of the input. Its Size lets the library send writes concurrently.
-type localReader struct{ *io.SectionReader }
-
-func (r localReader) Read(p []byte) (int, error) {
-	n, err := r.SectionReader.Read(p)
-	if err != nil && !errors.Is(err, io.EOF) {
-		err = localError{err}
-	}
-	return n, err
 }
