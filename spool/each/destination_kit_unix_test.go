@@ -24,7 +24,7 @@ type startServer func(t testing.TB, root string) *desttest.Server
 
 var (
 	s3Servers   = map[string]startServer{"fake S3": desttest.FakeS3, "versitygw": desttest.Versity}
-	sftpServers = map[string]startServer{"fake SFTP": desttest.FakeSFTP, "OpenSSH": desttest.OpenSSH}
+	sftpServers = map[string]startServer{"fake SFTP": desttest.FakeSFTP, "OpenSSH": desttest.OpenSSH, "ProFTPD": desttest.ProFTPD}
 )
 
 // onServers runs a test against each server, in parallel.

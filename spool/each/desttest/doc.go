@@ -1,6 +1,6 @@
 // Package desttest starts servers on loopback for the tests of the destinations of `bucket-relay each`.
 //
-// [FakeS3] and [FakeSFTP] need only Go. [Versity] and [OpenSSH] start the real programs, and skip the
+// [FakeS3] and [FakeSFTP] need only Go. [Versity], [OpenSSH] and [ProFTPD] start the real programs, and skip the
 // test unless .ci/destinations has named them in the environment. Every [Server] keeps its files in a
 // local directory, and is reached through a [Proxy] that can break its connections.
 //

@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -16,12 +17,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 )
 
-// Password is the password that FakeSFTP accepts.
+// Password is the password that FakeSFTP and ProFTPD accept.
 const Password = "test-password"
 
 // NewKey writes a new Ed25519 private key to a file.
@@ -87,64 +87,55 @@ func OpenSSHWith(t testing.TB, root, lines string) *Server {
 		"HostKey "+filepath.Join(keys.dir, "host"), "HostKey "+filepath.Join(keys.dir, "unknown"), "AuthorizedKeysFile "+public.Name(),
 		"StrictModes no", "UsePAM no", "PasswordAuthentication no", "KbdInteractiveAuthentication no", "LogLevel ERROR",
 		"Subsystem sftp internal-sftp", lines)
-	address := serve(t, func(c *net.TCPConn) {
+	log := filepath.Join(keys.dir, "log")
+	return keys.server(t, root, me.Username, serveProgram(t, log, path, "-i", "-f", config, "-E", log))
+}
+
+// ProFTPD starts the proftpd that BUCKET_RELAY_PROFTPD names, with mod_sftp. It needs root, and accepts a
+// key or Password. By default, ProFTPD does not let a user overwrite a file.
+func ProFTPD(t testing.TB, root string) *Server { return ProFTPDWith(t, root, "") }
+
+// RejectingProFTPD is a ProFTPD that denies every name that contains ".exe".
+func RejectingProFTPD(t testing.TB, root string) *Server {
+	return ProFTPDWith(t, root, `PathDenyFilter \.exe`)
+}
+
+// passwordHash is the output of `openssl passwd -6 -salt relay` for Password.
+const passwordHash = "$6$relay$tNLt8hZxu3DipwKQOyIH5E9HlcpglqbB2QeXv31R4ayjGg.ckBvoZbjVK8FhwHoiA0jFLeZb8ehqAbh6z.Jv20"
+
+// ProFTPDWith is ProFTPD with further lines for the configuration. It runs one process for each connection.
+func ProFTPDWith(t testing.TB, root, lines string) *Server {
+	t.Helper()
+	path, keys := program(t, "BUCKET_RELAY_PROFTPD"), newSSHKeys(t)
+	log := filepath.Join(keys.dir, "log")
+	authorized := mustWrite(t, keys.dir, "authorized_keys", "---- BEGIN SSH2 PUBLIC KEY ----",
+		base64.StdEncoding.EncodeToString(keys.client.PublicKey().Marshal()), "---- END SSH2 PUBLIC KEY ----")
+	// The user has the ID of root, because only root can enter the directories of a test.
+	users := mustWrite(t, keys.dir, "users", "acme:"+passwordHash+":0:0::"+root+":/bin/sh")
+	config := mustWrite(t, keys.dir, "proftpd.conf",
+		"LoadModule mod_sftp.c", "ServerType inetd", "DefaultAddress 127.0.0.1", "DefaultServer on", "UseIPv6 off", "UseReverseDNS off",
+		"ScoreboardFile "+filepath.Join(keys.dir, "scoreboard"), "DelayEngine off", "DelayTable none", "WtmpLog off", "TransferLog none", "SystemLog "+log,
+		"AuthOrder mod_auth_file.c", "AuthUserFile "+users, "RequireValidShell off", "UseFtpUsers off", "RootLogin on",
+		"SFTPEngine on", "SFTPLog "+log, "SFTPHostKey "+filepath.Join(keys.dir, "host"), "SFTPAuthorizedUserKeys file:"+authorized, lines)
+	return keys.server(t, root, "acme", serveProgram(t, log, path, "-c", config))
+}
+
+// serveProgram runs a program for each connection, as inetd does. A failed test prints the program's log.
+func serveProgram(t testing.TB, log, path string, args ...string) (address string) {
+	t.Helper()
+	t.Cleanup(func() {
+		if text, err := os.ReadFile(log); err == nil && t.Failed() {
+			t.Logf("%s: %s", filepath.Base(path), text[max(0, len(text)-4096):])
+		}
+	})
+	return serve(t, func(c *net.TCPConn) {
 		socket, err := c.File()
 		if err != nil {
 			return
 		}
 		defer func() { _ = socket.Close() }()
-		cmd := exec.Command(path, "-i", "-f", config, "-E", filepath.Join(keys.dir, "log"))
+		cmd := exec.Command(path, args...)
 		cmd.Stdin, cmd.Stdout = socket, socket
 		_ = cmd.Run() // fails for every connection that a test breaks
 	})
-	t.Cleanup(func() {
-		if log, err := os.ReadFile(filepath.Join(keys.dir, "log")); err == nil && t.Failed() {
-			t.Logf("sshd: %s", log)
-		}
-	})
-	return keys.server(t, root, me.Username, address)
-}
-
-// FakeSFTP starts the server of the SFTP library. Its rename replaces files, as that of some real
-// servers does. It accepts a key or Password.
-func FakeSFTP(t testing.TB, root string) *Server {
-	t.Helper()
-	keys := newSSHKeys(t)
-	allow := func(ok bool) (*ssh.Permissions, error) {
-		if !ok {
-			return nil, errors.New("rejected")
-		}
-		return &ssh.Permissions{}, nil
-	}
-	config := &ssh.ServerConfig{
-		PasswordCallback: func(_ ssh.ConnMetadata, password []byte) (*ssh.Permissions, error) {
-			return allow(string(password) == Password)
-		},
-		PublicKeyCallback: func(_ ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-			return allow(ssh.FingerprintSHA256(key) == ssh.FingerprintSHA256(keys.client.PublicKey()))
-		},
-	}
-	config.AddHostKey(keys.host)
-	config.AddHostKey(keys.unknown)
-	return keys.server(t, root, "acme", serve(t, func(c *net.TCPConn) { serveSFTP(c, config) }))
-}
-
-func serveSFTP(c net.Conn, config *ssh.ServerConfig) {
-	_, channels, global, err := ssh.NewServerConn(c, config)
-	if err != nil {
-		return
-	}
-	go ssh.DiscardRequests(global) // ends with the connection
-	for offer := range channels {
-		channel, requests, err := offer.Accept()
-		if err != nil {
-			return
-		}
-		if subsystem, ok := <-requests; !ok || subsystem.Reply(true, nil) != nil {
-			return
-		}
-		if server, err := sftp.NewServer(channel); err == nil {
-			_ = server.Serve() // fails for every connection that a test breaks
-		}
-	}
 }
