@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
@@ -116,9 +117,10 @@ func (n raftNetwork) Listen(ctx context.Context, address string) (net.Listener, 
 	return n.guard.ListenMembers(ln), nil
 }
 
-// Dial implements wire.Network.
+// Dial implements wire.Network. It does not use wire.TCP, which would spend raft's short timeout on the
+// first address of a name.
 func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return n.TCP.Dial(ctx, address) })
+	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return dial.Plain(ctx, address) })
 }
 
 func (m *member) openGossip(ctx context.Context, http string, log *slog.Logger) error {

@@ -20,7 +20,7 @@ func (TCP) Listen(ctx context.Context, address string) (net.Listener, error) {
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
 
-// Dial implements Network. It resolves the host name on every call and tries all of its addresses.
+// Dial implements Network. It resolves the host name on every call.
 func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
