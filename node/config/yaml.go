@@ -97,16 +97,20 @@ func (r *reader) checkSizeAndEncoding(data []byte) bool {
 // tokenize returns the tokens of a text that passes checkNesting.
 //
 // The lexer cannot be stopped, and needs over 100 bytes for each bracket. tokenize therefore first checks
-// prefixes of the text. Each prefix has twice as many characters that can open a level as the one before.
+// prefixes of the text. Each prefix has twice as many characters that can open a level as the one before,
+// but at most maxStep more.
 func (r *reader) tokenize(text string) (token.Tokens, bool) {
-	const cutTokens = 4 // the last tokens of a prefix may differ from those of the whole text
+	const (
+		maxStep   = 1 << 18
+		cutTokens = 4 // the last tokens of a prefix may differ from those of the whole text
+	)
 	openers, limit := 0, 4096
 	for i := range len(text) {
 		if strings.IndexByte("[{-?:!&", text[i]) < 0 {
 			continue
 		}
 		if openers++; openers == limit {
-			limit *= 2
+			limit += min(limit, maxStep)
 			if tokens := lexer.Tokenize(text[:i]); !r.checkNesting(tokens[:max(0, len(tokens)-cutTokens)]) {
 				return nil, false
 			}
