@@ -125,7 +125,7 @@ func TestThePageNeedsAToken(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), Page: http.NotFoundHandler(), Authorize: func(*http.Request, Right, string) error { return ErrNoToken }})
 	for _, path := range []string{"/", "/page/page.js", "/page/network.json"} {
-		r := request(h, http.MethodGet, path, "localhost", nil)
+		r := request(h, http.MethodGet, "https://localhost"+path, "localhost", nil)
 		if r.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(r.Header.Get("WWW-Authenticate"), "Basic ") {
 			t.Errorf("%s: %d %v", path, r.StatusCode, r.Header)
 		}

@@ -216,7 +216,7 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, err error) Problem {
 	h.Set("Content-Type", problemType)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	if p.Status == http.StatusUnauthorized {
+	if p.Status == http.StatusUnauthorized && mayChallenge(r) {
 		h.Set("WWW-Authenticate", `Basic realm="bucket-relay: a token is the password", charset="UTF-8"`)
 	}
 	if p.RetryAfter > 0 {
