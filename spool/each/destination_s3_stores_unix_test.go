@@ -353,6 +353,7 @@ func TestS3MarksRejectionsThatMayConcernOneFile(t *testing.T) {
 		{"PUT", 413, "", "size limit", each.Unsupported, true},
 		{"PUT", 400, "InvalidArgument", "--header", each.Unsupported, true},
 		{"part 1", 403, "AccessDenied", "kms:Decrypt", each.Denied, true},
+		{"complete", 501, "NotImplemented", "--overwrite", each.Unsupported, true},
 		{"PUT", 403, "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID", each.Credentials, false},
 		{"PUT", 503, "SlowDown", "persists", each.ServerError, false},
 		{"PUT", 409, "ObjectParentIsFile", "in the way", each.Conflict, false},
@@ -362,7 +363,7 @@ func TestS3MarksRejectionsThatMayConcernOneFile(t *testing.T) {
 			s := newS3Script(t, func(w http.ResponseWriter, r *http.Request, step string, _ int) bool {
 				return step == c.step && s3Fail(w, r, c.status, c.code)
 			})
-			f := s.firstFailure(map[string]string{"PUT": "small", "part 1": large}[c.step])
+			f := s.firstFailure(map[string]string{"PUT": "small", "part 1": large, "complete": large}[c.step])
 			if f.Cause != c.cause || f.MayConcernFile != c.mayBeTheFile || !strings.Contains(f.Remedy, c.remedy) {
 				t.Errorf("got %+v", *f)
 			}
@@ -382,4 +383,19 @@ func TestS3DeliversWithoutThePermissionToAbort(t *testing.T) {
 	if s.awaitDone(1); s.server.Files(t)["a"] != large {
 		t.Error("the object is missing")
 	}
+}
+
+// Without kms:Decrypt, S3 accepts small objects and denies the parts of large ones.
+func TestS3RejectsOnlyLargeFilesWithoutAKMSPermission(t *testing.T) {
+	t.Parallel()
+	s := newS3Script(t, func(w http.ResponseWriter, r *http.Request, step string, _ int) bool {
+		return strings.HasPrefix(step, "part") && s3Fail(w, r, http.StatusForbidden, "AccessDenied")
+	})
+	s.put("large", large)
+	stop := s.start()
+	s.awaitDead(each.Rejected) // only the probe can show that the store works
+	s.put("small", "1")
+	s.awaitDone(1)
+	stop()
+	s.wantOnServer(map[string]string{"small": "1"})
 }

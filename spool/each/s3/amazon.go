@@ -1,16 +1,17 @@
 package s3
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
-// knownSetting matches the settings of a profile that this package reads, and those of the AWS CLI and
+// knownSetting matches the settings of a profile that this package reads, and the settings of the AWS CLI and
 // of common login tools that cannot select a store. It lacks endpoint_url, which gets here only if it
 // is empty.
 var knownSetting = regexp.MustCompile(`^(region|services|ca_bundle|output|credential_process|credential_source|source_profile|role_arn|role_session_name|` +
@@ -26,12 +27,6 @@ var knownSetting = regexp.MustCompile(`^(region|services|ca_bundle|output|creden
 // checkAmazonIsMeant returns an error if anything suggests that the operator has tried to select
 // another store. It applies when no endpoint is configured.
 func (p profile) checkAmazonIsMeant(region string) error {
-	if err := cmp.Or(p.config.unread, p.credentials.unread); err != nil {
-		return err
-	}
-	if !p.exists && p.name != "default" {
-		return p.notFound()
-	}
 	for _, variable := range []string{"AWS_ENDPOINT", "AWS_S3_ENDPOINT", "AWS_S3_ENDPOINT_URL", "S3_ENDPOINT", "S3_ENDPOINT_URL"} {
 		if os.Getenv(variable) != "" {
 			return fmt.Errorf("%s is set, but the standard variable is AWS_ENDPOINT_URL", variable)
@@ -53,6 +48,31 @@ func (p profile) checkAmazonIsMeant(region string) error {
 	}
 	if region != "" && !amazonRegion.MatchString(region) {
 		return fmt.Errorf("%.60q is not a region of Amazon S3", region)
+	}
+	if p.config.unread != nil {
+		return missingError{p.config.unread}
+	}
+	if !p.exists && p.name != "default" {
+		return missingError{p.notFound()}
+	}
+	return nil
+}
+
+// missingError is a file or a profile that may appear after the start, as a mounted secret does. It
+// holds all files instead of preventing the start.
+type missingError struct{ error }
+
+// confirmAmazon reads the settings again, and fails unless they still select Amazon S3 by default.
+func confirmAmazon(cfg Config) error {
+	s, err := resolve(cfg)
+	switch {
+	case err != nil:
+		return &each.Failure{Cause: each.Missing, Reason: err.Error(), Remedy: "check the AWS variables and files of `each`"}
+	case s.endpoint.configured != nil:
+		return &each.Failure{
+			Cause: each.Missing, Reason: "the AWS profile now selects " + s.endpoint.configured.Host + ", but it selected Amazon S3 at the start",
+			Remedy: "restart `each`",
+		}
 	}
 	return nil
 }

@@ -25,9 +25,9 @@ const (
 
 // Bucket delivers files to a prefix of a bucket. It is safe for concurrent use.
 type Bucket struct {
+	cfg       Config
 	prefix    string
 	probeName string
-	overwrite bool
 	client    *client
 
 	// A store may accept a checksum for whole objects and reject it for parts.
@@ -45,7 +45,7 @@ func New(cfg Config) (*Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Bucket{prefix: prefix, probeName: cmp.Or(cfg.ProbeName, "."+probeMark), overwrite: cfg.Overwrite}
+	b := &Bucket{cfg: cfg, prefix: prefix, probeName: cmp.Or(cfg.ProbeName, "."+probeMark)}
 	if !strings.Contains(b.probeName, probeMark) || !fs.ValidPath(b.probeName) {
 		return nil, fmt.Errorf("--probe-name must be a relative path that contains %q, because that object is replaced and deleted", probeMark)
 	}
@@ -54,7 +54,7 @@ func New(cfg Config) (*Bucket, error) {
 		return nil, err
 	}
 	s, err := resolve(cfg)
-	if err != nil {
+	if _, mayAppear := errors.AsType[missingError](err); err != nil && !mayAppear {
 		return nil, err
 	}
 	transport, err := newTransport(s.caBundle)
@@ -119,28 +119,28 @@ func (b *Bucket) deliver(ctx context.Context, f *each.File) (string, error) {
 type owner int
 
 const (
-	nobody owner = iota
+	noOwner owner = iota
 	thisFile
 	anotherFile
 )
 
 // storeAs stores a file under one name, unless anotherFile has that name.
 func (b *Bucket) storeAs(ctx context.Context, f *each.File, name string) (owner, error) {
-	o := object{key: b.prefix + name, fingerprint: f.Fingerprint, size: f.Size, isConditional: !b.overwrite}
-	if name == f.Progress.Name && f.Progress.Step == stepDamaged && !b.overwrite {
+	o := object{key: b.prefix + name, fingerprint: f.Fingerprint, size: f.Size, isConditional: !b.cfg.Overwrite}
+	if name == f.Progress.Name && f.Progress.Step == stepDamaged && !b.cfg.Overwrite {
 		return anotherFile, nil
 	}
-	if !b.overwrite && (f.Size > smallBodyBytes || name != f.Name) {
+	if !b.cfg.Overwrite && (f.Size > smallBodyBytes || name != f.Name) {
 		// A response to HEAD names no cause, and without s3:ListBucket it is 403 for a missing object. The
 		// write then decides.
-		if who, err := b.ownerOf(ctx, o); who != nobody || err != nil && statusOf(err)/100 != 4 {
+		if who, err := b.ownerOf(ctx, o); who != noOwner || err != nil && statusOf(err)/100 != 4 {
 			return who, err
 		}
 	}
 	// A repeat must start at this name, even if an earlier one has become free meanwhile.
 	if name != f.Name && name != f.Progress.Name {
 		if err := f.Save(each.Progress{Name: name}); err != nil {
-			return nobody, err
+			return noOwner, err
 		}
 	}
 	var err error
@@ -154,7 +154,7 @@ func (b *Bucket) storeAs(ctx context.Context, f *each.File, name string) (owner,
 		return thisFile, nil
 	case errors.Is(err, errStoredDamaged):
 		// The object has this file's fingerprint, so the next attempt must not take it for the file.
-		return nobody, cmp.Or(f.Save(each.Progress{Name: name, Step: stepDamaged}), err)
+		return noOwner, cmp.Or(f.Save(each.Progress{Name: name, Step: stepDamaged}), err)
 	case statusOf(err) == http.StatusPreconditionFailed && o.isConditional:
 		return b.ownerOfTaken(ctx, o)
 	case codeOf(err) == "NoSuchUpload":
@@ -163,21 +163,21 @@ func (b *Bucket) storeAs(ctx context.Context, f *each.File, name string) (owner,
 			return thisFile, nil
 		}
 	}
-	return nobody, err
+	return noOwner, err
 }
 
 // ownerOfTaken returns the owner of a name for which the store has refused a conditional write.
 func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
 	switch who, err := b.ownerOf(ctx, o); {
 	case statusOf(err) == http.StatusForbidden:
-		return nobody, &each.Failure{
+		return noOwner, &each.Failure{
 			Cause: each.Conflict, Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
 			Remedy: "allow them s3:GetObject below the prefix",
 		}
 	case statusOf(err) == http.StatusBadRequest: // only one of the two has a key provided by the customer
 		return anotherFile, nil
-	case who == nobody && err == nil:
-		return nobody, &each.Failure{Cause: each.Busy, Reason: "another program writes and deletes an object of this name", Remedy: remedyBusy}
+	case who == noOwner && err == nil:
+		return noOwner, &each.Failure{Cause: each.Busy, Reason: "another program writes and deletes an object of this name", Remedy: remedyBusy}
 	default:
 		return who, err
 	}
@@ -187,9 +187,9 @@ func (b *Bucket) ownerOf(ctx context.Context, o object) (owner, error) {
 	res, err := b.client.send(ctx, request{op: headObject, key: o.key})
 	switch {
 	case statusOf(err) == http.StatusNotFound:
-		return nobody, nil
+		return noOwner, nil
 	case err != nil:
-		return nobody, err
+		return noOwner, err
 	case res.header.Get(fingerprintHeader) == o.fingerprint && res.header.Get("Content-Length") == strconv.FormatInt(o.size, 10):
 		return thisFile, nil
 	}

@@ -25,7 +25,7 @@ const (
 )
 
 // errStoredDamaged is returned when the store has accepted an object and reports another checksum.
-var errStoredDamaged = errors.New("the store has kept an object whose checksum differs from that of the file")
+var errStoredDamaged = errors.New("the store has kept an object whose checksum differs from the file's checksum")
 
 // responseError is a response that reports an error.
 type responseError struct {
@@ -267,6 +267,8 @@ func (e *responseError) classifyStatus() (_ each.Cause, remedy string) {
 		return each.Denied, e.op.remedyDenied()
 	case e.code == "":
 		return each.Unsupported, "that is not an S3 error, so " + remedyEndpoint
+	case e.op == completeUpload && status == http.StatusNotImplemented:
+		return each.Unsupported, "if the store has no conditional writes for multipart uploads, accept that with --overwrite"
 	}
 	return each.Unsupported, "check --endpoint, --sse, --storage-class, --header and the settings of the bucket"
 }

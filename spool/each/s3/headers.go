@@ -21,7 +21,7 @@ type headers map[string]string
 var (
 	headerName  = regexp.MustCompile("^[\\w!#$%&'*+.^`|~-]+$")
 	headerValue = regexp.MustCompile(`^[ -~]+$`)
-	// reservedHeader matches the headers that this package sets, and those that would make the store
+	// reservedHeader matches the headers that this package sets, and the headers that would make the store
 	// keep something other than the file.
 	reservedHeader = regexp.MustCompile(`^(Authorization|Host|Connection|Expect|Transfer-Encoding|Trailer|Upgrade|Range|If-.*|Content-(Length|Md5|Range)|` +
 		`X-Amz-(Date|Content-Sha256|Decoded-Content-Length|Security-Token|Trailer|(Sdk-)?Checksum-.*|Copy-Source.*|Rename-Source.*|Write-Offset-Bytes|` +

@@ -20,7 +20,7 @@ const (
 	stepMultipart = "multipart"
 	// parallelParts is the number of parts of one file that are in flight. They are streamed from the disk.
 	parallelParts = 4
-	// stepTries is how often a part or the completion is sent before the runner is told of the failure.
+	// stepTries is how often a part or the completion is sent before the delivery fails.
 	stepTries = 5
 	// abortTimeout limits the cleanup after a failure. If it fails, the next attempt repeats it.
 	abortTimeout = 5 * time.Second

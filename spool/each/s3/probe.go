@@ -15,9 +15,14 @@ const probeMark = "bucket-relay-probe"
 // Check implements each.Destination. It writes a probe object twice. It fails if the endpoint does not
 // prove that it has stored the object, or if it lets the second write replace the first.
 func (b *Bucket) Check(ctx context.Context) error {
+	if b.client.endpoint.configured == nil {
+		if err := confirmAmazon(b.cfg); err != nil {
+			return err
+		}
+	}
 	b.client.creds.Expire()
 	return b.withProbe(ctx, func(write func(isConditional bool) error) error {
-		if b.overwrite {
+		if b.cfg.Overwrite {
 			return write(false)
 		}
 		err := write(true)
@@ -47,7 +52,7 @@ func (b *Bucket) noConditionalWrites(verb string) error {
 // Probe implements each.Prober.
 func (b *Bucket) Probe(ctx context.Context) error {
 	return b.withProbe(ctx, func(write func(isConditional bool) error) error {
-		err := write(!b.overwrite)
+		err := write(!b.cfg.Overwrite)
 		if statusOf(err) == http.StatusPreconditionFailed { // the credentials may not delete the last probe
 			err = write(false)
 		}

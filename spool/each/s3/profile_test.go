@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -65,6 +66,25 @@ func TestASettingThatIsNotUnderstoodNeverSelectsAmazon(t *testing.T) {
 		isolate(t, c.config, c.credentials, strings.Fields(c.variable)...)
 		_, err := resolve(Config{})
 		wantError(t, err, c.want)
+	}
+}
+
+func TestAProfileThatIsMissingHoldsTheFiles(t *testing.T) {
+	home := isolate(t, "", "", "AWS_PROFILE=a", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret")
+	var requests atomic.Int32
+	b := mustOpen(t, Config{Overwrite: true}, func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		accept(w, r)
+	})
+	wantError(t, b.Check(t.Context()), "profile a is neither in")
+	config := filepath.Join(home, ".aws", "config")
+	mustWrite(t, config, "[profile a]\nendpoint_url = http://127.0.0.1:1\n")
+	if wantError(t, b.Check(t.Context()), "now selects 127.0.0.1:1", "restart"); requests.Load() > 0 {
+		t.Error("a request went to Amazon S3")
+	}
+	mustWrite(t, config, "[profile a]\n")
+	if err := b.Check(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -119,7 +119,7 @@ func resolve(cfg Config) (s settings, err error) {
 	default:
 		s.endpoint.configured, err = parseEndpoint(address)
 	}
-	return s, errors.Join(append(errs, err)...)
+	return s, cmp.Or(errors.Join(errs...), err)
 }
 
 func parseEndpoint(address string) (*url.URL, error) {
