@@ -125,7 +125,7 @@ func (c *DeadChanged) Fail(id string, err error) {
 	if c.Errors == nil {
 		c.Errors = map[string]string{}
 	}
-	p := problemOf(err)
+	p := adminProblem(OrUnavailable(err))
 	reason := strings.ReplaceAll(cmp.Or(p.Detail, p.Title), "\n", ": ") // joined errors have a line each
 	c.Errors[id] = fmt.Sprintf("%.200s (%s)", reason, p.Code)
 }

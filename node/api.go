@@ -31,17 +31,17 @@ func (n *Node) Queues(context.Context) (httpapi.QueueList, error) { return n.rep
 
 // MoveQueue implements httpapi.Queues.
 func (n *Node) MoveQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
-	return n.outboxes.MoveQueue(ctx, c)
+	return spoolResult(n.outboxes.MoveQueue(ctx, c))
 }
 
 // SkipInQueue implements httpapi.Queues.
 func (n *Node) SkipInQueue(ctx context.Context, s httpapi.QueueSkip) (httpapi.QueueSkipped, error) {
-	return n.outboxes.SkipInQueue(ctx, s)
+	return spoolResult(n.outboxes.SkipInQueue(ctx, s))
 }
 
 // DropQueue implements httpapi.Queues.
 func (n *Node) DropQueue(ctx context.Context, c httpapi.QueueChange) (httpapi.QueueChanged, error) {
-	return n.outboxes.DropQueue(ctx, c)
+	return spoolResult(n.outboxes.DropQueue(ctx, c))
 }
 
 // Pause implements httpapi.Pauses.
@@ -54,15 +54,18 @@ func (n *Node) Resume(ctx context.Context, kind, name string) error {
 
 // ListDead implements httpapi.DeadLetters.
 func (n *Node) ListDead(ctx context.Context, f httpapi.DeadFilter, after string, limit int) (httpapi.DeadList, error) {
-	return n.dead.List(ctx, f, after, limit)
+	return spoolResult(n.dead.List(ctx, f, after, limit))
 }
 
 // RetryDeadAll implements httpapi.DeadLetters.
 func (n *Node) RetryDeadAll(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
-	return n.dead.Retry(ctx, f)
+	return spoolResult(n.dead.Retry(ctx, f))
 }
 
 // RemoveDeadAll implements httpapi.DeadLetters.
 func (n *Node) RemoveDeadAll(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
-	return n.dead.Remove(ctx, f)
+	return spoolResult(n.dead.Remove(ctx, f))
 }
+
+// spoolResult makes the admin API show every error of an operation on an outbox or inbox.
+func spoolResult[T any](result T, err error) (T, error) { return result, httpapi.OrUnavailable(err) }

@@ -64,6 +64,9 @@ func explain(err error) string {
 		if errors.Is(err, httpapi.ErrNoToken) {
 			text += "\n" + tokenHint
 		}
+		if p.Code == "internal" && p.RequestID != "" {
+			text += "\nThe node's log has the cause under request_id=" + console.Printable(p.RequestID) + "."
+		}
 		return text
 	}
 	switch {

@@ -3,14 +3,17 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
@@ -80,7 +83,9 @@ for them. Use 'bucket-relay collectors rm' for collectors that will not return.
 
 The snapshot is verified before it is sent to the node. A snapshot of another
 network is rejected unless you give --force, in which case this network
-continues with the other network's state.`,
+continues with the other network's state.
+
+The command waits up to 10 seconds for a leader, for example after a restart.`,
 		Example: `  bucket-relay snapshot inspect /backup/network.snap
   bucket-relay snapshot restore /backup/network.snap`,
 		Args:              cobra.ExactArgs(1),
@@ -92,10 +97,27 @@ continues with the other network's state.`,
 		if err != nil {
 			return err
 		}
-		if err := c.node.RestoreSnapshot(ctx, bytes.NewReader(snap), *force); err != nil {
+		if err := restoreSnapshot(ctx, c.node, snap, *force); err != nil {
 			return err
 		}
 		return c.done("restored", c.args[0], "%s restored: "+contents(info))
+	})
+}
+
+// leaderWait is how long a restore waits for a network that has just been started.
+const leaderWait = 10 * time.Second
+
+// restoreSnapshot restores a snapshot, and retries while the network has no working leader. Restoring
+// it twice has the same result as restoring it once.
+func restoreSnapshot(ctx context.Context, to *httpapi.Client, snap []byte, force bool) error {
+	deadline := time.Now().Add(leaderWait)
+	return pollUntil(ctx, func() (bool, error) {
+		err := to.RestoreSnapshot(ctx, bytes.NewReader(snap), force)
+		transient := errors.Is(err, httpapi.ErrNoLeader) || errors.Is(err, httpapi.ErrNoQuorum) || errors.Is(err, httpapi.ErrNotInNetwork)
+		if transient && time.Now().Before(deadline) {
+			return false, nil
+		}
+		return err == nil, err
 	})
 }
 

@@ -97,3 +97,9 @@ func TestSnapshotRestore(t *testing.T) {
 		t.Errorf("received %.200q", f.requests)
 	}
 }
+
+func TestSnapshotRestoreWaitsForALeader(t *testing.T) {
+	path, _ := goldenSnapshot(t)
+	f := newFakeNode(t, map[string][]string{"PUT /v1/snapshot": {"503 not-in-network", "503 no-leader", ""}})
+	f.runAt(t, "snapshot", "restore", path).check(t, 0, path+" restored: "+goldenContents)
+}
