@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 )
@@ -24,8 +25,9 @@ again when it recovers. To add a webhook, configure it and reload:
 
 // webhookResult is the outcome of a test message.
 type webhookResult struct {
-	Webhook string `json:"webhook"`
-	Error   string `json:"error,omitempty"`
+	Webhook  string `json:"webhook"`
+	Error    string `json:"error,omitempty"`
+	Response string `json:"response,omitempty"` // the start of the body, without the parts of the URL
 }
 
 func newNotifyTest() *cobra.Command {
@@ -34,7 +36,10 @@ func newNotifyTest() *cobra.Command {
 		Short: "Send a test message to each webhook",
 		Long: `Send a test message to each webhook in a configuration, from this process. The
 node need not be running. The exit code is 1 if a webhook does not accept the
-message. Webhooks are named by position, because their URLs are secrets.`,
+message. Webhooks are named by position, because their URLs are secrets.
+
+The start of each response is shown. Read it, because some services reject a
+message with status 200 and an error in the body.`,
 		Example: `  sudo bucket-relay notify test
   bucket-relay notify test --config relay.yaml`,
 	}
@@ -50,7 +55,7 @@ message. Webhooks are named by position, because their URLs are secrets.`,
 		results, ok := make([]webhookResult, len(cfg.Notify)), true
 		for i, hook := range cfg.Notify {
 			results[i].Webhook = config.WebhookName(i)
-			if err := notify.SendTest(ctx, hook, cfg.Name, string(cfg.Network.Proxy)); err != nil {
+			if results[i].Response, err = notify.Try(ctx, hook, cfg.Name, string(cfg.Network.Proxy)); err != nil {
 				results[i].Error, ok = err.Error(), false
 			}
 		}
@@ -64,6 +69,9 @@ func printWebhookResults(w io.Writer, results []webhookResult) {
 			fmt.Fprintf(w, "%s accepted the message\n", r.Webhook)
 		} else {
 			fmt.Fprintf(w, "%s failed: %s\n", r.Webhook, r.Error)
+		}
+		if r.Response != "" {
+			fmt.Fprintf(w, "  response: %s\n", console.Printable(r.Response))
 		}
 	}
 }

@@ -23,3 +23,13 @@ func TestNotifyTestTriesEachWebhook(t *testing.T) {
 	nodetest.MustWrite(t, file, "name: n1")
 	runLocal(t, "notify", "test", "--config", file).checkStderr(t, "has no webhooks")
 }
+
+func TestNotifyTestShowsTheResponseWithoutTheURL(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintf(w, "{\"code\": 19002,\n \"hook\": %q}", r.URL.Path)
+	}))
+	defer server.Close()
+	file := filepath.Join(t.TempDir(), "relay.yaml")
+	nodetest.MustWrite(t, file, fmt.Sprintf("notify: [{url: %s/SECRET, format: discord}]", server.URL))
+	runLocal(t, "notify", "test", "--config", file).check(t, 0, "notify[0] accepted the message", `  response: {"code": 19002, "hook": "/(hidden)"}`)
+}

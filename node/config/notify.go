@@ -18,12 +18,28 @@ type Webhook struct {
 	URL Secret
 	// URLFile is the absolute path of a file that contains the URL, or empty.
 	URLFile string
+	// Format is the format of the messages.
+	Format WebhookFormat
 	// TextOnly omits all fields but the text from a message.
 	TextOnly bool
 	// SilentAfter is how long a silent site must have been without contact to be reported. With the
 	// default, 0, it is reported as soon as it is silent.
 	SilentAfter time.Duration
 }
+
+// WebhookFormat selects the body that a webhook receives.
+type WebhookFormat string
+
+// The formats of a webhook.
+const (
+	FormatAuto       WebhookFormat = ""           // chosen by the URL; FormatJSON for an unknown service
+	FormatJSON       WebhookFormat = "json"       // a text and the events
+	FormatSlack      WebhookFormat = "slack"      // only the text
+	FormatMattermost WebhookFormat = "mattermost" // the same as FormatSlack
+	FormatDiscord    WebhookFormat = "discord"
+	FormatTeams      WebhookFormat = "teams" // an Adaptive Card for a workflow
+	FormatNtfy       WebhookFormat = "ntfy"
+)
 
 // maxWebhooks limits the webhooks of a node. Each polls the node's status.
 const maxWebhooks = 20
@@ -42,6 +58,7 @@ func (f fileReader) notify(n ast.Node, path string) {
 		isMapping := f.mapping(n, path,
 			field{"url", f.text((*string)(&w.URL))},
 			field{"url_file", f.path(&w.URLFile)},
+			field{"format", f.text((*string)(&w.Format))},
 			field{"text_only", f.boolean(&w.TextOnly)},
 			field{"silent_after", f.duration(&w.SilentAfter)},
 		)
@@ -71,6 +88,7 @@ func (c *Config) loadWebhooks() (ps Problems) {
 		if w.SilentAfter < 0 {
 			k.problem("silent_after", "use 0 or a duration such as 12h", "silent_after is negative")
 		}
+		checkWebhookFormat(*w, k)
 		key, ok := c.loadWebhookURL(w, k)
 		if !ok {
 			continue
@@ -83,6 +101,19 @@ func (c *Config) loadWebhooks() (ps Problems) {
 		seen[w.URL] = name
 	}
 	return ps
+}
+
+// checkWebhookFormat does not quote the value, which may be a misplaced URL.
+func checkWebhookFormat(w Webhook, k checker) {
+	switch w.Format {
+	case FormatAuto, FormatJSON, FormatSlack, FormatMattermost:
+	case FormatDiscord, FormatTeams, FormatNtfy:
+		if w.TextOnly {
+			k.problem("text_only", "remove text_only", "text_only cannot be combined with the format %s", w.Format)
+		}
+	default:
+		k.problem("format", "use json, slack, mattermost, discord, teams or ntfy, or remove format", "the format of %s is unknown", k.path)
+	}
 }
 
 // loadWebhookURL reads url_file, if it is set. It returns the setting that provides the URL, and

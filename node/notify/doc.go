@@ -9,5 +9,7 @@
 // A webhook's URL is a secret. Logs, errors and issues name a webhook by its position in the
 // configuration, as in notify[0].
 //
+// format.go adapts a message to the service behind a URL, and post.go sends it.
+//
 // The package detects nothing. Package report and the network provide the conditions.
 package notify

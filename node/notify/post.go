@@ -4,17 +4,16 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"strconv"
 	"syscall"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
@@ -31,57 +30,54 @@ type failure struct {
 // Error returns the cause.
 func (f *failure) Error() string { return f.cause }
 
-// newTransport returns the transport for webhooks. proxy is the setting network.proxy. Without a URL
-// there, the usual environment variables apply.
-func newTransport(proxy string) http.RoundTripper {
-	choose := http.ProxyFromEnvironment
-	if via, err := url.Parse(proxy); err == nil && via.Host != "" {
-		choose = func(r *http.Request) (*url.URL, error) {
-			if config.IsLoopback(r.URL.Hostname()) && !config.IsLoopback(via.Hostname()) {
-				return nil, nil
-			}
-			return via, nil
-		}
-	}
-	return &http.Transport{Proxy: choose, DisableKeepAlives: true} // messages are rare
-}
-
-// SendTest posts a message without events to a webhook, once. proxy is the setting network.proxy.
-// The error contains no part of the URL.
+// SendTest is like Try, but returns only the error.
 func SendTest(ctx context.Context, hook config.Webhook, node, proxy string) error {
-	m := Message{Text: heading(node) + "this is a test. Notifications reach this webhook.", Node: node, Time: time.Now(), Events: []Event{}}
-	if f := post(ctx, newTransport(proxy), hook, m); f != nil {
-		return f
-	}
-	return nil
+	_, err := Try(ctx, hook, node, proxy)
+	return err
 }
 
-// post makes one attempt. It follows no redirect, because the body would reach an address that the
-// operator did not choose.
-func post(ctx context.Context, transport http.RoundTripper, hook config.Webhook, m Message) *failure {
+// Try posts a message without events to a webhook, once. proxy is the setting network.proxy. It returns
+// the start of the response body, also with an error, because some services report errors only there.
+// Neither result contains a part of the URL.
+func Try(ctx context.Context, hook config.Webhook, node, proxy string) (response string, err error) {
+	m := Message{Node: node, Time: time.Now(), Events: []Event{}}
+	if f := post(ctx, newTransport(proxy), hook, m, &response); f != nil {
+		return response, f
+	}
+	return response, nil
+}
+
+// post makes one attempt, with a text that it derives from the events of m. It stores an excerpt of the
+// body in response unless that is nil. It follows no redirect, because the message would reach an
+// address that the operator did not choose.
+func post(ctx context.Context, transport http.RoundTripper, hook config.Webhook, m Message, response *string) *failure {
 	m.Time = m.Time.UTC().Truncate(time.Second)
-	if hook.TextOnly {
-		m = Message{Text: m.Text}
-	}
-	body, err := json.Marshal(m)
-	if err != nil {
-		return &failure{cause: "the message cannot be encoded: " + err.Error(), permanent: true}
-	}
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, string(hook.URL), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, string(hook.URL), nil)
 	if err != nil {
 		return &failure{cause: "the URL is invalid", permanent: true}
 	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("User-Agent", "bucket-relay")
+	configured := *req.URL
+	body, err := encode(req, hook, m)
+	if err != nil {
+		return &failure{cause: "the message cannot be encoded: " + err.Error(), permanent: true}
+	}
+	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
 	if err != nil {
 		return connectionFailure(err)
 	}
-	_ = resp.Body.Close() // only the status matters
-	return responseFailure(resp)
+	defer func() { _ = resp.Body.Close() }() // the status has arrived
+	via, f := proxyOf(transport, req), responseFailure(resp)
+	if response != nil {
+		*response = excerpt(resp.Body, &configured, via)
+	}
+	if f != nil && via != nil && req.URL.Scheme == "http" {
+		return forwardedFailure(via, resp, f)
+	}
+	return f
 }
 
 // responseFailure returns nil for a successful response.
@@ -105,11 +101,16 @@ func responseFailure(resp *http.Response) *failure {
 
 // connectionFailure describes an error without its text, which may include the URL or its host.
 func connectionFailure(err error) *failure {
+	if f, ok := errors.AsType[*failure](err); ok { // from checkTunnel
+		return f
+	}
 	cause, permanent := "the connection failed, or the response is not HTTP", false
 	_, unresolved := errors.AsType[*net.DNSError](err)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	errno, isSystem := errors.AsType[syscall.Errno](err)
 	switch {
+	case errors.Is(err, proxy.ErrSetting): // the wrapped error names only the variable
+		cause, permanent = errors.Unwrap(err).Error(), true
 	case unresolved:
 		cause = "the host name cannot be resolved"
 	case unverified:

@@ -15,6 +15,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
+func summarize(node string, events []Event) string {
+	return newSummary(node, events, maxTextBytes).markdown()
+}
+
 func TestNamesStayPlainText(t *testing.T) {
 	const name = "```\n<!channel> <@U1> <http://x|y> @channel @ALL &lt; *a* [b](c) \u202e\x1b a@b"
 	text := summarize("n_1_", []Event{{Status: StatusStuck, Kind: "outbox", Name: name, Reason: "why", Remedy: "run `x` && y"}})

@@ -14,18 +14,30 @@ const (
 	maxTextBytes = 3000
 	// maxLineBytes limits one line, so that the first event always fits.
 	maxLineBytes = 600
+	// maxFrameBytes bounds the rest of a text besides its heading and its events.
+	maxFrameBytes = 150
 )
 
-// summarize returns the text for chat services. Only counts and the node's name, which is a valid
-// identifier, are outside the code block.
-func summarize(node string, events []Event) string {
+// summary is the text of a message.
+type summary struct {
+	node    string
+	totals  string // counts the events, or says that the message is a test
+	block   string // the lines of the events that fit
+	omitted string // counts the other events; empty if there are none
+}
+
+// newSummary describes as many events as fit into maxBytes. A message without events is a test.
+func newSummary(node string, events []Event, maxBytes int) summary {
+	if len(events) == 0 {
+		return summary{node: node, totals: "this is a test. Notifications reach this webhook."}
+	}
 	counts := map[Status]int{}
 	var block strings.Builder
 	omitted := 0
 	for _, e := range events {
 		counts[e.Status]++
 		if omitted == 0 {
-			if lines := describe(e); block.Len()+len(lines) <= maxTextBytes {
+			if lines := describe(e); block.Len()+len(lines) <= maxBytes {
 				block.WriteString(lines)
 				continue
 			}
@@ -38,11 +50,30 @@ func summarize(node string, events []Event) string {
 			totals = append(totals, fmt.Sprintf("%d %s", counts[status], status))
 		}
 	}
-	text := heading(node) + strings.Join(totals, ", ") + "\n```\n" + block.String() + "```"
+	s := summary{node: node, totals: strings.Join(totals, ", "), block: block.String()}
 	if omitted > 0 {
-		text += fmt.Sprintf("\n%d more are not shown. `bucket-relay spools --all` lists all problems.", omitted)
+		s.omitted = fmt.Sprintf("%d more are not shown. `bucket-relay spools --all` lists all problems.", omitted)
+	}
+	return s
+}
+
+// markdown returns the text for chat services. Only counts and the node's name, which is a valid
+// identifier, are outside the code block.
+func (s summary) markdown() string {
+	text := heading(s.node) + s.totals
+	if s.block != "" {
+		text += "\n```\n" + s.block + "```"
+	}
+	if s.omitted != "" {
+		text += "\n" + s.omitted
 	}
 	return text
+}
+
+// lines returns the text for services that show it without formatting.
+func (s summary) lines() []string {
+	text := heading(s.node) + s.totals + "\n" + s.block + s.omitted
+	return strings.Split(strings.TrimSuffix(strings.ReplaceAll(text, "`", "'"), "\n"), "\n")
 }
 
 func heading(node string) string { return "Bucket-Relay on `" + plain(node) + "`: " }

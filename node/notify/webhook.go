@@ -98,8 +98,7 @@ func (w *webhook) followLeader(now time.Time, s Snapshot) {
 }
 
 func (w *webhook) send(ctx context.Context, now time.Time, events []Event) {
-	node := w.n.cfg.Node
-	f := post(ctx, w.n.transport, w.settings, Message{Text: summarize(node, events), Node: node, Time: now, Events: events})
+	f := post(ctx, w.n.transport, w.settings, Message{Node: w.n.cfg.Node, Time: now, Events: events}, nil)
 	switch {
 	case f == nil:
 		w.limiter.AllowN(now, 1)
