@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
@@ -58,6 +60,9 @@ func (d *destinationFlags) open() (destination, error) {
 	case d.url == "":
 		return nil, nil
 	case scheme == "s3":
+		if err := cmp.Or(proxy.CheckEnvironment("https"), proxy.CheckEnvironment("http")); err != nil {
+			return nil, err
+		}
 		return d.s3.open(d.url, d.overwrite)
 	case scheme == "sftp":
 		return d.sftp.open(d.url, d.overwrite)
