@@ -3,9 +3,11 @@ package notify
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
@@ -22,7 +24,8 @@ func newTransport(setting string) http.RoundTripper {
 			return via, nil
 		}
 	}
-	return &http.Transport{Proxy: choose, OnProxyConnectResponse: checkTunnel, DisableKeepAlives: true} // messages are rare
+	connect := func(ctx context.Context, _, address string) (net.Conn, error) { return dial.Plain(ctx, address) }
+	return &http.Transport{Proxy: choose, DialContext: connect, OnProxyConnectResponse: checkTunnel, DisableKeepAlives: true} // messages are rare
 }
 
 // proxyOf returns the proxy through which a transport sends a request, or nil.

@@ -96,6 +96,7 @@ func awaitContent(t *testing.T, path, want string) {
 }
 
 // A member whose data_dir hangs keeps its table current, and delivers to a collector that registers meanwhile.
+// It also keeps delivering after that disk has failed.
 func TestFrozenDataDir(t *testing.T) {
 	needRoot(t)
 	t.Parallel()
@@ -121,4 +122,11 @@ func TestFrozenDataDir(t *testing.T) {
 
 	thaw()
 	frozen.awaitReady()
+
+	d.cut()
+	nodetest.Within(t, waitLimit, "the node to report the I/O error", func() (bool, string) {
+		st := frozen.status()
+		return st.Status == "stuck" && strings.Contains(st.Remedy, "then restart this node"), fmt.Sprintf("%+v", st)
+	})
+	mustRelay(t, out, []*inbox{in, late}, 3)
 }
