@@ -501,3 +501,17 @@ func TestCorruptSharedDeadLetterIsRepairedOnceForAllCollectors(t *testing.T) {
 		b.wantEmpty()
 	})
 }
+
+// Unpacking would change the order, so the remedy must not suggest it.
+func TestOrderedQueueIsNotUnpackedForANodeJSCollector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newAuditFixture(t, true, cluster("c", fsm.ModeAll, "a"))
+		b.net.setResponder(func(string, link.Offer, bool) error { return failWith(link.Refused, link.CodeLegacyName) })
+		b.start()
+		b.complete("1")
+		b.advance(time.Minute)
+		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace that collector") || strings.Contains(remedy, "unpack") {
+			t.Errorf("got the remedy %q", remedy)
+		}
+	})
+}
