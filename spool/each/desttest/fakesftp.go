@@ -24,7 +24,7 @@ type SFTPOptions struct {
 	// Request can fail a request about a name. Its Method is Put, Get, Stat, Lstat, Rename, PosixRename,
 	// Remove, Rmdir or Mkdir.
 	Request func(*sftp.Request) error
-	// Closed is called with the path of each written file, before the server responds to the close.
+	// Closed is called with the path of each written file that the client closes, before the server responds to the close.
 	Closed func(path string)
 }
 
@@ -103,10 +103,13 @@ func serveSSH(c net.Conn, config *ssh.ServerConfig, session func(ssh.Channel)) {
 		if err != nil {
 			return
 		}
-		if subsystem, ok := <-requests; !ok || subsystem.Reply(true, nil) != nil {
+		request, ok := <-requests
+		if !ok || request.Reply(request.Type == "subsystem", nil) != nil {
 			return
 		}
-		session(channel)
+		if request.Type == "subsystem" {
+			session(channel)
+		}
 		_ = channel.Close() // the client may have closed it
 	}
 }
@@ -137,7 +140,7 @@ func (l localFiles) Filewrite(r *sftp.Request) (io.WriterAt, error) {
 		flag |= os.O_EXCL
 	}
 	f, err := os.OpenFile(r.Filepath, flag, 0o644)
-	return writtenFile{f, l.Closed}, err
+	return &writtenFile{f, l.Closed}, err
 }
 
 func (l localFiles) Filecmd(r *sftp.Request) error {
@@ -174,7 +177,10 @@ type writtenFile struct {
 	closed func(path string)
 }
 
-func (f writtenFile) Close() error {
+// TransferError is called before Close if the connection has broken.
+func (f *writtenFile) TransferError(error) { f.closed = nil }
+
+func (f *writtenFile) Close() error {
 	err := f.File.Close()
 	if f.closed != nil {
 		f.closed(f.Name())

@@ -98,10 +98,14 @@ func (d directory) create(name string, flag int) (*sftp.File, error) {
 	if err := d.check(); err != nil {
 		return nil, err
 	}
-	if err := d.makeParents(name); err != nil {
-		return nil, err
+	refusal := d.makeParents(name)
+	if refusal != nil && !isResponse(refusal) {
+		return nil, refusal
 	}
-	return d.conn.OpenFile(d.path(name), flag)
+	if out, err = d.conn.OpenFile(d.path(name), flag); errors.Is(err, fs.ErrNotExist) {
+		err = cmp.Or(refusal, err)
+	}
+	return out, err
 }
 
 // recreate is create for a name that may hold an obsolete file. Some servers let a user remove a file
@@ -124,8 +128,9 @@ func (d directory) recreate(name string) (out *sftp.File, mayRemain bool, err er
 	return out, false, err
 }
 
-// makeParents creates the directories in a name.
-func (d directory) makeParents(name string) error {
+// makeParents creates the directories in a name. If it returns an error response, the directory may exist
+// all the same, because some servers hide it.
+func (d directory) makeParents(name string) (firstRefusal error) {
 	for i, c := range name {
 		if c != '/' {
 			continue
@@ -137,13 +142,13 @@ func (d directory) makeParents(name string) error {
 		switch e, err := newEntry(d.conn.Stat(d.path(name[:i]))); {
 		case err != nil:
 			return err
-		case e.presence == absent:
-			return cmp.Or(badName(refusal), error(&requestError{action: "create the directory " + d.path(name[:i]), err: refusal}))
-		case e.presence == present && !e.IsDir():
+		case e.presence != present:
+			firstRefusal = cmp.Or(firstRefusal, during("create the directory "+d.path(name[:i]), refusal))
+		case !e.IsDir():
 			return &each.Failure{Cause: each.Conflict, Reason: name[:i] + " on the server is not a directory", Remedy: "ask the partner to remove it"}
 		}
 	}
-	return nil
+	return firstRefusal
 }
 
 // send writes the content, and makes it durable if the server can.
@@ -170,8 +175,9 @@ func (d directory) abort(out *sftp.File, name string, err error) error {
 		return err
 	}
 	refusal := d.remove(name)
-	_ = out.Close() // the content no longer matters
-	if refusal != nil {
+	if err := out.Close(); err != nil && !isResponse(err) {
+		d.conn.isBroken = true
+	} else if refusal != nil {
 		_ = d.remove(name) // some servers cannot remove an open file; the next attempt deals with a leftover
 	}
 	return err

@@ -22,14 +22,10 @@ func (u *upload) writeInPlace() (string, error) {
 		switch own := (each.Progress{Name: name, Step: stepInPlace}); {
 		case u.cfg.Overwrite:
 			out, _, err = u.recreate(name)
-		case state == absent:
-			if err = u.save(own); err == nil {
-				out, err = u.createNew(name)
-			}
-		case state == unknown: // a repeat could not recognize the file, so there is no progress to save
-			if out, err = u.create(name, os.O_EXCL); isResponse(err) && badName(err) == nil { // the name may be taken
+		case state != present:
+			if out, err = u.createNew(own, state); isResponse(err) && badName(err) == nil && u.mayBeHidden(state) {
 				firstRefusal = cmp.Or(firstRefusal, during("create "+u.path(name), err))
-				continue
+				err = u.save(each.Progress{}) // a repeat must start with the first name
 			}
 		case u.file.Progress == own && u.chosen == name:
 			var done bool
@@ -47,13 +43,29 @@ func (u *upload) writeInPlace() (string, error) {
 	return "", cmp.Or(firstRefusal, error(errNoFreeName))
 }
 
-// createNew creates a file whose name was free a moment ago. Some servers lack exclusive creation.
-func (u *upload) createNew(name string) (*sftp.File, error) {
-	out, err := u.create(name, os.O_EXCL)
-	if hasStatus(err, sftp.ErrSSHFxOpUnsupported) {
-		return u.create(name, os.O_TRUNC)
+// createNew creates a file whose name is not known to be taken.
+func (u *upload) createNew(own each.Progress, state presence) (*sftp.File, error) {
+	if state == unknown { // a repeat could not recognize the file, so there is no progress to save
+		return u.create(own.Name, os.O_EXCL)
+	}
+	if err := u.save(own); err != nil {
+		return nil, err
+	}
+	out, err := u.create(own.Name, os.O_EXCL)
+	if hasStatus(err, sftp.ErrSSHFxOpUnsupported) && !u.mayBeHidden(state) { // some servers lack exclusive creation
+		return u.create(own.Name, os.O_TRUNC)
 	}
 	return out, err
+}
+
+// mayBeHidden reports whether a name may be taken although the server has not shown it. A server that
+// hides files from a write-only account also hides their directory.
+func (u *upload) mayBeHidden(state presence) bool {
+	if state == unknown {
+		return true
+	}
+	dir, err := u.stat(".")
+	return err == nil && dir.presence != present
 }
 
 // reopen continues with the name that an interrupted attempt has saved. It returns no file if the

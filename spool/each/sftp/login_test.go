@@ -1,9 +1,11 @@
 package sftp
 
 import (
+	"context"
 	"crypto/ed25519"
 	"encoding/pem"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -74,9 +76,14 @@ func TestUnusableIdentityIsExplained(t *testing.T) {
 	signer := mustGenerateKey(t)
 	encrypted := &pem.Block{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED"}}
 	for want, text := range map[string][]byte{
-		"is a public key":             ssh.MarshalAuthorizedKey(signer.PublicKey()),
-		"must contain its passphrase": pem.EncodeToMemory(encrypted),
-		"cannot use the private key":  []byte("nonsense"),
+		"is a public key":                     ssh.MarshalAuthorizedKey(signer.PublicKey()),
+		"must contain its passphrase":         pem.EncodeToMemory(encrypted),
+		"cannot use the private key":          []byte("nonsense"),
+		"PuTTY; convert it with `puttygen ":   []byte("PuTTY-User-Key-File-3: ssh-ed25519\nEncryption: none\n"),
+		"ssh.com; convert it with `puttygen ": []byte("---- BEGIN SSH2 ENCRYPTED PRIVATE KEY ----\n"),
+		"#8; rewrite it with `ssh-keygen -p ": pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY"}),
+		"`ssh-keygen -t ed25519`":             pem.EncodeToMemory(&pem.Block{Type: "DSA PRIVATE KEY"}),
+		"needs the private key":               []byte("---- BEGIN SSH2 PUBLIC KEY ----\n"),
 	} {
 		_, err := New(Config{URL: "sftp://acme@127.0.0.1", Identity: mustWrite(t, text), KnownHosts: os.DevNull})
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -84,3 +91,32 @@ func TestUnusableIdentityIsExplained(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyANetworkErrorMakesTheServerUnreachable(t *testing.T) {
+	for greeting, want := range map[string]each.Cause{
+		"220 ProFTPD Server\r\n":              each.Unsupported,
+		"HTTP/1.1 400 Bad Request\r\n":        each.Unsupported,
+		"SSH-2.0-test\r\nnot a packet of SSH": each.Unexpected,
+		"Exceeded MaxStartups\r\n":            each.Unreachable,
+	} {
+		s, err := New(Config{URL: "sftp://acme@127.0.0.1:1", PasswordFile: os.DevNull, KnownHosts: os.DevNull,
+			Dial: func(context.Context, string) (net.Conn, error) {
+				conn, _ := net.Pipe()
+				return scriptedConn{conn, strings.NewReader(greeting)}, nil
+			}})
+		must(t, err)
+		if err := s.Check(t.Context()); each.CauseOf(err) != want {
+			t.Errorf("%q: got %q: %v", greeting, each.CauseOf(err), err)
+		}
+	}
+}
+
+// scriptedConn is a server that sends a fixed text and ignores the client.
+type scriptedConn struct {
+	net.Conn
+	text io.Reader
+}
+
+func (c scriptedConn) Read(p []byte) (int, error) { return c.text.Read(p) }
+
+func (scriptedConn) Write(p []byte) (int, error) { return len(p), nil }

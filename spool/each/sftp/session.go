@@ -3,6 +3,7 @@ package sftp
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -14,7 +15,10 @@ import (
 )
 
 // sessionOutput is the start of what the account's shell has printed instead of starting SFTP.
-type sessionOutput struct{ stdout, stderr string }
+type sessionOutput struct {
+	stdout, stderr string
+	isConnected    bool // the server has ended the session, but not the connection
+}
 
 // maxOutputBytes limits each stream of a sessionOutput.
 const maxOutputBytes = 1024
@@ -39,11 +43,31 @@ func (c *conn) startSFTP() (sessionOutput, error) {
 		go func() { _, _ = io.Copy(io.Discard, stderr) }() // ends with the connection
 		return sessionOutput{}, nil
 	}
+	var output sessionOutput
+	if len(recorded.prefix) == 0 && remote.IsNetworkError(err) {
+		output = c.askShell()
+	}
 	c.abort() // what has arrived can still be read
 	rest, _ := io.ReadAll(io.LimitReader(buffered, maxOutputBytes))
 	complaint, _ := io.ReadAll(io.LimitReader(stderr, maxOutputBytes))
 	text, _, _ := bytes.Cut(append(recorded.prefix, rest...), []byte{0}) // the first SFTP packet begins with a zero
-	return sessionOutput{string(text), string(complaint)}, err
+	output.stdout, output.stderr = string(text), cmp.Or(string(complaint), output.stderr)
+	return output, err
+}
+
+// askShell runs a command that does nothing, and returns its error output. OpenSSH discards the error
+// output of a subsystem, which is where it reports an expired password.
+func (c *conn) askShell() (output sessionOutput) {
+	session, err := c.ssh.NewSession()
+	if output.isConnected = !remote.IsNetworkError(err) && c.isAlive(); err != nil {
+		return output
+	}
+	stderr, _ := session.StderrPipe() // fails only for a session that has started
+	if session.Start("exit") == nil {
+		text, _ := io.ReadAll(io.LimitReader(stderr, maxOutputBytes))
+		output.stderr = string(text)
+	}
+	return output
 }
 
 // prefixRecorder keeps the first maxOutputBytes bytes that are read.
@@ -80,10 +104,13 @@ func (s *Server) accountFailure(output sessionOutput, err error, timedOut bool) 
 	case said != "":
 		f.Reason += fmt.Sprintf("the server reports %q", said)
 		f.Remedy = "ask the server's operator to check the account and the path of the SFTP subsystem; a chroot needs internal-sftp"
-	case remote.IsNetworkError(err):
+	case output.isConnected:
 		f.Reason += "the server ends the session without a message"
-		f.Remedy = "ask the server's operator to check its log; usual causes are a wrong chroot (ChrootDirectory must exist, belong to root " +
-			"and be writable only by root) and a shell such as /bin/false"
+		f.Remedy = "ask the server's operator to check its log for a wrong chroot, a shell such as /bin/false or a wrong path of the SFTP subsystem"
+	case remote.IsNetworkError(err):
+		f.Reason += "the server closes the connection"
+		f.Remedy = "ask the server's operator to check its log; the usual cause is a wrong chroot, because ChrootDirectory and its parents " +
+			"must belong to root and be writable only by root"
 	default:
 		f.Reason += printable(err.Error())
 		f.Remedy = "ask the server's operator to check the account and the log"

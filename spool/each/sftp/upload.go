@@ -117,7 +117,7 @@ func (u *upload) writePart() error {
 // overwritten nor removed.
 func (u *upload) createPart() (*sftp.File, error) {
 	if u.temp.hasDir() { // otherwise the part is in the file's directory
-		if err := u.makeParents(u.file.Name); err != nil {
+		if err := u.makeParents(u.file.Name); err != nil && !isResponse(err) {
 			return nil, err
 		}
 	}
@@ -134,7 +134,7 @@ func (u *upload) createPart() (*sftp.File, error) {
 	if bad := badName(err); bad != nil && u.temp == DefaultTempName { // otherwise the pattern may be at fault
 		return nil, bad
 	}
-	if isResponse(err) && each.CauseOf(err) == "" {
+	if _, isNamed := errors.AsType[*requestError](err); isResponse(err) && !isNamed {
 		err = &requestError{
 			action: "create the temporary file " + u.path(u.part), err: err,
 			advice: "if the server accepts only certain names, use --temp-name or --in-place",
