@@ -102,7 +102,7 @@ func (r *reader) checkSizeAndEncoding(data []byte) bool {
 func (r *reader) tokenize(text string) (token.Tokens, bool) {
 	const (
 		maxStep   = 1 << 18
-		cutTokens = 4 // the last tokens of a prefix may differ from those of the whole text
+		cutTokens = 4 // the cut may change the last tokens of a prefix
 	)
 	openers, limit := 0, 4096
 	for i := range len(text) {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxSiteCollectors limits the collectors of a client node with a token, and those of all nodes that
-	// share a token that names a site.
+	// maxSiteCollectors limits the collectors of a client node with a token. It also limits the collectors
+	// of all nodes that share a token that names a site.
 	maxSiteCollectors = 256
 	// maxTokenCollectors limits the collectors of a token that names no site. A whole fleet may share it.
 	maxTokenCollectors = 20_000
