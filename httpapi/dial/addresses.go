@@ -69,7 +69,7 @@ func inOrder(ips []net.IPAddr, last netip.Addr) (ordered []net.IPAddr) {
 
 // race connects to the targets in order, and starts the next one after delay or after a failure.
 // Earlier attempts continue, because the link may just be slow. If all fail, race returns the error
-// of the first target. It closes every connection but the one that it returns.
+// of the first target. It closes all other connections.
 func race(ctx context.Context, targets []string, delay time.Duration, connect connectFunc) (winner net.Conn, _ error) {
 	type result struct {
 		index int

@@ -122,8 +122,8 @@ func (k *Keeper) SetLeaving(leaving bool) error {
 	next := k.Get()
 	next.Leaving = leaving
 	if err := k.file.Write(next.encode()); err != nil {
-		// A hung write may still complete, so the file must get a value that is safe: a node that was
-		// told that it cannot leave keeps its identity.
+		// A hung write may still complete, so the file must get a value that is safe: a node keeps
+		// its identity if leaving has failed.
 		next.Leaving = false
 		k.id.Store(&next)
 		_ = k.backlog.Write(k.file, next.encode()) // the first error takes precedence
