@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -151,8 +152,9 @@ func TestUrgentFilesBeyondTheMemoryLimitNeedNoSendWindow(t *testing.T) {
 		for _, restart := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				b := newWindowFixture(t, "12:00-13:00", mode)
-				b.cfg.Window, b.limits = 8, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
-				down, normal, urgent := b.unreachable("a"), numbered("f", 40), numbered("urgent", 40)
+				// The normal files fill the smallest window, so the queue stops reading its directory for them.
+				b.dir, b.cfg.Window, b.limits = disktest.MemDir(t), 1, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
+				down, normal, urgent := b.unreachable("a"), numbered("f", 300), numbered("urgent", 100)
 				b.start()
 				for _, names := range [][]string{normal, urgent} {
 					b.drop(names...)

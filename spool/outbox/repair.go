@@ -45,7 +45,7 @@ func (it Item) DeadPath() string {
 // its position. That is the case if its content matches the recorded digest. Recheck then returns the
 // item with its current metadata.
 //
-// damage is the last CorruptError of the item, or nil. If the content is still that of damage and only
+// damage is the last CorruptError of the item, or nil. If the content has not changed since then and only
 // the modification time is new, an operator has accepted the content with touch. It keeps the id too.
 //
 // Errors: a *CorruptError if damage is set and the content is not restored, ErrChanged if the file has

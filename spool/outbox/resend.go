@@ -31,7 +31,7 @@ const (
 )
 
 // Resend durably queues copies of archived files under their original names and new ids, in the order
-// given. admit chooses the recipients, of which those that will get the original are left out. The
+// given. admit chooses the recipients. A recipient that is still due to get the original is left out. The
 // caller limits the size of the batch.
 //
 // The first result has one entry per file, which is nil if the file is queued. The second result is
