@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/pkg/sftp"
-
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -43,13 +41,13 @@ func fakeSFTPWith(options desttest.SFTPOptions) startServer {
 
 // failing returns a desttest.SFTPOptions.Request that fails some methods. It also follows the protocol,
 // which forbids a rename to replace a file.
-func failing(status error, methods ...string) func(*sftp.Request) error {
-	return func(r *sftp.Request) error {
+func failing(status error, methods ...string) func(*desttest.SFTPRequest) error {
+	return func(r *desttest.SFTPRequest) error {
 		if slices.Contains(methods, r.Method) {
 			return status
 		}
 		if _, err := os.Stat(r.Target); r.Method == "Rename" && err == nil {
-			return sftp.ErrSSHFxFailure
+			return desttest.SFTPFailure
 		}
 		return nil
 	}
@@ -60,11 +58,11 @@ func fakeSFTPFailing(status error, methods ...string) startServer {
 }
 
 // withoutOverwrite is a desttest.SFTPOptions.Request that denies writing to an existing file.
-func withoutOverwrite(r *sftp.Request) error {
+func withoutOverwrite(r *desttest.SFTPRequest) error {
 	if _, err := os.Stat(r.Filepath); r.Method == "Put" && err == nil {
-		return sftp.ErrSSHFxPermissionDenied
+		return desttest.SFTPDenied
 	}
-	return failing(sftp.ErrSSHFxPermissionDenied, "PosixRename")(r)
+	return failing(desttest.SFTPDenied, "PosixRename")(r)
 }
 
 // deliverBesideOldPart delivers a file whose interrupted upload has left a part, and returns the part's name.
@@ -90,9 +88,9 @@ func TestSFTPAvoidsAPartThatItMayNotRemove(t *testing.T) {
 	onServers(t, func(t *testing.T, s *desttest.Server) {
 		d, part := deliverBesideOldPart(t, s)
 		d.wantOnServer(map[string]string{"a": "ours", part: "ou"})
-	}, map[string]startServer{"ProFTPD": proFTPDDenying("DELE"), "fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *sftp.Request) error {
+	}, map[string]startServer{"ProFTPD": proFTPDDenying("DELE"), "fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
 		if r.Method == "Remove" || r.Method == "Rmdir" {
-			return sftp.ErrSSHFxPermissionDenied
+			return desttest.SFTPDenied
 		}
 		return withoutOverwrite(r)
 	}})})
@@ -101,9 +99,9 @@ func TestSFTPAvoidsAPartThatItMayNotRemove(t *testing.T) {
 var writeOnlyServers = map[string]startServer{
 	"OpenSSH":              openSSHDenying("stat,lstat,fstat,read,opendir,readdir,realpath,statvfs"),
 	"ProFTPD":              proFTPDDenying("STAT LSTAT FSTAT READ OPENDIR READDIR"),
-	"fake SFTP denying":    fakeSFTPFailing(sftp.ErrSSHFxPermissionDenied, "Stat", "Lstat", "Get"),
-	"fake SFTP failing":    fakeSFTPFailing(sftp.ErrSSHFxFailure, "Stat", "Lstat", "Get"),
-	"fake SFTP that hides": fakeSFTPFailing(sftp.ErrSSHFxNoSuchFile, "Stat", "Lstat", "Get"),
+	"fake SFTP denying":    fakeSFTPFailing(desttest.SFTPDenied, "Stat", "Lstat", "Get"),
+	"fake SFTP failing":    fakeSFTPFailing(desttest.SFTPFailure, "Stat", "Lstat", "Get"),
+	"fake SFTP that hides": fakeSFTPFailing(desttest.SFTPNoSuchFile, "Stat", "Lstat", "Get"),
 }
 
 func TestSFTPWriteOnlyAccountReplacesNothing(t *testing.T) {
@@ -181,7 +179,7 @@ func TestSFTPWriteOnlyPartnerThatTakesFilesGetsOneCopy(t *testing.T) {
 	t.Parallel()
 	for _, denied := range [][]string{{"Stat", "Lstat"}, {"Stat", "Lstat", "Rename"}, {"Stat", "Lstat", "Rename", "Remove", "Rmdir"}} {
 		root := disktest.MemDir(t)
-		s := desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{Request: failing(sftp.ErrSSHFxPermissionDenied, denied...), Closed: desttest.Take(t, root)})
+		s := desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{Request: failing(desttest.SFTPDenied, denied...), Closed: desttest.Take(t, root)})
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.start()
@@ -193,9 +191,9 @@ func TestSFTPWriteOnlyPartnerThatTakesFilesGetsOneCopy(t *testing.T) {
 
 var csvOnlyServers = map[string]startServer{
 	"ProFTPD": proFTPDWith(`PathAllowFilter \.csv$`),
-	"fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *sftp.Request) error {
+	"fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
 		if r.Method == "Put" && !strings.HasSuffix(r.Filepath, ".csv") {
-			return sftp.ErrSSHFxPermissionDenied
+			return desttest.SFTPDenied
 		}
 		return nil
 	}}),
@@ -304,13 +302,13 @@ func TestSFTPOverwriteKeepsTheOldFileIfRenamesAreForbidden(t *testing.T) {
 		if got := s.Files(t); got["a"] != "old" {
 			t.Errorf("the server has %q", got)
 		}
-	}, map[string]startServer{"ProFTPD": proFTPDDenying("RNFR RNTO"), "fake SFTP": fakeSFTPFailing(sftp.ErrSSHFxPermissionDenied, "Rename", "PosixRename")})
+	}, map[string]startServer{"ProFTPD": proFTPDDenying("RNFR RNTO"), "fake SFTP": fakeSFTPFailing(desttest.SFTPDenied, "Rename", "PosixRename")})
 }
 
 // An unreadable file of the right size may be the one that was to be replaced.
 func TestSFTPOverwriteDoesNotTakeTheOldFileForTheNewOne(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, fakeSFTPFailing(sftp.ErrSSHFxPermissionDenied, "Get")(t, t.TempDir()))
+	d := newDelivery(t, fakeSFTPFailing(desttest.SFTPDenied, "Get")(t, t.TempDir()))
 	d.target.SFTP.Overwrite = true
 	d.put("a", "new")
 	d.loseResponse()
@@ -353,7 +351,7 @@ func TestSFTPFileAboveTheSizeLimitBecomesADeadLetter(t *testing.T) {
 func TestSFTPProbeNeedsAWriteAndARename(t *testing.T) {
 	t.Parallel()
 	for denied, works := range map[string]bool{"": true, "Stat": true, "Put": false, "Rename": false} {
-		s := fakeSFTPFailing(sftp.ErrSSHFxPermissionDenied, denied)(t, t.TempDir())
+		s := fakeSFTPFailing(desttest.SFTPDenied, denied)(t, t.TempDir())
 		if err := s.Open(t).(each.Prober).Probe(t.Context()); (err == nil) != works || len(s.Files(t)) > 0 {
 			t.Errorf("without %q: got %v and the files %q", denied, err, s.Files(t))
 		}

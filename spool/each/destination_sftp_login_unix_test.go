@@ -23,14 +23,14 @@ import (
 )
 
 // wantCheck fails unless the check of a server fails with the cause and the text.
-func wantCheck(t *testing.T, s *desttest.Server, cause each.Cause, text string) *each.Failure {
+func wantCheck(t *testing.T, s *desttest.Server, cause each.Cause, text string) each.Failure {
 	t.Helper()
 	err := s.Open(t).Check(t.Context())
 	f, ok := errors.AsType[*each.Failure](err)
 	if !ok || f.Cause != cause || !strings.Contains(err.Error(), text) {
 		t.Fatalf("got %q: %v\nwant %q: %s", each.CauseOf(err), err, cause, text)
 	}
-	return f
+	return *f
 }
 
 // usePassword makes the client log in with a password and without a key.
@@ -172,6 +172,13 @@ func TestSFTPNeverAnswersARequestForANewPassword(t *testing.T) {
 	if f := wantCheck(t, s, each.Account, "has expired"); f.CredentialsChanged == nil {
 		t.Error("the login would be repeated soon")
 	}
+}
+
+func TestSFTPRepeatsTheMessageOfADisconnect(t *testing.T) {
+	t.Parallel()
+	s := fakeSSH(t, func(c *ssh.ServerConfig) { c.MaxAuthTries = 1 })
+	usePassword(t, s, "wrong")
+	wantCheck(t, s, each.Credentials, `"too many authentication failures"`)
 }
 
 // printing is an account that prints text instead of starting SFTP.

@@ -15,6 +15,16 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
+// SFTPRequest is a request to a fake SFTP server.
+type SFTPRequest = sftp.Request
+
+// The statuses with which SFTPOptions.Request can fail a request.
+const (
+	SFTPDenied     = sftp.ErrSSHFxPermissionDenied
+	SFTPFailure    = sftp.ErrSSHFxFailure
+	SFTPNoSuchFile = sftp.ErrSSHFxNoSuchFile
+)
+
 // SFTPOptions change the behaviour of a fake SFTP server. Each function may be nil.
 type SFTPOptions struct {
 	// SSH changes the settings of the SSH server.
@@ -23,13 +33,13 @@ type SFTPOptions struct {
 	Session func(ssh.Channel)
 	// Request can fail a request about a name. Its Method is Put, Get, Stat, Lstat, Rename, PosixRename,
 	// Remove, Rmdir or Mkdir.
-	Request func(*sftp.Request) error
+	Request func(*SFTPRequest) error
 	// Closed is called with the path of each written file that the client closes, before the server responds to the close.
 	Closed func(path string)
 }
 
-// FakeSFTP starts the server of the SFTP library. Its rename replaces files, as that of some real
-// servers does. It accepts a key or Password.
+// FakeSFTP starts the server of the SFTP library. Like some real servers, it replaces files in a
+// rename. It accepts a key or Password.
 func FakeSFTP(t testing.TB, root string) *Server { return FakeSFTPWith(t, root, SFTPOptions{}) }
 
 // RejectingSFTP is a FakeSFTP that denies the creation of every name that contains ".exe".

@@ -12,7 +12,7 @@
 // and is done if the saved name holds the file. If neither exists, the partner has taken the file or
 // removed the part, and the file is [each.InDoubt].
 //
-// A write-only account cannot tell whether a name exists. Each step then sends its request anyway, and
+// A write-only account cannot check whether a name exists. Each step then sends its request anyway, and
 // relies on the response.
 //
 // upload.go has the steps, rename.go the last step, inplace.go the upload without a part, and files.go

@@ -121,11 +121,34 @@ func (s *Server) sessionFailure(c *conn, err error) error {
 		return remote.Describe(s.address, err)
 	}
 	if !c.isAlive() {
+		if farewell, ok := c.farewell(); ok {
+			return s.disconnected(farewell)
+		}
 		return remote.Unreachable(s.address, err)
 	}
 	return &each.Failure{
 		Cause: each.ServerError, MayConcernFile: true, Reason: s.address + " has ended the SFTP session during a request, although the connection works",
 		Remedy: "if this persists, ask the server's operator to check the log and the account's limit on file sizes",
+	}
+}
+
+// disconnect is the message with which a server ends a connection (RFC 4253, section 11.1).
+type disconnect struct{ code, text string }
+
+// tooManyConnections is the code SSH_DISCONNECT_TOO_MANY_CONNECTIONS.
+const tooManyConnections = "12"
+
+// parseDisconnect finds a disconnect in the text of an error, because package ssh does not export its type.
+func parseDisconnect(err error) (d disconnect, ok bool) {
+	_, rest, ok := strings.Cut(fmt.Sprint(err), "ssh: disconnect, reason ")
+	code, text, _ := strings.Cut(rest, ": ")
+	return disconnect{code, printable(text)}, ok
+}
+
+func (s *Server) disconnected(d disconnect) *each.Failure {
+	return &each.Failure{
+		Cause: each.ServerError, Reason: fmt.Sprintf("%s ends the connection with the message %s", s.address, d.text),
+		Remedy: "if this persists, ask the server's operator to check the account's limits and the log",
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
-// systemKnownHosts is the file that OpenSSH reads in addition to that of the user.
+// systemKnownHosts is the file that OpenSSH reads in addition to the user's file.
 const systemKnownHosts = "/etc/ssh/ssh_known_hosts"
 
 // The markers of a line in a known_hosts file.

@@ -42,6 +42,11 @@ func (s *Server) dial(ctx context.Context) (*conn, error) {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return nil, ctx.Err()
 		}
+		if farewell, ok := c.farewell(); ok && farewell.code == tooManyConnections {
+			return nil, s.disconnected(farewell)
+		} else if ok {
+			output.stderr += strings.Trim(farewell.text, `"`)
+		}
 		return nil, s.accountFailure(output, err, ctx.Err() != nil)
 	}
 	return c, nil
@@ -170,9 +175,6 @@ const (
 	textRejectedPrompt = "unexpected message type 51 (expected 60)"
 	// textChangeRequest is SSH_MSG_USERAUTH_PASSWD_CHANGEREQ (RFC 4252, section 8).
 	textChangeRequest = "unexpected message type 60 (expected 52)"
-	textDisconnect    = "ssh: disconnect, reason "
-	// textTooManyConnections is SSH_DISCONNECT_TOO_MANY_CONNECTIONS (RFC 4253, section 11.1).
-	textTooManyConnections = textDisconnect + "12:"
 )
 
 // failure describes a failed handshake.
@@ -184,20 +186,16 @@ func (l *login) failure(err error) error {
 		return l.algorithmFailure(mismatch)
 	}
 	text := err.Error()
-	_, farewell, isDisconnect := strings.Cut(text, textDisconnect)
-	_, farewell, _ = strings.Cut(farewell, ": ")
+	farewell, isDisconnect := parseDisconnect(err)
 	switch {
 	case l.wantsChange || strings.Contains(text, textChangeRequest):
 		f := l.expiredPassword()
 		f.CredentialsChanged = l.changed
 		return f
-	case strings.Contains(text, textTooManyConnections):
-		return &each.Failure{
-			Cause: each.ServerError, Reason: fmt.Sprintf("%s has too many connections: %s", l.address, printable(farewell)),
-			Remedy: "if this persists, ask the server's operator to raise the limit",
-		}
+	case farewell.code == tooManyConnections:
+		return l.disconnected(farewell)
 	case strings.Contains(text, textRejected), strings.Contains(text, textRejectedPrompt), isDisconnect && l.methods != nil:
-		return l.rejection(printable(farewell))
+		return l.rejection(farewell.text)
 	case l.sentPassword && remote.IsNetworkError(err): // some servers reject a password in this way
 		return l.rejection("it closes the connection after the password")
 	}

@@ -32,6 +32,12 @@ func (c *conn) isAlive() bool {
 	return err == nil
 }
 
+// farewell closes the connection, and returns the server's disconnect if it has sent one.
+func (c *conn) farewell() (d disconnect, ok bool) {
+	c.abort()
+	return parseDisconnect(c.ssh.Wait())
+}
+
 const (
 	// maxIdle is how long an unused connection is trusted. Servers and firewalls drop idle connections.
 	maxIdle = time.Minute

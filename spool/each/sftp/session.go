@@ -103,7 +103,7 @@ func (s *Server) accountFailure(output sessionOutput, err error, timedOut bool) 
 		f.Remedy = "ask the server's operator to check the account's shell, its startup files and ForceCommand"
 	case said != "":
 		f.Reason += fmt.Sprintf("the server reports %q", said)
-		f.Remedy = "ask the server's operator to check the account and the path of the SFTP subsystem; a chroot needs internal-sftp"
+		f.Remedy = "ask the server's operator to check the account and the log"
 	case output.isConnected:
 		f.Reason += "the server ends the session without a message"
 		f.Remedy = "ask the server's operator to check its log for a wrong chroot, a shell such as /bin/false or a wrong path of the SFTP subsystem"
