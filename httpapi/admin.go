@@ -62,8 +62,6 @@ type AdminConfig struct {
 	Page http.Handler
 	// Tokens manages the network's tokens. Nil disables the token routes.
 	Tokens Tokens
-	// TraceFrom is like Overview.Trace, and also queries the named site. It is optional.
-	TraceFrom func(ctx context.Context, name, site string) (Trace, error)
 	// Gateway serves the tunnels of sites. It is nil unless the node is a member.
 	Gateway Gateway
 	// Registry holds the metrics for /metrics; nil means an empty registry. If Network is set, the

@@ -23,13 +23,19 @@ type Delivery struct {
 	PublishedAs string    `json:"published_as,omitempty"` // the name in the inbox, if it differs from Name
 	Size        int64     `json:"size"`                   // in bytes
 	SHA256      string    `json:"sha256,omitempty"`       // omitted if the collector runs bucket-relay for Node.js and reported none
-	// Sender is the name of the sending node, or its id if the name is unknown. It is omitted for a
-	// client that is not a node, such as curl.
-	Sender     string `json:"sender,omitempty"`
-	Cluster    string `json:"cluster"`
-	Collector  string `json:"collector"`
-	ID         string `json:"id,omitempty"`
-	RecordedBy string `json:"recorded_by"` // the node whose history has this record: the collector's or the sender
+	// Sender is the name of the sending node or site, its id if the name is unknown, or the word "token" and the
+	// id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.
+	Sender string `json:"sender,omitempty"`
+	// SenderVerified reports that the sender has authenticated itself, or has made this record itself.
+	// Otherwise Sender is what the sender claimed, in a network without a key or at version 0.4.0 or earlier.
+	SenderVerified bool   `json:"sender_verified"`
+	Token          string `json:"token,omitempty"` // id of the sender's token, if the collector has made this record
+	// ClaimedHops lists the other nodes that the file has passed according to its sender, first to last.
+	ClaimedHops []string `json:"claimed_hops,omitempty"`
+	Cluster     string   `json:"cluster"`
+	Collector   string   `json:"collector"`
+	ID          string   `json:"id,omitempty"`
+	RecordedBy  string   `json:"recorded_by"` // the node whose history has this record: the collector's or the sender
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
@@ -40,12 +46,23 @@ type HistoryNode struct {
 	NodeID string `json:"node_id,omitempty"`
 	// Since is the time from which the node's history is complete. It is omitted if that is unknown.
 	Since *time.Time `json:"since,omitempty"`
+	// FromStart reports that the history begins with the node's first start, so that nothing precedes Since.
+	FromStart bool `json:"from_start,omitempty"`
+	// Gaps lists the periods in which records of this node may be missing, as far as they are known.
+	Gaps []HistoryGap `json:"gaps,omitempty"`
 	// Missed counts the events that the node could not record and that may belong to the period.
 	Missed int64 `json:"missed,omitempty"`
 	// Gap says why records of this node may be missing. It is omitted if none are.
 	Gap string `json:"gap,omitempty"`
 	// Skipped is set for a site that was not queried, to spare its link. The parameter `site` includes it.
 	Skipped bool `json:"skipped,omitempty"`
+}
+
+// HistoryGap is a period in which a node's history may lack records. A missing time is no bound.
+type HistoryGap struct {
+	From  *time.Time `json:"from,omitempty"`
+	Until *time.Time `json:"until,omitempty"`
+	Cause string     `json:"cause"`
 }
 
 // History is the response to GET /v1/history. It is streamed, so the deliveries come first.
@@ -60,7 +77,7 @@ type History struct {
 type HistoryPage struct {
 	Deliveries []Delivery  `json:"deliveries"`     // oldest first; may be empty although Next is set
 	Next       string      `json:"next,omitempty"` // the parameter `after` of the next page; omitted on the last page
-	Node       HistoryNode `json:"node"`           // Missed and Gap apply to this page only
+	Node       HistoryNode `json:"node"`           // Missed, Gap and Gaps apply to this page only
 }
 
 // HistoryFilter selects the deliveries that match all fields that are set.
@@ -167,13 +184,15 @@ func (a *admin) history(w http.ResponseWriter, r *http.Request) error {
 	case "", "json":
 		w.Header().Set("Content-Type", "application/json")
 		out = NewHistoryJSON(w)
-	case "csv":
+	case "csv", "excel":
 		w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 		w.Header().Set("Content-Disposition", `attachment; filename="history.csv"`)
 		w.Header().Set("Trailer", trailerGaps)
-		out = NewHistoryCSV(w)
+		if out = NewHistoryCSV(w); q.Get("format") == "excel" {
+			out = NewHistoryExcel(w)
+		}
 	default:
-		return badQuery("format %.40q: want json or csv", q.Get("format"))
+		return badQuery("format %.40q: want json, csv or excel", q.Get("format"))
 	}
 	flusher, flushed := http.NewResponseController(w), time.Time{}
 	_ = flusher.Flush() // the client's timeout ends with the header

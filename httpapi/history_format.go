@@ -8,6 +8,8 @@ import (
 	"io"
 	"regexp"
 	"strconv"
+	"strings"
+	"time"
 )
 
 // HistoryWriter writes a history as it arrives. Each call makes one write.
@@ -58,25 +60,44 @@ func (h *HistoryJSON) End(nodes []HistoryNode) error {
 
 // HistoryCSV writes deliveries as CSV with a header row. A spreadsheet shows its names as text.
 type HistoryCSV struct {
-	w   io.Writer
-	buf bytes.Buffer
-	csv *csv.Writer
+	w     io.Writer
+	buf   bytes.Buffer
+	csv   *csv.Writer
+	excel bool
 }
 
-// NewHistoryCSV returns a HistoryCSV that writes to w.
+const historyColumns = "time,name,size,sha256,sender,cluster,collector,published_as,id,recorded_by,possible_duplicate"
+
+// NewHistoryCSV returns a HistoryCSV that writes to w, in the form that scripts rely on.
 func NewHistoryCSV(w io.Writer) *HistoryCSV {
 	h := &HistoryCSV{w: w}
-	h.buf.WriteString("time,name,size,sha256,sender,cluster,collector,published_as,id,recorded_by,possible_duplicate\n")
+	h.buf.WriteString(historyColumns + "\n")
 	h.csv = csv.NewWriter(&h.buf)
+	return h
+}
+
+// NewHistoryExcel returns a HistoryCSV that writes to w for a spreadsheet. Excel reads a file as UTF-8 only
+// if it starts with a byte order mark, and it recognizes a time only without the letters T and Z. This form
+// also has the columns that say how reliable the sender is.
+func NewHistoryExcel(w io.Writer) *HistoryCSV {
+	h := &HistoryCSV{w: w, excel: true}
+	h.buf.WriteString("\ufefftime_utc" + strings.TrimPrefix(historyColumns, "time") + ",sender_verified,token,claimed_hops\r\n")
+	h.csv = csv.NewWriter(&h.buf)
+	h.csv.UseCRLF = true
 	return h
 }
 
 // Add implements HistoryWriter.
 func (h *HistoryCSV) Add(d Delivery) error {
-	if err := h.csv.WriteAll([][]string{{
+	row := []string{
 		d.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), textCell(d.Name), strconv.FormatInt(d.Size, 10), textCell(d.SHA256), textCell(d.Sender),
 		textCell(d.Cluster), textCell(d.Collector), textCell(d.PublishedAs), textCell(d.ID), textCell(d.RecordedBy), strconv.FormatBool(d.PossibleDuplicate),
-	}}); err != nil {
+	}
+	if h.excel {
+		row[0] = d.Time.UTC().Format(time.DateTime) // with a fraction, Excel would show only minutes and seconds
+		row = append(row, strconv.FormatBool(d.SenderVerified), textCell(d.Token), textCell(strings.Join(d.ClaimedHops, " ")))
+	}
+	if err := h.csv.WriteAll([][]string{row}); err != nil {
 		return err
 	}
 	return h.End(nil)

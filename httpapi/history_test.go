@@ -92,7 +92,7 @@ func TestInvalidHistoryQueriesNameTheCause(t *testing.T) {
 	t.Parallel()
 	h := NewAdmin(AdminConfig{Node: newFakeNode(), History: gatedHistory{}})
 	for query, want := range map[string]string{
-		"?since=yesterday": "want a time", "?match=[": "unclosed", "?cluster=a/b": "cluster", "?format=xls": "json or csv", "?name=a": "unknown parameter",
+		"?since=yesterday": "want a time", "?match=[": "unclosed", "?cluster=a/b": "cluster", "?format=xls": "json, csv or excel", "?name=a": "unknown parameter",
 		"?since=2026-01-02T00:00:00Z&until=2026-01-01T00:00:00Z": "period is empty", "/page?limit=0": "from 1 to",
 		"?site=": "none of them empty", "/page?site=a": "unknown parameter",
 	} {

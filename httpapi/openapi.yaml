@@ -117,6 +117,7 @@ paths:
         - { name: latest, in: query, schema: { type: boolean }, description: Return the latest events of all files }
         - { name: local, in: query, schema: { type: boolean }, description: Do not query other nodes }
         - { name: site, in: query, schema: { type: string }, description: Also query this site through its tunnel }
+        - { name: before, in: query, schema: { type: string, format: date-time }, description: 'Continue an incomplete search, with the latest `continue_before` of its nodes' }
       responses:
         '200':
           description: The steps, and the nodes that were queried
@@ -134,7 +135,7 @@ paths:
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
         - { name: site, in: query, schema: { type: string }, description: 'Also query these sites: up to 100 names or node ids, separated by commas. * stands for all sites with a collector. Without it, sites are queried only if at most 10 collect' }
-        - { name: format, in: query, schema: { type: string, enum: [json, csv], default: json }, description: The format of the response }
+        - { name: format, in: query, schema: { type: string, enum: [json, csv, excel], default: json }, description: 'The format of the response. `excel` is CSV with a byte order mark and further columns' }
       responses:
         '200':
           description: The deliveries, streamed. A CSV response has the number of nodes with a gap in the trailer Relay-History-Gaps.
@@ -1182,14 +1183,17 @@ components:
     Delivery:
       description: 'One file that one collector has published.'
       type: object
-      required: [time, name, size, cluster, collector, recorded_by]
+      required: [time, name, size, sender_verified, cluster, collector, recorded_by]
       properties:
         time: { type: string, format: date-time, description: 'by the clock of the node `recorded_by`, in UTC' }
         name: { type: string }
         published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
         size: { type: integer, format: int64, description: 'in bytes' }
         sha256: { type: string, description: 'omitted if the collector runs bucket-relay for Node.js and reported none' }
-        sender: { type: string, description: 'The name of the sending node, or its id if the name is unknown. It is omitted for a client that is not a node, such as curl.' }
+        sender: { type: string, description: 'The name of the sending node or site, its id if the name is unknown, or the word "token" and the id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.' }
+        sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender claimed, in a network without a key or at version 0.4.0 or earlier.' }
+        token: { type: string, description: 'id of the sender''s token, if the collector has made this record' }
+        claimed_hops: { type: array, items: { type: string }, description: 'Lists the other nodes that the file has passed according to its sender, first to last.' }
         cluster: { type: string }
         collector: { type: string }
         id: { type: string }
@@ -1239,6 +1243,14 @@ components:
         deliveries: { type: array, items: { $ref: '#/components/schemas/Delivery' }, description: 'oldest first' }
         nodes: { type: array, items: { $ref: '#/components/schemas/HistoryNode' }, description: 'sorted by name' }
         complete: { type: boolean, description: 'no node has a gap' }
+    HistoryGap:
+      description: 'A period in which a node''s history may lack records. A missing time is no bound.'
+      type: object
+      required: [cause]
+      properties:
+        from: { type: string, format: date-time }
+        until: { type: string, format: date-time }
+        cause: { type: string }
     HistoryNode:
       description: 'Says how well one node''s history covers a request.'
       type: object
@@ -1247,6 +1259,8 @@ components:
         name: { type: string, description: 'the node''s name, or its address if the name is unknown' }
         node_id: { type: string }
         since: { type: string, format: date-time, description: 'The time from which the node''s history is complete. It is omitted if that is unknown.' }
+        from_start: { type: boolean, description: 'Reports that the history begins with the node''s first start, so that nothing precedes `since`.' }
+        gaps: { type: array, items: { $ref: '#/components/schemas/HistoryGap' }, description: 'Lists the periods in which records of this node may be missing, as far as they are known.' }
         missed: { type: integer, format: int64, description: 'Counts the events that the node could not record and that may belong to the period.' }
         gap: { type: string, description: 'Says why records of this node may be missing. It is omitted if none are.' }
         skipped: { type: boolean, description: 'Set for a site that was not queried, to spare its link. The parameter `site` includes it.' }
@@ -1729,6 +1743,9 @@ components:
         to: { type: string, description: 'the queue that the file was moved to' }
         peer: { type: string, description: 'name or id of the destination or source node' }
         attempts: { type: integer, description: 'attempts so far' }
+        peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
+        claimed_hops: { type: array, items: { type: string } }
+        repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
@@ -1834,6 +1851,8 @@ components:
         error: { type: string, description: 'Explains why the node''s response is incomplete or missing. It is empty on success.' }
         since: { type: string, format: date-time, description: 'The time of the oldest event in the node''s history, for any file. It is omitted if the history is empty.' }
         missed: { type: integer, format: int64, description: 'Counts the events after `since`, for any file, that the node could not record.' }
+        gap: { type: string, description: 'Describes the periods in which the node''s history may lack events of any file.' }
+        continue_before: { type: string, format: date-time, description: 'Set if the node has searched only a part of its history in time. A trace with this value as the parameter `before` searches the rest.' }
         more: { type: boolean, description: 'Reports that the node has older steps too.' }
         pattern: { type: boolean, description: 'Reports that the node has treated the name as a pattern.' }
     Transfer:

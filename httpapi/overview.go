@@ -19,9 +19,9 @@ type NodeSpools struct {
 // Overview queries all nodes of a network. Its methods return within a few seconds, even if some
 // nodes do not respond.
 type Overview interface {
-	// Trace returns the history of the files with the given name or id. If name is empty, it
-	// returns the latest events of all files. If local is set, it queries no other node.
-	Trace(ctx context.Context, name string, local bool) Trace
+	// Trace returns the history of the selected files. It fails only if the query names a site that this
+	// node cannot query.
+	Trace(ctx context.Context, q TraceQuery) (Trace, error)
 	// SpoolsOfAll returns the spools of all nodes, sorted by node name.
 	SpoolsOfAll(ctx context.Context) []NodeSpools
 	// At returns a client for the node with the given id or name, or nil for this node. It returns

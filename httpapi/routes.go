@@ -44,7 +44,7 @@ func (a *admin) routes() []route {
 		{"GET", "/v1/status", RightRead, a.status},
 		{"GET", "/v1/spools?all", RightRead, a.spools},
 		{"GET", "/v1/activity", RightRead, a.activity},
-		{"GET", "/v1/trace?name&latest&local&site", RightRead, a.trace},
+		{"GET", "/v1/trace?name&latest&local&site&before", RightRead, a.trace},
 		{"GET", "/v1/history?since&until&match&cluster&site&format", RightRead, a.history},
 		{"GET", "/v1/history/page?since&until&match&cluster&after&limit", RightRead, a.historyPage},
 		{"POST", "/v1/resend?node", RightOperate, a.proxyByNode(a.resend)},

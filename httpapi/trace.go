@@ -48,6 +48,12 @@ type Step struct {
 	To       string `json:"to,omitempty"`       // the queue that the file was moved to
 	Peer     string `json:"peer,omitempty"`     // name or id of the destination or source node
 	Attempts int    `json:"attempts,omitempty"` // attempts so far
+	// PeerVerified reports that the source of a received file has authenticated itself. ClaimedHops lists the
+	// other nodes that the file has passed according to that source.
+	PeerVerified bool     `json:"peer_verified,omitempty"`
+	ClaimedHops  []string `json:"claimed_hops,omitempty"`
+	// Repeated reports that the collector had already published a delivered file.
+	Repeated bool `json:"repeated,omitempty"`
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 
@@ -67,6 +73,11 @@ type TracedNode struct {
 	Since *time.Time `json:"since,omitempty"`
 	// Missed counts the events after Since, for any file, that the node could not record.
 	Missed int64 `json:"missed,omitempty"`
+	// Gap describes the periods in which the node's history may lack events of any file.
+	Gap string `json:"gap,omitempty"`
+	// ContinueBefore is set if the node has searched only a part of its history in time. A trace with this
+	// value as the parameter `before` searches the rest.
+	ContinueBefore *time.Time `json:"continue_before,omitempty"`
 	// More reports that the node has older steps too.
 	More bool `json:"more,omitempty"`
 	// Pattern reports that the node has treated the name as a pattern.
@@ -87,6 +98,26 @@ type Trace struct {
 // maxTracedName exceeds the length in bytes of any name or id.
 const maxTracedName = 4096
 
+// TraceQuery describes a trace.
+type TraceQuery struct {
+	Name  string // a file's name, pattern or id; empty for the latest events of all files
+	Local bool   // query no other node
+	Site  string // the name or node id of a site that a member must query although no event mentions it
+	// Before continues a search that was incomplete; see [Trace.ContinueBefore]. Version 0.4.0 ignores it.
+	Before time.Time
+}
+
+// ContinueBefore returns the [TraceQuery.Before] that continues the search on all nodes, or the zero time if
+// they have searched their whole histories.
+func (t Trace) ContinueBefore() (before time.Time) {
+	for _, n := range t.Nodes {
+		if n.ContinueBefore != nil && n.ContinueBefore.After(before) {
+			before = *n.ContinueBefore
+		}
+	}
+	return before
+}
+
 func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	q, err := query(r)
 	if err != nil {
@@ -94,6 +125,7 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	local, err := flagQuery(q, "local")
 	latest, latestErr := flagQuery(q, "latest")
+	before, beforeErr := time.Parse(time.RFC3339, q.Get("before"))
 	switch name := q.Get("name"); {
 	case err != nil || latestErr != nil:
 		return cmp.Or(err, latestErr)
@@ -103,38 +135,54 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	case name == "" && !latest || len(name) > maxTracedName:
 		return badQuery("name: want a file name or id")
-	case q.Has("site") && (latest || local || a.cfg.TraceFrom == nil):
+	case q.Has("site") && (latest || local || q.Get("site") == ""):
 		return badQuery("site needs name, and cannot be combined with local")
-	default:
-		var found Trace
-		if !q.Has("site") {
-			found = a.cfg.Overview.Trace(r.Context(), name, local)
-		} else if found, err = a.cfg.TraceFrom(r.Context(), name, q.Get("site")); err != nil {
-			return err
-		}
-		if found.Steps == nil {
-			found.Steps = []Step{}
-		}
-		if found.Nodes == nil {
-			found.Nodes = []TracedNode{}
-		}
-		return writeJSON(w, found)
+	case q.Has("before") && (latest || beforeErr != nil):
+		return badQuery("before needs name, and a time such as 2026-07-01T00:00:00Z")
 	}
+	found, err := a.cfg.Overview.Trace(r.Context(), TraceQuery{Name: q.Get("name"), Local: local, Site: q.Get("site"), Before: before})
+	if err != nil {
+		return err
+	}
+	if found.Steps == nil {
+		found.Steps = []Step{}
+	}
+	if found.Nodes == nil {
+		found.Nodes = []TracedNode{}
+	}
+	return writeJSON(w, found)
 }
 
 // Trace returns the history of the files with the given name, pattern or id, or the latest events if name is
 // empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
 // ErrNotFound.
 func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
-	q := url.Values{"name": {name}}
-	if name == "" {
+	return c.Search(ctx, TraceQuery{Name: name, Local: local})
+}
+
+// TraceFrom is like Trace, and makes a member query a site although no event mentions it. site is the
+// site's name or node id.
+func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
+	return c.Search(ctx, TraceQuery{Name: name, Site: site})
+}
+
+// Search is the general form of Trace and TraceFrom.
+func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
+	q := url.Values{"name": {query.Name}}
+	if query.Name == "" {
 		q = url.Values{"latest": {"true"}}
 	}
-	if local {
+	if query.Local {
 		q.Set("local", "true")
 	}
+	if query.Site != "" {
+		q.Set("site", query.Site)
+	}
+	if !query.Before.IsZero() {
+		q.Set("before", query.Before.UTC().Format(time.RFC3339Nano))
+	}
 	found, err := get[Trace](ctx, c, "/v1/trace?"+q.Encode())
-	if _, invalid := spool.ParsePattern(name); invalid == nil && spool.HasWildcards(name) {
+	if _, invalid := spool.ParsePattern(query.Name); invalid == nil && spool.HasWildcards(query.Name) {
 		for i, n := range found.Nodes {
 			if !n.Pattern && n.Error == "" {
 				found.Nodes[i].Error = "runs an older version that does not support patterns, and searched only for this exact name"
@@ -142,12 +190,6 @@ func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, err
 		}
 	}
 	return found, err
-}
-
-// TraceFrom is like Trace, and makes a member query a site although no event mentions it. site is the
-// site's name or node id.
-func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
-	return get[Trace](ctx, c, "/v1/trace?"+url.Values{"name": {name}, "site": {site}}.Encode())
 }
 
 // WorstSiteFirst orders sites for a list that is cut short: by descending severity of their status, then

@@ -119,11 +119,21 @@ func mustDrop(t *testing.T, dir, name, content string) {
 	}
 }
 
+// traceOf returns the trace of a file on all nodes.
+func traceOf(t *testing.T, n *Node, name string) httpapi.Trace {
+	t.Helper()
+	found, err := n.overview.Trace(t.Context(), httpapi.TraceQuery{Name: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
 // mustTrace waits until the trace of a file has exactly the wanted steps.
 func mustTrace(t *testing.T, n *Node, name string, want ...string) (found httpapi.Trace) {
 	t.Helper()
 	nodetest.Eventually(t, "trace of "+name, func() (bool, string) {
-		found = n.overview.Trace(t.Context(), name, false)
+		found = traceOf(t, n, name)
 		var got []string
 		for _, s := range found.Steps {
 			got = append(got, s.Step)

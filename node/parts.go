@@ -63,14 +63,18 @@ func (n *Node) openParts() (err error) {
 	n.access.Attach(n.network)
 	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
 	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
-	if n.history, err = history.Open(filepath.Join(dir, datadir.HistoryDir), n.cfg.Log.HistoryBytes, n.cfg.Log.HistoryKeep, spare, n.log); err != nil {
+	if n.history, err = history.Open(history.Config{
+		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: spare,
+		FirstStart: n.id.Get().Generation == 1, Logger: n.log,
+	}); err != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", err)
 	}
+	n.network.OnSuccession(n.history.Succeed)
 	if n.mounts, err = volume.OpenMounts(dir); err != nil {
 		return err
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
-		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Tunnels: n.tunnels.Listen,
+		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: n.tunnels.Listen,
 		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err
@@ -120,7 +124,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
 		History: n.historian(), Resender: n.outboxes,
-		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(), TraceFrom: n.overview.TraceFrom,
+		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })

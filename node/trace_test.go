@@ -68,7 +68,7 @@ func TestTraceExplainsWhyAFileWaits(t *testing.T) {
 	if !s.Now || s.Queue != "away@a1" || s.Remedy == "" || s.Next == nil || s.At == nil {
 		t.Errorf("%+v", s)
 	}
-	nodes := n.overview.Trace(t.Context(), "a.json", false).Nodes
+	nodes := traceOf(t, n, "a.json").Nodes
 	if len(nodes) != 2 || nodes[1].Name != "node of a1" || nodes[1].Error == "" {
 		t.Errorf("unqueried nodes: %+v", nodes)
 	}
@@ -137,7 +137,7 @@ func TestTraceInAStaticNetworkNamesNoUninvolvedNode(t *testing.T) {
 	n := mustOpen(t, mustLoadFile(t, cfg.File))
 	mustDrop(t, dir, "a.json", "hello")
 	mustTrace(t, n, "a.json", "taken", "received", "delivered", "waiting", "unread")
-	found := n.overview.Trace(t.Context(), "a.json", false)
+	found := traceOf(t, n, "a.json")
 	for _, s := range found.Steps {
 		if s.Peer != "" && s.Peer != n.cfg.Name {
 			t.Errorf("step %s names %q", s.Step, s.Peer)

@@ -25,8 +25,11 @@ type Arrival struct {
 	Digest *Digest
 	// MTime is the modification time of the published file. Zero means the current time.
 	MTime time.Time
-	// Hops lists the ids of the nodes that the file has passed through, separated by commas. It is
-	// stored in an extended attribute of the file, if the file system supports that.
+	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
+	Sender Sender
+	// Hops lists the ids of the nodes that the file has passed through, separated by commas. The sender
+	// can claim any hops. They are stored in an extended attribute of the file, if the file system
+	// supports that.
 	Hops string
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].

@@ -33,7 +33,7 @@ var allowedImports = map[string][]string{
 	"node/datadir":           {},
 	"node/sendwindow":        {},
 	"node/health":            {"=spool"},
-	"node/history":           {"=spool"},
+	"node/history":           {"=spool", "=spool/disk"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
 	"node/link":              {"=spool", "fsm"},

@@ -22,23 +22,26 @@ func newHistory() *cobra.Command {
 		Short: "List the files that were delivered",
 		Long: `List the deliveries that all nodes have recorded, oldest first, with time, name,
 size, SHA-256, sender and collector. A file has one line for each collector that
-has published it.
+has published it. The sender is whoever authenticated to the collector. Nodes
+that a sender merely names are shown as claims.
 
 ` + timeHelp + `
 
 The settings history_size and history_keep limit each node's history. The
 command names on standard error each node whose history does not cover the
-period or that did not respond. With --strict, the exit code is then 1.
+period or that did not respond, and each period that a power cut or a failed
+disk may have left incomplete. With --strict, the exit code is then 1.
 
 Members record all deliveries to and from members. A delivery to a site from
 any other sender is listed only if that site is queried. If more than 10 sites
 collect, they are queried only with --site or --all-sites, because their links
 may be metered. With --cluster, only the sites of that cluster count.
 
-In CSV output, a name that a spreadsheet would take for a formula, a number or a
-date gets a leading apostrophe. Use --json for the exact names.`,
+Use --excel for a spreadsheet and --csv for a script. In both, a name that a
+spreadsheet would take for a formula, a number or a date gets a leading
+apostrophe. Use --json for the exact names.`,
 		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
-  bucket-relay history --since 2026-07-01 --until 2026-08-01 --csv > july.csv
+  bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
   bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
 	}
 	var f httpapi.HistoryFilter
@@ -48,7 +51,8 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
 	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
 	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
-	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if a node did not respond, was skipped, or has no history back to --since")
+	asExcel := cmd.Flags().Bool("excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
+	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
 	noCompletion(cmd, "match")
 	completeFlag(cmd, "site", completeFromNode(siteNames))
@@ -66,6 +70,10 @@ date gets a leading apostrophe. Use --json for the exact names.`,
 		switch {
 		case c.json && *asCSV:
 			return usageError{errors.New("--json and --csv cannot be combined")}
+		case c.json && *asExcel:
+			return usageError{errors.New("--json and --excel cannot be combined")}
+		case *asExcel:
+			out = httpapi.NewHistoryExcel(c.stdout)
 		case c.json:
 			out = httpapi.NewHistoryJSON(c.stdout)
 		case *asCSV:
@@ -111,7 +119,7 @@ func printHistoryGaps(w io.Writer, f httpapi.HistoryFilter, nodes []httpapi.Hist
 		} else if n.Gap != "" {
 			fmt.Fprintf(w, "the list may be incomplete: %s: %s\n", console.Printable(n.Name), console.Printable(n.Gap))
 		}
-		if n.Since != nil && (youngest.Since == nil || n.Since.After(*youngest.Since)) {
+		if n.Since != nil && !n.FromStart && (youngest.Since == nil || n.Since.After(*youngest.Since)) {
 			youngest = n
 		}
 	}
@@ -158,6 +166,12 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 	}
 	if d.PossibleDuplicate {
 		name += " (possible duplicate)"
+	}
+	if d.Sender != "" && !d.SenderVerified {
+		name += " (sender not verified)"
+	}
+	if len(d.ClaimedHops) > 0 {
+		name += " (claimed route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
 	}
 	return t.row(d.Time.UTC().Format(stepTime), sender, collector, strconv.FormatInt(d.Size, 10), console.Printable(cmp.Or(d.SHA256, "-")), name)
 }

@@ -34,6 +34,9 @@ each node's history, whose size is limited by the setting history_size, so old
 files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
+A large history is searched in parts, newest first, until the file is found. If
+older parts remain, the first line says how to continue with --before.
+
 A site with a tunnel is queried only if an event names it. Use --site for a file
 that has not left a site, or that went from one site to another. A second table,
 on standard error, has the last reports of up to 10 sites that the trace
@@ -49,18 +52,21 @@ and 2 if the search failed. To see where a file would be sent, use
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	site := cmd.Flags().String("site", "", "also query this site through its tunnel")
-	noCompletion(cmd, "site")
+	before := cmd.Flags().String("before", "", "continue an incomplete search, with the `time` that it has printed")
+	noCompletion(cmd, "site", "before")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		if c.args[0] == "" { // probably an unset variable in a script
 			return usageError{errors.New("the file name is empty")}
 		}
-		var found httpapi.Trace
+		q := httpapi.TraceQuery{Name: c.args[0], Site: *site}
 		var err error
-		if *site == "" {
-			found, err = c.node.Trace(ctx, c.args[0], false)
-		} else {
-			found, err = c.node.TraceFrom(ctx, c.args[0], *site)
+		if *before != "" {
+			if q.Before, err = parseTime(*before, time.Now()); err != nil {
+				return usageError{fmt.Errorf("--before %q: %w", *before, err)}
+			}
 		}
+		found, err := c.search(ctx, q)
+		c.printIncomplete(found)
 		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}
@@ -74,6 +80,33 @@ and 2 if the search failed. To see where a file would be sent, use
 		}
 		return failUnless(len(found.Steps) > 0, nil)
 	})
+}
+
+// search continues a trace until it has a step or all histories are searched.
+func (c *call) search(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	gaps := map[string]httpapi.TracedNode{} // by name; a continued search does not repeat them
+	for {
+		found, err := c.node.Search(ctx, q)
+		for i := range found.Nodes {
+			n := &found.Nodes[i]
+			n.Gap, n.Missed = cmp.Or(gaps[n.Name].Gap, n.Gap), max(gaps[n.Name].Missed, n.Missed)
+			gaps[n.Name] = *n
+		}
+		next := found.ContinueBefore()
+		if err != nil || len(found.Steps) > 0 || next.IsZero() || !q.Before.IsZero() && !next.Before(q.Before) {
+			return found, err
+		}
+		fmt.Fprintf(c.stderr, "no record since %s UTC; searching older history\n", next.UTC().Format(time.DateTime))
+		q.Before = next
+	}
+}
+
+// printIncomplete says on standard error that older history is still to be searched.
+func (c *call) printIncomplete(found httpapi.Trace) {
+	if next := found.ContinueBefore(); !next.IsZero() {
+		fmt.Fprintf(c.stderr, "the search is incomplete: it reached back to %s UTC; to continue, repeat the command with --before %s\n",
+			next.UTC().Format(time.DateTime), next.UTC().Format(time.RFC3339Nano))
+	}
 }
 
 // stepTime is the time layout for steps.
@@ -100,6 +133,7 @@ const maxFailedNodes = 10
 
 // printTraceGaps prints to standard error why the trace may be incomplete.
 func (c *call) printTraceGaps(found httpapi.Trace) {
+	c.printFailedNodes(found)
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.stderr, "no responding node has a record of "+console.Printable(c.args[0]))
 		if _, err := spool.ParsePattern(c.args[0]); err != nil && spool.HasWildcards(c.args[0]) {
@@ -107,34 +141,42 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 		}
 		defer fmt.Fprintln(c.stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another client node or a static node, run this command there")
 	}
-	failed := 0
 	for _, n := range found.Nodes {
-		if n.Error != "" {
-			if failed++; failed > maxFailedNodes {
-				continue
-			}
-		}
 		printf := func(format string, args ...any) {
 			fmt.Fprintf(c.stderr, "%s %s\n", console.Printable(n.Name), console.Printable(fmt.Sprintf(format, args...)))
 		}
 		switch {
-		case n.Error != "":
-			results := "no results"
-			if n.Since != nil || slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return s.Node == n.Name }) {
-				results = "incomplete results"
-			}
-			fmt.Fprintf(c.stderr, "%s from %s: %s\n", results, console.Printable(n.Name), console.Printable(n.Error))
-		case len(found.Steps) > 0:
+		case n.Error != "" || len(found.Steps) > 0:
 		case n.Since == nil:
 			printf("has no history")
 		default:
 			printf("has history since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
+		}
+		if n.Gap != "" {
+			printf("%s", n.Gap)
 		}
 		if n.Missed > 0 {
 			printf("failed to record %s", console.Count(int(n.Missed), "event", "events"))
 		}
 		if n.More {
 			printf("has older events that are not shown")
+		}
+	}
+}
+
+// printFailedNodes prints the nodes whose results are missing or incomplete.
+func (c *call) printFailedNodes(found httpapi.Trace) {
+	failed := 0
+	for _, n := range found.Nodes {
+		if n.Error == "" {
+			continue
+		}
+		results := "no results"
+		if n.Since != nil || slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return s.Node == n.Name }) {
+			results = "incomplete results"
+		}
+		if failed++; failed <= maxFailedNodes {
+			fmt.Fprintf(c.stderr, "%s from %s: %s\n", results, console.Printable(n.Name), console.Printable(n.Error))
 		}
 	}
 	if failed > maxFailedNodes {
@@ -153,9 +195,12 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
+		if s.Repeated {
+			return "was confirmed by " + recipient + onNode(s.Peer) + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+		}
 		return "was delivered to " + recipient + onNode(s.Peer) + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
-		return "was published in the inbox of " + recipient + publishedAs(s) + fromNode(s.Peer) + duplicateNote(s)
+		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepMoved:
 		if by, ok := strings.CutPrefix(s.Reason, "moved by "); ok {
 			return fmt.Sprintf("was moved from queue %s to %s by %s", s.Queue, s.To, by)
@@ -214,11 +259,18 @@ func onNode(node string) string {
 	return " on " + node
 }
 
-func fromNode(node string) string {
-	if node == "" {
-		return ""
+// fromSender names the sender of a received file, and marks what the sender has only claimed.
+func fromSender(s httpapi.Step) (text string) {
+	if s.Peer != "" {
+		text = ", from " + s.Peer
 	}
-	return ", from " + node
+	if s.Peer != "" && !s.PeerVerified {
+		text += " (not verified)"
+	}
+	if len(s.ClaimedHops) > 0 {
+		text += " (claimed route: " + strings.Join(s.ClaimedHops, ", ") + ")"
+	}
+	return text
 }
 
 func publishedAs(s httpapi.Step) string {

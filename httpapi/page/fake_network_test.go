@@ -70,7 +70,11 @@ func (s *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.
 
 func (s *fakeNetwork) At(context.Context, string, bool) (*httpapi.Client, error) { return nil, nil }
 func (s *fakeNetwork) SpoolsOfAll(context.Context) []httpapi.NodeSpools          { return nil }
-func (s *fakeNetwork) Trace(_ context.Context, name string, _ bool) httpapi.Trace {
+func (s *fakeNetwork) Trace(_ context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	return s.trace(q.Name), nil
+}
+
+func (s *fakeNetwork) trace(name string) httpapi.Trace {
 	out := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "n1"}, {Name: "n7", Error: "timeout"}}}
 	if name == "" { // a request for the latest events
 		name = "some.jpg"

@@ -63,6 +63,8 @@ type CollectorConfig struct {
 	// KeyScope returns the scope of the idempotency keys in an authorized request, such as the id of
 	// its token. Equal keys of different scopes name different files. Nil puts all keys in one scope.
 	KeyScope func(r *http.Request) string
+	// Identify returns the credentials of an authorized request. Nil means that no sender can authenticate.
+	Identify func(r *http.Request) spool.Sender
 	// Logger gets a debug line for each file. Rejections that may need an operator's attention are
 	// logged as warnings, at most once a minute per code.
 	Logger *slog.Logger
@@ -183,6 +185,14 @@ func (c *Collector) keyScope(r *http.Request) string {
 		return ""
 	}
 	return c.cfg.KeyScope(r)
+}
+
+// senderOf returns the credentials of an authorized request.
+func (c *Collector) senderOf(r *http.Request) spool.Sender {
+	if c.cfg.Identify == nil {
+		return spool.Sender{}
+	}
+	return c.cfg.Identify(r)
 }
 
 // describe writes a one-line description for a person who opens the port.

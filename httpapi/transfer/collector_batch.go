@@ -41,7 +41,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
+	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), sender: c.senderOf(r), upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()
@@ -91,7 +91,8 @@ type batchRun struct {
 	inOrder        bool // the first failure ends the batch
 	failed         bool // a part has been rejected
 	peer           string
-	scope          string         // of the idempotency keys
+	scope          string // of the idempotency keys
+	sender         spool.Sender
 	results        []spool.Result // one for each part so far
 	waiting        []*delivery    // complete, but not yet published
 }
@@ -147,7 +148,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 		return spool.ErrBehind
 	}
 	arrival := part.arrival()
-	arrival.InOrder = b.inOrder
+	arrival.InOrder, arrival.Sender = b.inOrder, b.sender
 	if part.staging, err = b.cfg.Inbox().Begin(arrival); err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 		return nil, err
 	}
 	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
-	d.Name = name
+	d.Name, d.Sender = name, c.senderOf(r)
 	if err := d.readUpload(r.Header, r.ContentLength); err != nil {
 		return nil, err
 	}

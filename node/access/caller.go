@@ -3,8 +3,11 @@ package access
 import (
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Identify returns the credentials of a request that [Control.Authorize] has accepted. The result is empty
@@ -21,4 +24,22 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 		}
 	}
 	return caller
+}
+
+// Sender returns the credentials of an upload that [Control.Authorize] has accepted.
+func (c *Control) Sender(r *http.Request) spool.Sender {
+	if c.guard == nil {
+		return spool.Sender{Proof: spool.ProofUnavailable}
+	}
+	from, who := peerOf(r.Context()), c.guard.PeerOf(r.TLS)
+	token := from.token
+	switch {
+	case who.Member:
+		return spool.Sender{Proof: spool.ProofMember}
+	case token.ID == "" && who.Client == "":
+		return spool.Sender{Proof: spool.ProofNone}
+	case token.ID == "":
+		token, _ = keyring.Granted(r.TLS, time.Time{}) // Authorize has checked the expiry
+	}
+	return spool.Sender{Proof: spool.ProofToken, Token: token.ID, Name: token.Holder, Node: who.Client}
 }

@@ -23,14 +23,14 @@ func Pages(page httpapi.HistoryPage, node *httpapi.HistoryNode, fetch func(after
 			if page, failure = fetch(page.Next); failure != "" {
 				page = httpapi.HistoryPage{Node: httpapi.HistoryNode{Gap: "listed only a part of its history: " + failure}}
 			}
-			node.Missed += page.Node.Missed
+			node.Missed, node.Gaps = node.Missed+page.Node.Missed, append(node.Gaps, page.Node.Gaps...)
 			addGap(node, page.Node.Gap)
 		}
 		if len(page.Deliveries) > 0 {
 			d, page.Deliveries = page.Deliveries[0], page.Deliveries[1:]
 			return d, true
 		}
-		if node.Missed > 0 {
+		if node.Missed > 0 && len(node.Gaps) == 0 { // version 0.4.0 reports no periods
 			addGap(node, fmt.Sprintf("failed to record events that may belong to the period (%d)", node.Missed))
 		}
 		return d, false

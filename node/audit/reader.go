@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +32,9 @@ func (r Reader) Page(ctx context.Context, f httpapi.HistoryFilter, after string,
 		return out, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
 	page, err := r.History.Deliveries(ctx, history.Selection{Since: f.Since, Until: f.Until, Matches: func(e history.Event) bool {
+		if e.Repeated && e.Taken.Before(f.Since) { // the file may have been published before the period; its collector knows when
+			return false
+		}
 		return (f.Cluster == "" || strings.HasPrefix(e.Queue, f.Cluster+"@")) && (pattern.Matches(e.Name) || e.As != "" && pattern.Matches(e.As))
 	}}, after, limit)
 	switch {
@@ -42,18 +44,30 @@ func (r Reader) Page(ctx context.Context, f httpapi.HistoryFilter, after string,
 		out.Node.Gap, page.Next = "cannot read its history: "+err.Error(), ""
 	case page.Overtaken:
 		out.Node.Gap = "removed its oldest events while they were being listed"
-	case after == "":
+	case after == "" && !page.FromStart:
 		out.Node.Gap = coverageGap(f.Since, page.CompleteSince)
 	}
 	if !page.CompleteSince.IsZero() {
 		out.Node.Since = new(page.CompleteSince.UTC())
 	}
-	out.Next, out.Node.Missed = page.Next, page.Missed
+	out.Next, out.Node.FromStart, out.Node.Missed = page.Next, page.FromStart, history.DroppedEvents(page.Gaps)
+	for _, g := range page.Gaps {
+		addGap(&out.Node, g.String())
+		out.Node.Gaps = append(out.Node.Gaps, httpapi.HistoryGap{From: bound(g.From), Until: bound(g.Until), Cause: g.Cause})
+	}
 	names := r.NodeNames()
 	for _, e := range page.Events {
 		out.Deliveries = append(out.Deliveries, r.deliveryOf(e, names))
 	}
 	return out, nil
+}
+
+// bound returns a time in UTC, or nil if it is zero.
+func bound(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.UTC())
 }
 
 // coverageGap describes a history that begins after the requested time.
@@ -70,12 +84,12 @@ func coverageGap(requested, begins time.Time) string {
 
 func (r Reader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
 	d := httpapi.Delivery{
-		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, ID: e.ID, RecordedBy: r.Name,
+		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
 		PossibleDuplicate: e.PossibleDuplicate,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if e.Kind == history.Received {
-		d.Sender = cmp.Or(names[e.Peer], e.Peer)
+		d.Sender, d.SenderVerified, d.Token, d.ClaimedHops = e.SenderName(names), e.Verified, e.Token, e.ClaimedHops(names)
 	}
 	if e.SHA != (spool.Digest{}) {
 		d.SHA256 = e.SHA.String()

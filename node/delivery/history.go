@@ -39,7 +39,8 @@ func (r *recorder) record(kind history.Kind, queue string, items []outbox.Item, 
 	r.history.Add(events)
 }
 
-// delivered records the files of a finished request that have a receipt.
+// delivered records the files of a finished request that have a receipt. It waits for the history,
+// so that a kill cannot lose the record of a file that has left the outbox.
 func (r *recorder) delivered(req *request) {
 	if !r.history.Keeps() {
 		return
@@ -54,7 +55,7 @@ func (r *recorder) delivered(req *request) {
 		e := history.Event{
 			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256,
 			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
-			PossibleDuplicate: f.flagged,
+			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate,
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -64,7 +65,7 @@ func (r *recorder) delivered(req *request) {
 		}
 		events = append(events, e)
 	}
-	r.history.Add(events)
+	r.history.Record(events)
 }
 
 // moved records files that have moved to another queue.

@@ -1,21 +1,29 @@
 // Package history records recent file events so that an operator can trace where a file went.
 //
-// A [Log] accepts events without blocking and writes them in batches. Events that it cannot store
-// are counted as missed. [Log.Find] returns the events of one file, and [Log.Deliveries] lists a
-// period. The history does not track which files are currently waiting; the queues do.
+// A [Log] has one writer goroutine. [Log.Record] waits briefly for it, so that an event survives a kill
+// of the process, and [Log.Add] does not wait. [Log.Find] returns the events of one file, and
+// [Log.Deliveries] lists a period with its gaps. [Log.Reconcile] compares the history with an inbox's
+// ledger after a restart. The history does not track which files are currently waiting; the queues do.
 //
 // The history is stored in the data directory:
 //
-//	history/00000007.log    segments, oldest first; the oldest are removed by size or age
-//	history/00000008.log    the newest segment; append-only
+//	history/00000007.log       segments, oldest first; the oldest are removed by size or age
+//	history/00000008.log       the newest segment; append-only
+//	history/first              empty; the node had no deliveries before segment 1
+//	history/running-<boot id>  empty; exists until a clean stop has synced the history
 //
-// A segment is a text file. Its first line is the version, {"history":1}. The second line has the
-// time from which the history is complete if this segment is the oldest; version 0.3.0 omits and skips
-// it. Every other line is one [Event] as JSON:
+// A segment is a text file. Its first line is the version, {"history":1}. The line "since" has the time
+// from which the history is complete if this segment is the oldest. The line "follows" has the size of
+// the previous segment in bytes. Older versions omit and skip these lines. Every other line is one
+// [Event] as JSON:
 //
 //	# since 2026-07-01T11:58:00.000000Z
+//	# follows 3999744
 //	{"at":"2026-07-01T12:00:00.000001Z","event":"delivered","name":"a.json","id":"…","size":12,…}
 //
-// Unreadable lines, such as a power cut can leave, are skipped. Segments are not synced, so a power
-// cut may lose the last few seconds of history.
+// Within a segment, no event is more than a minute older than an event before it. The first and the
+// last event therefore tell which period a segment covers.
+//
+// A gap is a line of kind "missed" with the period in "at" and "until", followed by a line of kind
+// "resumed". Unreadable lines, and segments that are missing or too short, are gaps too.
 package history

@@ -1,9 +1,12 @@
 package history
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -23,7 +26,8 @@ const (
 	Removed   Kind = "removed"   // an operator removed the file or its queue
 	Vanished  Kind = "vanished"  // disappeared from its queue for an unknown reason
 
-	missed Kind = "missed" // Size is the number of events that were dropped
+	missed  Kind = "missed"  // a gap from At to Until; Size counts its events, if they are known
+	resumed Kind = "resumed" // follows missed, so that the segment's period includes the whole gap
 )
 
 // Event records something that happened to a file. Empty fields are omitted on disk.
@@ -39,12 +43,46 @@ type Event struct {
 	Queue string       `json:"queue,omitempty"` // destination, as <cluster>@<collector>
 	To    string       `json:"to,omitempty"`    // for Moved, the new queue
 	Peer  string       `json:"peer,omitempty"`  // id of the receiving or sending node
+	// Verified reports that the sender of a received file has authenticated itself. Peer, Sender and Token
+	// then identify it, as far as its credentials do. Otherwise Peer is only what the sender claimed.
+	Verified bool   `json:"verified,omitempty"`
+	Sender   string `json:"sender,omitempty"` // the name that the sender's token was issued for
+	Token    string `json:"token,omitempty"`  // id of the sender's token
+	// Hops lists the other nodes that a received file has passed according to its sender, as "a, b".
+	Hops string `json:"hops,omitempty"`
+	// Repeated reports that the collector had already published a delivered file, at some time after Taken.
+	Repeated bool `json:"repeated,omitempty"`
+	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
+	Until time.Time `json:"until,omitzero"`
 	// Taken is when the outbox claimed the file. It is zero for inbox events.
 	Taken    time.Time `json:"taken,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
 	Reason   string    `json:"reason,omitempty"` // free text; for Delivered, why the previous attempt failed
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
+}
+
+// SenderName returns the sender of a received file, or "" if it is unknown. names maps node ids to names.
+func (e *Event) SenderName(names map[string]string) string {
+	name := cmp.Or(e.Sender, names[e.Peer], e.Peer)
+	if name == "" && e.Token != "" {
+		return "token " + e.Token
+	}
+	return name
+}
+
+// ClaimedHops returns the names or ids in Hops. It omits the last hop if that names the sender.
+func (e *Event) ClaimedHops(names map[string]string) (hops []string) {
+	for id := range strings.SplitSeq(e.Hops, ", ") {
+		hops = append(hops, cmp.Or(names[id], id))
+	}
+	if last := hops[len(hops)-1]; last == "" || e.Peer == "" && last == e.Sender {
+		hops = hops[:len(hops)-1]
+	}
+	if len(hops) == 0 {
+		return nil
+	}
+	return hops
 }
 
 // timeForm is RFC 3339 with microseconds.
@@ -58,7 +96,8 @@ func (e *Event) appendTo(b []byte) []byte {
 	b = appendText(b, `","event":`, string(e.Kind))
 	for _, f := range [...]struct{ key, value string }{
 		{`,"name":`, e.Name}, {`,"as":`, e.As}, {`,"id":`, e.ID}, {`,"spool":`, e.Spool}, {`,"queue":`, e.Queue},
-		{`,"to":`, e.To}, {`,"peer":`, e.Peer}, {`,"reason":`, e.Reason},
+		{`,"to":`, e.To}, {`,"peer":`, e.Peer}, {`,"sender":`, e.Sender}, {`,"token":`, e.Token}, {`,"hops":`, e.Hops},
+		{`,"reason":`, e.Reason},
 	} {
 		if f.value != "" {
 			b = appendText(b, f.key, f.value)
@@ -71,6 +110,15 @@ func (e *Event) appendTo(b []byte) []byte {
 	if !e.Taken.IsZero() {
 		b = append(e.Taken.UTC().AppendFormat(append(b, `,"taken":"`...), timeForm), '"')
 	}
+	if !e.Until.IsZero() {
+		b = append(e.Until.UTC().AppendFormat(append(b, `,"until":"`...), timeForm), '"')
+	}
+	if e.Verified {
+		b = append(b, `,"verified":true`...)
+	}
+	if e.Repeated {
+		b = append(b, `,"repeated":true`...)
+	}
 	if e.Attempts > 0 {
 		b = strconv.AppendInt(append(b, `,"attempts":`...), int64(e.Attempts), 10)
 	}
@@ -78,6 +126,25 @@ func (e *Event) appendTo(b []byte) []byte {
 		b = append(b, `,"possible_duplicate":true`...)
 	}
 	return append(b, '}', '\n')
+}
+
+// timeText returns the time of an encoded event without decoding it. Such texts sort like their times.
+// ok is false if the line is not a whole event.
+func timeText(line []byte) (at []byte, ok bool) {
+	const length = len("2006-01-02T15:04:05.000000Z")
+	rest, ok := bytes.CutPrefix(line, []byte(`{"at":"`))
+	if !ok || len(rest) <= length || rest[length] != '"' || !bytes.HasSuffix(rest, []byte("}\n")) || bytes.IndexByte(rest, 0) >= 0 {
+		return nil, false
+	}
+	return rest[:length], true
+}
+
+func formatTime(t time.Time) []byte { return t.UTC().AppendFormat(nil, timeForm) }
+
+// parseTime is the inverse of formatTime. It returns the zero time for any other text.
+func parseTime(text []byte) time.Time {
+	t, _ := time.Parse(timeForm, string(text))
+	return t
 }
 
 func appendText(b []byte, key, value string) []byte { return appendQuoted(append(b, key...), value) }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"slices"
 	"time"
@@ -15,29 +13,40 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+// Query selects the events of [Log.Find].
+type Query struct {
+	Name    string         // selects the events whose Name, As or ID equals it
+	Pattern *spool.Pattern // if not nil, it selects the events whose Name or As matches it instead
+	// Before continues a search; see [Found.Continue]. If it is not zero, the search skips the segments
+	// that begin at or after it.
+	Before time.Time
+	Limit  int // of events
+}
+
 // Found is the result of [Log.Find].
 type Found struct {
 	Events []Event   // oldest first
 	More   bool      // older matching events exist
 	Since  time.Time // time of the oldest event of any file; zero if there is none
-	Missed int64     // events of any file that were dropped since then
+	Gaps   []Gap     // the recorded gaps and broken segments of the part that was searched
+	// Continue is set if the search ran out of time. It is the Before of a query for the rest.
+	Continue time.Time
 }
 
-// Find returns up to limit of the latest events whose Name, As or ID equals name. It sees all events
-// added before the call. It may return partial results together with an error.
-func (l *Log) Find(ctx context.Context, name string, limit int) (Found, error) {
-	part := appendQuoted([]byte{':'}, name) // the colon excludes JSON field names
-	return l.find(ctx, part, func(e Event) bool { return e.Name == name || e.As == name || e.ID == name }, limit)
+// selector returns a text that every selected line contains, and the exact test.
+func (q Query) selector() (part []byte, matches func(Event) bool) {
+	if p := q.Pattern; p != nil {
+		part = appendQuoted(nil, p.Literal())
+		return part[1 : len(part)-1], func(e Event) bool { return e.Name != "" && p.Matches(e.Name) || e.As != "" && p.Matches(e.As) }
+	}
+	// The colon excludes JSON field names.
+	return appendQuoted([]byte{':'}, q.Name), func(e Event) bool { return q.Name != "" && (e.Name == q.Name || e.As == q.Name || e.ID == q.Name) }
 }
 
-// FindPattern is like Find for the events whose Name or As matches a pattern.
-func (l *Log) FindPattern(ctx context.Context, p spool.Pattern, limit int) (Found, error) {
-	part := appendQuoted(nil, p.Literal())
-	return l.find(ctx, part[1:len(part)-1], func(e Event) bool { return e.Name != "" && p.Matches(e.Name) || e.As != "" && p.Matches(e.As) }, limit)
-}
-
-// find decodes only the lines that contain part.
-func (l *Log) find(ctx context.Context, part []byte, matches func(Event) bool, limit int) (out Found, err error) {
+// Find returns the latest selected events. It sees all events added before the call. It searches from
+// the newest segment backwards until ctx ends, and always searches at least one segment. It returns an
+// error only if ctx ends before the search can begin.
+func (l *Log) Find(ctx context.Context, q Query) (out Found, err error) {
 	if l == nil {
 		return out, nil
 	}
@@ -47,27 +56,42 @@ func (l *Log) find(ctx context.Context, part []byte, matches func(Event) bool, l
 	case <-ctx.Done():
 		return out, ctx.Err()
 	}
-	errs := []error{l.flush(ctx)}
-	out.Missed = l.missed.Load()
-	var text []byte
-	numbers := l.files.all()
-	for i, number := range slices.Backward(numbers) {
-		if ctx.Err() != nil {
-			errs = append(errs, ctx.Err())
-			break
-		}
-		text, err = readSegment(l.files.path(number), text)
-		if errors.Is(err, fs.ErrNotExist) { // the oldest segment was removed concurrently
-			break
-		}
-		errs = append(errs, err)
-		out.Missed += missedIn(text)
-		out.add(eventsOf(text, part, matches, limit+1-len(out.Events)), limit)
-		if i == 0 || out.Since.IsZero() {
-			out.Since = firstTime(text, out.Since)
+	if err := l.flush(ctx); err != nil {
+		return out, err
+	}
+	return l.find(ctx, q), nil
+}
+
+func (l *Log) find(ctx context.Context, q Query) (out Found) {
+	all := l.index()
+	if times := nextTimes(all); times != nil {
+		out.Since = times[0]
+	}
+	for _, g := range append(brokenSegments(all), l.pendingGap()) {
+		if g.exists() && q.Before.IsZero() { // a continued search has reported them
+			out.Gaps = addGap(out.Gaps, g)
 		}
 	}
-	return out, errors.Join(errs...)
+	// Order the segments by time, so that a time can tell the searched ones from the rest.
+	all = slices.DeleteFunc(all, func(p span) bool { return p.first.IsZero() || !q.Before.IsZero() && !p.first.Before(q.Before) })
+	slices.SortStableFunc(all, func(a, b span) int { return a.first.Compare(b.first) })
+	part, matches := q.selector()
+	var text []byte
+	for i, p := range slices.Backward(all) {
+		var err error
+		if text, err = readSegment(l.files.path(p.number), text); err != nil && !l.files.wasRemoved(p.number, err) {
+			out.Gaps = addGap(out.Gaps, between(p.first, p.last, causeUnreadable+err.Error()))
+		}
+		out.addGaps(text, p.since)
+		if out.add(eventsOf(text, part, matches, q.Limit+1-len(out.Events)), q.Limit); out.More {
+			break
+		}
+		if ctx.Err() != nil && i > 0 && all[i-1].first.Before(p.first) {
+			out.Continue = p.first
+			break
+		}
+	}
+	return out
 }
 
 // Latest returns up to limit of the latest events of all files, oldest first. It reads only as many
@@ -84,12 +108,12 @@ func (l *Log) Latest(ctx context.Context, limit int) (events []Event, err error)
 	}
 	errs := []error{l.flush(ctx)}
 	var text []byte
-	for _, number := range slices.Backward(l.files.all()) {
+	for _, one := range slices.Backward(l.files.all()) {
 		if len(events) >= limit || ctx.Err() != nil {
 			break
 		}
-		text, err = readSegment(l.files.path(number), text)
-		if !errors.Is(err, fs.ErrNotExist) { // the oldest segment may be removed concurrently
+		text, err = readSegment(l.files.path(one.number), text)
+		if !l.files.wasRemoved(one.number, err) {
 			errs = append(errs, err)
 		}
 		events = append(lastOf(text, limit-len(events)), events...)
@@ -119,7 +143,7 @@ func (f *Found) add(older []Event, limit int) {
 	}
 }
 
-// readSegment reads a segment into buf and returns its complete lines, without the header.
+// readSegment reads a segment into buf and returns its complete lines.
 func readSegment(path string, buf []byte) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -136,13 +160,10 @@ func readSegment(path string, buf []byte) ([]byte, error) {
 		return buf[:0], err
 	}
 	buf = buf[:bytes.LastIndexByte(buf[:n], '\n')+1]
-	if rest, ours := bytes.CutPrefix(buf, []byte(header)); ours {
-		return rest, nil
+	if err := checkFormat(path, buf); err != nil {
+		return buf[:0], err
 	}
-	if len(buf) == 0 { // truncated within the header
-		return buf, nil
-	}
-	return buf[:0], fmt.Errorf("%s has an unsupported history format", path)
+	return buf, nil
 }
 
 // eventsOf returns up to limit of the last events in text that contain part and match, oldest first.
@@ -160,15 +181,14 @@ func eventsOf(text, part []byte, matches func(Event) bool, limit int) (events []
 	return events
 }
 
-// missedIn returns the total number of dropped events recorded in text.
-func missedIn(text []byte) (n int64) {
+// addGaps adds the gaps that are recorded in the text of a segment that is complete from the given time.
+func (f *Found) addGaps(text []byte, since time.Time) {
 	for _, line := range linesWith(text, appendQuoted([]byte(`"event":`), string(missed))) {
 		var e Event
 		if json.Unmarshal(line, &e) == nil {
-			n += e.Size
+			f.Gaps = addGap(f.Gaps, gapOf(e, since))
 		}
 	}
-	return n
 }
 
 // linesWith returns the lines of text that contain part.
@@ -186,16 +206,3 @@ func linesWith(text, part []byte) (lines [][]byte) {
 
 // lineEnd returns the offset just past the line that contains the offset at.
 func lineEnd(text []byte, at int) int { return at + bytes.IndexByte(text[at:], '\n') + 1 }
-
-// firstTime returns the time of the first event in text, or the given default if there is none.
-func firstTime(text []byte, fallback time.Time) time.Time {
-	for len(text) > 0 {
-		end := lineEnd(text, 0)
-		var e Event
-		if json.Unmarshal(text[:end], &e) == nil && !e.At.IsZero() {
-			return e.At
-		}
-		text = text[end:]
-	}
-	return fallback
-}

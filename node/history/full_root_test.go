@@ -3,6 +3,7 @@
 package history
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,17 +14,8 @@ import (
 
 // The latest events are kept, each once.
 func TestFullDiskDropsTheOldestEvents(t *testing.T) {
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-		t.Skip("needs root: ", err)
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(dir, 0); err != nil {
-			t.Error(err)
-		}
-	})
+	dir := mustMountSmall(t)
 	l, _ := mustOpen(t, filepath.Join(dir, "history"), 1<<20)
-	t.Cleanup(func() { mustClose(t, l) }) // before the unmount
 	add := func(name string) {
 		l.Add(slices.Repeat([]Event{event(name)}, 50))
 		mustFind(t, l, name)
@@ -42,6 +34,58 @@ func TestFullDiskDropsTheOldestEvents(t *testing.T) {
 	if got := mustFind(t, l, "last"); len(got.Events) != 50 || l.Missed() != 0 || l.Fault() != "" {
 		t.Errorf("%d events, missed %d, %s", len(got.Events), l.Missed(), l.Fault())
 	}
+}
+
+// Another program takes every block that the history frees, as happens while the blocks that ext4
+// reserves for root are in use. Removing further segments would then only erase the history.
+func TestFullDiskDoesNotEraseTheHistory(t *testing.T) {
+	dir := mustMountSmall(t)
+	var filler *os.File
+	fill := func(c *Config) {
+		c.FreeBytes = func() int64 { // called before each new segment
+			for err := error(nil); filler != nil && err == nil; {
+				_, err = filler.Write(make([]byte, 4096))
+			}
+			return math.MaxInt64
+		}
+	}
+	l, _ := mustOpen(t, filepath.Join(dir, "history"), 1<<20, fill)
+	for range 100 {
+		l.Record(slices.Repeat([]Event{event("old")}, 50))
+	}
+	old := func() int {
+		return len(mustList(t, l, Selection{Matches: func(e Event) bool { return e.Name == "old" }}, 1000).Events)
+	}
+	before := old()
+	filler = mustCreate(t, filepath.Join(dir, "filler"))
+	for range 3 { // nor may each start remove a segment
+		for range 40 {
+			l.Record(slices.Repeat([]Event{event("new")}, 50))
+		}
+		mustClose(t, l)
+		l, _ = mustOpen(t, filepath.Join(dir, "history"), 1<<20, fill)
+	}
+	if after := old(); after < before*3/4 {
+		t.Errorf("%d of %d events are left", after, before)
+	}
+	if gaps := mustList(t, l, Selection{Matches: everything}, 1000).Gaps; len(gaps) == 0 {
+		t.Error("the events that earlier runs dropped are not reported")
+	}
+}
+
+// mustMountSmall returns a directory on a file system of 1 MiB.
+func mustMountSmall(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
+		t.Skip("needs root: ", err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
 }
 
 func mustCreate(t *testing.T, path string) *os.File {

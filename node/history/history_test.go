@@ -19,10 +19,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func mustOpen(t testing.TB, dir string, limit int64) (*Log, *nodetest.Log) {
+// mustOpen opens a history on a machine that never restarts, unless an option says otherwise.
+func mustOpen(t testing.TB, dir string, limit int64, options ...func(*Config)) (*Log, *nodetest.Log) {
 	t.Helper()
 	logged := &nodetest.Log{}
-	l, err := Open(dir, limit, 0, func() int64 { return math.MaxInt64 }, slog.New(slog.NewTextHandler(logged, nil)))
+	cfg := Config{
+		Dir: dir, LimitBytes: limit, FreeBytes: func() int64 { return math.MaxInt64 }, Logger: slog.New(slog.NewTextHandler(logged, nil)),
+		bootID: func() string { return "1" },
+	}
+	for _, set := range options {
+		set(&cfg)
+	}
+	l, err := Open(cfg)
+	if err == nil {
+		err = l.flush(t.Context()) // on a busy machine, Open may return before its writes
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +50,7 @@ func mustClose(t testing.TB, l *Log) {
 
 func mustFind(t testing.TB, l *Log, name string) Found {
 	t.Helper()
-	found, err := l.Find(t.Context(), name, 100)
+	found, err := l.Find(t.Context(), Query{Name: name, Limit: 100})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,10 +67,11 @@ func TestFindReturnsEventsUnchanged(t *testing.T) {
 	whole := Event{
 		At: noon, Kind: Delivered, Name: "a.json", As: "a~2.json", ID: "id-1", Size: 12, SHA: spool.Digest{1}, Spool: "out",
 		Queue: "c@c1", To: "c@c2", Peer: "n2", Taken: noon.Add(-time.Second), Attempts: 3, Reason: "it was away",
+		Verified: true, Sender: "shop", Token: "0123", Hops: "x, y", Repeated: true, Until: noon.Add(time.Second),
 	}
 	l.Add([]Event{whole, event("b.json"), event("xa.json")})
 	for _, name := range []string{whole.Name, whole.As, whole.ID} {
-		if got := mustFind(t, l, name); !slices.Equal(got.Events, []Event{whole}) || !got.Since.Equal(noon) || got.Missed != 0 || got.More {
+		if got := mustFind(t, l, name); !slices.Equal(got.Events, []Event{whole}) || !got.Since.Equal(noon) || DroppedEvents(got.Gaps) != 0 || got.More {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -85,18 +97,18 @@ func TestSpecialCharactersInNamesAreEscaped(t *testing.T) {
 	}
 	l.Add([]Event{event("\xff\xfe.json")})
 	for _, name := range names {
-		if got := mustFind(t, l, name); len(got.Events) != 1 || got.Events[0].Name != name || got.Missed != 0 {
+		if got := mustFind(t, l, name); len(got.Events) != 1 || got.Events[0].Name != name || DroppedEvents(got.Gaps) != 0 {
 			t.Errorf("%q: %+v", name, got)
 		}
 	}
-	if lines := count(t, l); lines != len(names)+2 { // with the two lines that start a segment
+	if lines := count(t, l); lines != len(names)+4 { // with the three lines that start a segment
 		t.Errorf("%d lines for %d events", lines, len(names))
 	}
 }
 
 func count(t *testing.T, l *Log) (lines int) {
-	for _, number := range l.files.all() {
-		text, err := readSegment(l.files.path(number), nil)
+	for _, one := range l.files.all() {
+		text, err := readSegment(l.files.path(one.number), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +128,8 @@ func TestRestartKeepsTheHistoryAndSkipsATruncatedLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	for cut := len(text) - 1; cut > len(text)-20; cut -= 3 {
-		nodetest.MustWrite(t, file, string(text[:cut]))
+		dir := t.TempDir()
+		nodetest.MustWrite(t, filepath.Join(dir, "00000001.log"), string(text[:cut]))
 		l, _ = mustOpen(t, dir, 1<<20)
 		l.Add([]Event{event("c")})
 		for name, want := range map[string]int{"a": 1, "b": 0, "c": 1} {
@@ -171,7 +184,7 @@ func TestOldestSegmentsAreRemovedAtTheLimit(t *testing.T) {
 		t.Errorf("%d bytes after a start with a limit of %d", size, limit/4)
 	}
 	mustClose(t, l)
-	if l, err := Open(dir, 0, 0, nil, nil); l != nil || err != nil {
+	if l, err := Open(Config{Dir: dir}); l != nil || err != nil {
 		t.Errorf("%v, %v", l, err)
 	}
 	if _, err := os.Stat(dir); err == nil {
@@ -205,7 +218,7 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 		l.Add([]Event{e})
 		mustFind(t, l, "")
 	}
-	got, err := l.Find(t.Context(), "same", 100)
+	got, err := l.Find(t.Context(), Query{Name: "same", Limit: 100})
 	if err != nil || !got.More || len(got.Events) != 100 || got.Events[0].Attempts != 201 || got.Events[99].Attempts != 300 {
 		t.Errorf("%v, more %v, %d events", err, got.More, len(got.Events))
 	}
@@ -216,7 +229,7 @@ func TestOnlyTheLatestOfManyAreReturned(t *testing.T) {
 func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "history")
 	l, logged := mustOpen(t, dir, 1<<20)
-	if err := errors.Join(l.files.close(), l.files.trim(0, 0), os.Remove(dir)); err != nil {
+	if err := errors.Join(l.files.close(), l.files.trim(0, 0), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
 	nodetest.MustWrite(t, dir, "in the way")
@@ -224,7 +237,7 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 		l.Add([]Event{event("a"), event("b")})
 		mustFind(t, l, "a")
 	}
-	if got := mustFind(t, l, "a"); got.Missed != 6 || l.Fault() == "" {
+	if got := mustFind(t, l, "a"); DroppedEvents(got.Gaps) != 6 || l.Fault() == "" {
 		t.Errorf("%+v, fault %q", got, l.Fault())
 	}
 	if n := logged.Count("cannot write"); n != 1 {
@@ -235,7 +248,7 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 	}
 	l.Add([]Event{event("c")})
 	for range 2 {
-		if got := mustFind(t, l, "c"); got.Missed != 6 || len(got.Events) != 1 || l.Fault() != "" {
+		if got := mustFind(t, l, "c"); DroppedEvents(got.Gaps) != 6 || len(got.Events) != 1 || l.Fault() != "" {
 			t.Errorf("%+v, fault %q", got, l.Fault())
 		}
 		mustClose(t, l)
@@ -245,17 +258,17 @@ func TestUnwritableEventsAreCountedAsMissed(t *testing.T) {
 
 // A blocked writer does not block Add.
 func TestAddNeverWaits(t *testing.T) {
-	l := &Log{batches: make(chan []Event, 2)}
+	l := &Log{batches: make(chan batch, 2)}
 	for range 5 {
 		l.Add([]Event{event("a"), event("b")})
 	}
-	if l.missed.Load() != 6 || l.waiting.Load() != 4 {
-		t.Errorf("missed %d, waiting %d", l.missed.Load(), l.waiting.Load())
+	if l.pending.Events != 6 || l.waiting.Load() != 4 {
+		t.Errorf("missed %d, waiting %d", l.pending.Events, l.waiting.Load())
 	}
-	l = &Log{batches: make(chan []Event, 2)}
+	l = &Log{batches: make(chan batch, 2)}
 	l.Add(make([]Event, maxWaiting+1))
-	if l.missed.Load() != maxWaiting+1 || l.waiting.Load() != 0 {
-		t.Errorf("missed %d, waiting %d", l.missed.Load(), l.waiting.Load())
+	if l.pending.Events != maxWaiting+1 || l.waiting.Load() != 0 {
+		t.Errorf("missed %d, waiting %d", l.pending.Events, l.waiting.Load())
 	}
 	l = nil
 	l.Add([]Event{event("a")})
@@ -289,7 +302,7 @@ func BenchmarkFind(b *testing.B) {
 		}
 	}
 	for b.Loop() {
-		if got := mustFind(b, l, "000000.json"); got.Missed > 0 {
+		if got := mustFind(b, l, "000000.json"); DroppedEvents(got.Gaps) > 0 {
 			b.Fatal(got)
 		}
 	}
@@ -316,11 +329,7 @@ func TestLatestSpansSegments(t *testing.T) {
 // New events replace the oldest ones.
 func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	dir, spare := t.TempDir(), int64(1<<30)
-	l, err := Open(dir, 1<<20, 0, func() int64 { return spare }, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer mustClose(t, l)
+	l, _ := mustOpen(t, dir, 1<<20, func(c *Config) { c.FreeBytes = func() int64 { return spare } })
 	fill := func(name string) int64 {
 		for range 5 {
 			l.Add(slices.Repeat([]Event{event(name)}, 900)) // about a segment
@@ -333,7 +342,7 @@ func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 	if got := fill("b"); got > full+l.files.segmentLimit {
 		t.Errorf("the history grew from %d to %d bytes", full, got)
 	}
-	if got := mustFind(t, l, "b"); len(got.Events) != 100 || got.Missed != 0 || l.Missed() != 0 {
-		t.Errorf("%d events, missed %d", len(got.Events), got.Missed)
+	if got := mustFind(t, l, "b"); len(got.Events) != 100 || DroppedEvents(got.Gaps) != 0 || l.Missed() != 0 {
+		t.Errorf("%d events, missed %d", len(got.Events), DroppedEvents(got.Gaps))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,73 +14,155 @@ const (
 	// maxWaiting and maxBatches limit the events and batches that are queued for writing.
 	maxWaiting = 1 << 16
 	maxBatches = 1 << 12
-	// gatherTime is how long the writer waits for more events after the first.
-	gatherTime = 100 * time.Millisecond
-	// retryInterval is how long the writer waits after a failed write before it tries again to
-	// record the number of dropped events.
-	retryInterval = 10 * time.Second
-	// chunk is the approximate size of each write, in bytes.
-	chunk = 64 << 10
+	// writeTimeout is how long a delivery waits for the writer. A write goes to the page cache, so only
+	// a disk that hangs takes that long.
+	writeTimeout = 250 * time.Millisecond
+	// closeTimeout is how long Close waits for the writer.
+	closeTimeout = 5 * time.Second
 )
+
+// Config configures a Log.
+type Config struct {
+	Dir        string
+	LimitBytes int64         // 0 removes any existing history
+	Keep       time.Duration // older events are removed; 0 means no limit
+	// FreeBytes returns the free space that the history may use. The history stops growing when that is too low.
+	FreeBytes func() int64
+	// FirstStart reports that the node has never run before, so that no delivery precedes a new history.
+	FirstStart bool
+	Logger     *slog.Logger
+
+	bootID func() string // nil except in tests
+}
 
 // Log is the history of one node. It is safe for concurrent use. A nil Log keeps no history, and
 // its methods do nothing.
 type Log struct {
-	files   segments      // modified only by the writer
+	files   *segments     // modified only by the writer
 	keep    time.Duration // how long events are kept; 0 for no limit
+	running string        // the marker of this run
 	lines   []byte        // the writer's reusable buffer
 	log     *slog.Logger
-	batches chan []Event
-	waiting atomic.Int64 // events in batches
-	missed  atomic.Int64 // dropped events not yet recorded on disk
-	dropped atomic.Int64 // all dropped events
-	flushes chan chan struct{}
+
+	batches chan batch
+	waiting atomic.Int64  // events in batches
+	behind  atomic.Bool   // a caller has timed out, and the writer has not caught up since
+	dropped atomic.Int64  // all dropped events
+	isFirst atomic.Bool   // the node had no deliveries before segment 1
 	finding chan struct{} // semaphore that allows one read buffer at a time
 	fault   atomic.Pointer[string]
+	damage  atomic.Pointer[string]
 
-	stop context.CancelFunc
-	ctx  context.Context
-	work sync.WaitGroup
+	mu      sync.Mutex
+	pending Gap // guarded by mu: a gap that is not on disk yet
+
+	stop    context.CancelFunc
+	ctx     context.Context
+	stopped chan struct{} // closed when the writer has ended
+	err     error         // the writer's final error; valid after stopped
 }
 
-// Open opens the history in dir, creating the directory if necessary, and keeps at most limit
-// bytes. Events older than keep are removed, unless keep is 0.
-// If limit is 0, Open removes any existing history and returns a nil Log. freeBytes returns the
-// free space available, in bytes. The history stops growing when that is too low.
-func Open(dir string, limit int64, keep time.Duration, freeBytes func() int64, log *slog.Logger) (*Log, error) {
-	if limit <= 0 {
-		return nil, removeAll(dir)
+// batch is one job of the writer. It runs prepare first, which may be nil and returns further events.
+type batch struct {
+	events  []Event
+	prepare func() []Event
+	done    chan struct{} // if not nil, it is closed when the events are written or dropped
+}
+
+// Open opens the history. If cfg.LimitBytes is 0, it removes any existing history and returns a nil Log.
+// A disk that is full or hangs is no error: the Log then reports a fault, and records a gap when it can
+// write again.
+func Open(cfg Config) (*Log, error) {
+	if cfg.LimitBytes <= 0 {
+		return nil, removeAll(cfg.Dir)
 	}
-	files, err := openSegments(dir, limit, freeBytes)
+	files, err := openSegments(cfg.Dir, cfg.LimitBytes, cfg.FreeBytes)
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{
-		files: files, keep: keep, log: log, batches: make(chan []Event, maxBatches), flushes: make(chan chan struct{}), finding: make(chan struct{}, 1),
+	boot := bootID()
+	if cfg.bootID != nil {
+		boot = cfg.bootID()
 	}
-	l.expire()
+	l := &Log{
+		files: files, keep: cfg.Keep, running: runningPrefix + boot, log: cfg.Logger,
+		batches: make(chan batch, maxBatches), finding: make(chan struct{}, 1), stopped: make(chan struct{}),
+	}
+	l.isFirst.Store(files.count() == 0 && cfg.FirstStart || files.count() > 0 && slices.Contains(files.markers(), firstMarker))
 	l.ctx, l.stop = context.WithCancel(context.Background())
-	l.work.Go(l.writeLoop)
+	go l.writeLoop()
+	l.await(batch{prepare: func() []Event {
+		l.start(files.lossOfLastRun(boot))
+		return nil
+	}})
 	return l, nil
 }
 
 // Add queues events for writing and takes ownership of the slice. It never blocks. If the queue is
-// full, the events are dropped and counted, and Find reports the count.
+// full, the events are dropped, and the history has a gap.
 func (l *Log) Add(events []Event) {
-	if l == nil || len(events) == 0 {
+	if l != nil && len(events) > 0 {
+		l.enqueue(batch{events: events})
+	}
+}
+
+// Record is like Add, and waits until the events would survive a kill of the process. If the disk hangs,
+// one call waits for writeTimeout, and later calls do not wait until the writer has caught up.
+func (l *Log) Record(events []Event) {
+	if l != nil && len(events) > 0 {
+		l.await(batch{events: events})
+	}
+}
+
+func (l *Log) await(b batch) {
+	b.done = make(chan struct{})
+	if isBehind := l.behind.Load(); !l.enqueue(b) || isBehind {
 		return
 	}
-	n := int64(len(events))
+	timer := time.NewTimer(writeTimeout)
+	defer timer.Stop()
+	select {
+	case <-b.done:
+	case <-timer.C:
+		l.behind.Store(true)
+	}
+}
+
+// enqueue passes a batch to the writer, or drops it and returns false.
+func (l *Log) enqueue(b batch) bool {
+	n := int64(len(b.events))
 	if l.waiting.Add(n) <= maxWaiting {
 		select {
-		case l.batches <- events:
-			return
+		case l.batches <- b:
+			return true
 		default:
 		}
 	}
 	l.waiting.Add(-n)
-	l.missed.Add(n)
-	l.dropped.Add(n)
+	l.drop(b.events)
+	return false
+}
+
+// drop adds events that cannot be written to the pending gap.
+func (l *Log) drop(events []Event) {
+	if len(events) == 0 {
+		return
+	}
+	byTime := func(a, b Event) int { return a.At.Compare(b.At) }
+	l.dropped.Add(int64(len(events)))
+	l.addPending(Gap{From: slices.MinFunc(events, byTime).At, Until: slices.MaxFunc(events, byTime).At, Cause: causeDropped, Events: int64(len(events))})
+}
+
+func (l *Log) addPending(g Gap) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pending = l.pending.with(g)
+}
+
+func (l *Log) pendingGap() Gap {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.pending
 }
 
 // Keeps reports whether the Log records events.
@@ -93,7 +176,33 @@ func (l *Log) Fault() string {
 	if reason := l.fault.Load(); reason != nil {
 		return *reason
 	}
+	if l.behind.Load() && l.waiting.Load() > 0 {
+		return "the disk of data_dir does not respond"
+	}
 	return ""
+}
+
+// Damage returns why a segment could not be read when that was last tried, or "".
+func (l *Log) Damage() string {
+	if l == nil {
+		return ""
+	}
+	if reason := l.damage.Load(); reason != nil {
+		return *reason
+	}
+	return ""
+}
+
+// index returns the spans of all segments, and updates Damage.
+func (l *Log) index() []span {
+	all := l.files.index()
+	i := slices.IndexFunc(all, func(p span) bool { return p.err != nil })
+	if i < 0 {
+		l.damage.Store(nil)
+	} else if l.damage.Swap(new(all[i].err.Error())) == nil {
+		l.log.Warn("cannot read a part of the file history; repair that file or remove it", "err", all[i].err)
+	}
+	return all
 }
 
 // Missed returns the number of events dropped since Open.
@@ -104,118 +213,39 @@ func (l *Log) Missed() uint64 {
 	return uint64(l.dropped.Load())
 }
 
-// Close writes the queued events and stops the writer.
+// Close writes the queued events, syncs them and stops the writer. If the disk hangs, the writer
+// continues in the background.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil
 	}
 	l.stop()
-	l.work.Wait()
-	return l.files.close()
-}
-
-// writeLoop writes queued events. After the first event it waits for gatherTime, so that later calls to
-// Add do not have to wake it.
-func (l *Log) writeLoop() {
-	timer := time.NewTimer(gatherTime)
+	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
-	var expiry <-chan time.Time
-	if l.keep > 0 {
-		expiry = time.Tick(expiryInterval)
-	}
-	for {
-		var first []Event
-		var flushed chan struct{}
-		var retry <-chan time.Time
-		if l.fault.Load() != nil {
-			retry = time.After(retryInterval)
-		}
-		select {
-		case <-retry:
-		case <-expiry:
-			l.expire()
-		case <-l.ctx.Done():
-			l.write(nil)
-			return
-		case first = <-l.batches:
-			timer.Reset(gatherTime)
-			select {
-			case <-timer.C:
-			case <-l.ctx.Done():
-			case flushed = <-l.flushes:
-			}
-		case flushed = <-l.flushes:
-		}
-		l.write(first)
-		if flushed != nil {
-			close(flushed)
-		}
-	}
-}
-
-// write writes a batch and all other queued batches.
-func (l *Log) write(batch []Event) {
-	lines := l.lines[:0]
-	old := l.missed.Swap(0) // events dropped earlier
-	if old > 0 {
-		lines = (&Event{At: time.Now(), Kind: missed, Size: old}).appendTo(lines)
-	}
-	events := int64(0) // new events in lines
-	for more := true; more; {
-		for i := range batch {
-			lines = batch[i].appendTo(lines)
-			events++
-			if len(lines) >= chunk {
-				l.put(lines, old, events)
-				lines, old, events = lines[:0], 0, 0
-			}
-		}
-		l.waiting.Add(-int64(len(batch)))
-		select {
-		case batch = <-l.batches:
-		default:
-			more = false
-		}
-	}
-	if len(lines) > 0 {
-		l.put(lines, old, events)
-	}
-	l.lines = lines
-}
-
-// put writes encoded lines to the segments. events is the number of new events among them. old is
-// the number of events that were dropped earlier, which one of the lines records. If the write
-// fails, both numbers are added to l.missed. Only the first of consecutive failures is logged.
-func (l *Log) put(lines []byte, old, events int64) {
-	err := l.files.write(lines)
-	switch had := l.fault.Load() != nil; {
-	case err == nil && had:
-		l.fault.Store(nil)
-		l.log.Info("writing the file history has resumed")
-	case err != nil:
-		l.missed.Add(old + events)
-		l.dropped.Add(events)
-		reason := err.Error()
-		l.fault.Store(&reason)
-		if !had {
-			l.log.Warn("cannot write the file history, so trace will miss events; files are still relayed; check the disk of data_dir", "err", err)
-		}
-	}
-}
-
-// flush waits until all events added before the call are written.
-func (l *Log) flush(ctx context.Context) error {
-	done := make(chan struct{})
 	select {
-	case l.flushes <- done:
-	case <-l.ctx.Done():
+	case <-l.stopped:
+		return l.err
+	case <-timer.C:
+		l.log.Warn("cannot close the file history, because the disk of data_dir does not respond")
+		return nil
+	}
+}
+
+// flush waits until all events added before the call are written or dropped.
+func (l *Log) flush(ctx context.Context) error {
+	b := batch{done: make(chan struct{})}
+	select {
+	case l.batches <- b:
+	case <-l.stopped:
 		return errClosed
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	select {
-	case <-done:
+	case <-b.done:
 		return nil
+	case <-l.stopped:
+		return errClosed
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -3,8 +3,6 @@ package history
 import (
 	"errors"
 	"fmt"
-	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,7 +22,7 @@ func mustList(t *testing.T, l *Log, sel Selection, limit int) (all Page) {
 		if err != nil || len(page.Events) > limit {
 			t.Fatalf("%d events, %v", len(page.Events), err)
 		}
-		page.Events, page.Missed = append(all.Events, page.Events...), all.Missed+page.Missed
+		page.Events, page.Gaps = append(all.Events, page.Events...), append(all.Gaps, page.Gaps...)
 		if all = page; all.Next == "" {
 			return all
 		}
@@ -80,12 +78,13 @@ func TestSegmentOfAnEarlierReleaseIsListed(t *testing.T) {
 {"at":"2026-07-01T12:00:00.000001Z","event":"received","name":"a","queue":"c@c1","size":1}
 {"at":"2026-07-01T12:00:01.000000Z","event":"deliv
 {"at":"2026-07-01T12:00:09.000000Z","event":"missed","size":4}
+{"at":"2026-07-01T12:30:00.000000Z","event":"received","name":"c","queue":"c@c1","size":1}
 {"at":"2026-07-01T13:00:00.000000Z","event":"missed","size":100}
 `)
 	l, _ := mustOpen(t, dir, 1<<20)
 	l.Add([]Event{event("b")})
 	got := mustList(t, l, Selection{Until: noon.Add(5 * time.Second), Matches: everything}, 10)
-	if len(got.Events) != 2 || got.Events[0].Name != "a" || !got.CompleteSince.Equal(noon) || got.Missed != 4 {
+	if len(got.Events) != 2 || got.Events[0].Name != "a" || !got.CompleteSince.Equal(noon) || DroppedEvents(got.Gaps) != 4 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -94,11 +93,7 @@ func TestEventsExpireAndThePeriodStaysCovered(t *testing.T) {
 	const day, keep = 24 * time.Hour, 10 * 24 * time.Hour
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		l, err := Open(dir, 1<<20, keep, func() int64 { return math.MaxInt64 }, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer mustClose(t, l)
+		l, _ := mustOpen(t, dir, 1<<20, func(c *Config) { c.Keep = keep })
 		list := func() Page { return mustList(t, l, Selection{Matches: everything}, 10) }
 		if got := list(); !got.CompleteSince.Equal(time.Now()) {
 			t.Errorf("a new history is complete since %s", got.CompleteSince)
@@ -107,7 +102,7 @@ func TestEventsExpireAndThePeriodStaysCovered(t *testing.T) {
 			l.Add([]Event{{At: time.Now(), Kind: Received, Name: name}})
 			list()
 			numbers := l.files.all() // the file system does not use the bubble's clock
-			if err := os.Chtimes(l.files.path(numbers[len(numbers)-1]), time.Now(), time.Now()); err != nil {
+			if err := os.Chtimes(l.files.path(numbers[len(numbers)-1].number), time.Now(), time.Now()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(6 * day)

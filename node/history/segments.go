@@ -7,11 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const (
@@ -30,12 +33,18 @@ type segments struct {
 	dir                 string
 	limit, segmentLimit int64        // size limits in bytes: total, and per segment
 	freeBytes           func() int64 // returns the free space available, in bytes
-	bound               int64        // effective total limit; lowered when free space runs short
-	last                *os.File     // nil until something is written
-	torn                bool         // the last segment may end in a partial line
 
-	mu     *sync.Mutex
-	sorted []segment // guarded by mu: oldest first
+	// Only the writer uses these.
+	bound   int64     // effective total limit; lowered when free space runs short
+	last    *os.File  // nil until something is written
+	sealed  bool      // the last segment must not grow, because it is damaged
+	newest  segment   // the last segment, even if it was removed
+	latest  time.Time // of the latest event in the last segment
+	written int64     // bytes written since a segment was last removed for lack of space
+
+	mu     sync.Mutex
+	sorted []segment       // guarded by mu: oldest first
+	spans  map[uint64]span // guarded by mu: what index has read, by segment number
 }
 
 type segment struct {
@@ -47,17 +56,19 @@ func (s *segments) path(number uint64) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%08d%s", number, suffix))
 }
 
-// openSegments finds the segments in dir, creating the directory if necessary.
-func openSegments(dir string, limit int64, freeBytes func() int64) (segments, error) {
-	s := segments{dir: dir, limit: limit, segmentLimit: min(limit/minSegments, maxSegment), freeBytes: freeBytes, bound: limit, torn: true, mu: new(sync.Mutex)}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return s, fmt.Errorf("history: %w", err)
-	}
+// openSegments finds the segments in dir, which need not exist. It only reads.
+func openSegments(dir string, limit int64, freeBytes func() int64) (*segments, error) {
+	s := &segments{dir: dir, limit: limit, segmentLimit: min(limit/minSegments, maxSegment), freeBytes: freeBytes, bound: limit, spans: map[uint64]span{}}
 	var err error
-	if s.sorted, err = list(dir); err != nil {
-		return s, fmt.Errorf("history: %w", err)
+	if s.sorted, err = list(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("history: %w", err)
 	}
-	return s, s.trim(0, limit)
+	if len(s.sorted) > 0 {
+		s.newest = s.sorted[len(s.sorted)-1]
+		end := s.span(s.newest)
+		s.sealed, s.latest = end.err != nil || end.torn || !end.hasHeader, end.last
+	}
+	return s, nil
 }
 
 // list returns the segments in dir, oldest first. It ignores other files.
@@ -89,7 +100,7 @@ func removeAll(dir string) error {
 		return nil
 	}
 	s := segments{dir: dir}
-	errs := []error{err}
+	errs := []error{err, s.removeMarkers(func(string) bool { return true })}
 	for _, one := range all {
 		errs = append(errs, os.Remove(s.path(one.number)))
 	}
@@ -100,57 +111,49 @@ func removeAll(dir string) error {
 	return nil
 }
 
-// write appends whole lines. If the disk is full, it removes the oldest segments to make space.
-func (s *segments) write(lines []byte) error {
-	err := s.append(lines)
-	for errors.Is(err, syscall.ENOSPC) && s.count() > 1 {
-		if err = s.trim(1, s.total()); err == nil { // removes the oldest segment
-			err = s.append(lines)
+// write appends whole lines whose events lie between earliest and latest. If the disk is full, it may
+// remove the oldest segment. It does so only in exchange for events that it has written, because a
+// removal frees nothing if the disk's reserved blocks are in use or another program takes the space.
+func (s *segments) write(lines []byte, earliest, latest time.Time) error {
+	err := s.append(lines, earliest)
+	if all := s.all(); disk.IsFull(err) && len(all) > 1 && s.written >= all[0].size/2 {
+		s.written = 0
+		if err = s.removeOldest(); err == nil {
+			err = s.append(lines, earliest)
+		}
+	}
+	if err == nil {
+		s.written += int64(len(lines))
+		if latest.After(s.latest) {
+			s.latest = latest
 		}
 	}
 	return err
 }
 
-// append appends whole lines, to a new segment if the last one is full.
-func (s *segments) append(lines []byte) error {
-	s.mu.Lock()
-	fresh := len(s.sorted) == 0 || s.sorted[len(s.sorted)-1].size+int64(len(lines)) > s.segmentLimit
-	s.mu.Unlock()
-	if fresh {
+// append appends whole lines. It starts a new segment if the last one is full or has much later events.
+func (s *segments) append(lines []byte, earliest time.Time) (err error) {
+	if s.count() == 0 || s.sealed || s.newest.size+int64(len(lines)) > s.segmentLimit || earliest.Before(s.latest.Add(-disorder)) {
 		if err := s.begin(int64(len(lines))); err != nil {
 			return err
 		}
 	}
 	if s.last == nil {
-		f, err := os.OpenFile(s.path(s.sorted[len(s.sorted)-1].number), os.O_WRONLY|os.O_APPEND, 0)
-		if err != nil {
-			return err
-		}
-		s.last = f
-	}
-	if s.torn { // end the partial line so that it does not corrupt the next one
-		if err := s.put([]byte("\n")); err != nil {
+		if s.last, err = os.OpenFile(s.path(s.newest.number), os.O_WRONLY|os.O_APPEND, 0); err != nil {
+			s.sealed = true
 			return err
 		}
 	}
-	s.torn = true
-	if err := s.put(lines); err != nil {
-		return err
+	n, err := s.last.Write(lines)
+	if err != nil && n > 0 {
+		if s.sealed = s.last.Truncate(s.newest.size) != nil; !s.sealed {
+			n = 0
+		}
 	}
-	s.torn = false
-	return nil
-}
-
-// put appends text. After a partial write, it tries to truncate the segment to its previous size.
-func (s *segments) put(text []byte) error {
-	n, err := s.last.Write(text)
+	s.newest.size += int64(n)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	last := &s.sorted[len(s.sorted)-1]
-	if err != nil && n > 0 && s.last.Truncate(last.size) == nil {
-		n = 0
-	}
-	last.size += int64(n)
+	s.sorted[len(s.sorted)-1] = s.newest
 	return err
 }
 
@@ -174,21 +177,18 @@ func (s *segments) begin(first int64) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil { // the directory may have been removed
 		return err
 	}
-	number := uint64(1)
-	if n := len(s.sorted); n > 0 {
-		number = s.sorted[n-1].number + 1
-	}
-	f, err := os.OpenFile(s.path(number), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_EXCL, 0o600)
+	next := segment{s.newest.number + 1, int64(len(preamble))}
+	f, err := os.OpenFile(s.path(next.number), os.O_WRONLY|os.O_APPEND|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
 	if _, err := f.WriteString(preamble); err != nil {
-		return errors.Join(err, f.Close(), os.Remove(s.path(number)))
+		return errors.Join(err, f.Close(), os.Remove(s.path(next.number)))
 	}
-	s.last, s.torn = f, false
+	s.last, s.sealed, s.newest, s.latest = f, false, next, time.Time{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sorted = append(s.sorted, segment{number, int64(len(preamble))})
+	s.sorted = append(s.sorted, next)
 	return nil
 }
 
@@ -210,17 +210,58 @@ func (s *segments) total() (n int64) {
 
 // trim removes the oldest segments until their total size plus extra is at most limit.
 func (s *segments) trim(extra, limit int64) error {
-	total := extra + s.total()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for total > limit && len(s.sorted) > 0 {
-		if err := os.Remove(s.path(s.sorted[0].number)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	for s.count() > 0 && s.total()+extra > limit {
+		if err := s.removeOldest(); err != nil {
 			return err
 		}
-		total -= s.sorted[0].size
-		s.sorted = slices.Delete(s.sorted, 0, 1)
 	}
 	return nil
+}
+
+// removeOldest removes the oldest segment, which must exist.
+func (s *segments) removeOldest() error {
+	oldest := s.all()[0].number
+	if err := os.Remove(s.path(oldest)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sorted = slices.Delete(s.sorted, 0, 1)
+	delete(s.spans, oldest)
+	return nil
+}
+
+// wasRemoved reports whether an error of reading a segment means that it has expired meanwhile. Only the
+// oldest segment expires, and it stays in the list until its file is gone.
+func (s *segments) wasRemoved(number uint64, err error) bool {
+	all := s.all()
+	return errors.Is(err, fs.ErrNotExist) && (len(all) == 0 || number <= all[0].number)
+}
+
+// sync makes the last segment and the names of all files durable. If a power cut shortens an earlier
+// segment, its successor reveals that.
+func (s *segments) sync() error {
+	if s.count() > 0 {
+		if err := syncPath(s.path(s.newest.number), os.O_WRONLY); err != nil {
+			return err
+		}
+	}
+	return s.syncDir()
+}
+
+func (s *segments) syncDir() error {
+	if runtime.GOOS == "windows" { // cannot sync a directory
+		return nil
+	}
+	return syncPath(s.dir, os.O_RDONLY)
+}
+
+func syncPath(path string, flag int) error {
+	f, err := os.OpenFile(path, flag, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
 
 func (s *segments) close() error {
@@ -232,12 +273,9 @@ func (s *segments) close() error {
 	return err
 }
 
-// all returns the numbers of the segments, oldest first.
-func (s *segments) all() (numbers []uint64) {
+// all returns the segments, oldest first.
+func (s *segments) all() []segment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.sorted {
-		numbers = append(numbers, one.number)
-	}
-	return numbers
+	return slices.Clone(s.sorted)
 }

@@ -113,9 +113,9 @@ const credentialsLifetime = 30 * 24 * time.Hour
 // Issue creates credentials for the client node with the given public key and token. They expire no
 // later than the token. They are valid from 1970, because a peer's clock may be weeks behind.
 //
-// The certificate lists the token's send scopes (see Granted) and collect scopes (see
+// The certificate lists the token's holder and send scopes (see Granted) and its collect scopes (see
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
-// could reuse.
+// could reuse. A certificate from a member of version 0.4.0 or earlier names no holder.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
@@ -135,7 +135,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 		}
 	}
 	c := Credentials{Certificate: r.sign(leaf{
-		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}},
+		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.Holder)},
 		names:   []string{clientID(public) + clientName}, from: validFrom, until: until,
 	}, key)}
 	for _, m := range r.keys {
@@ -152,7 +152,10 @@ func Granted(conn *tls.ConnectionState, now time.Time) (Token, error) {
 	if now.After(cert.NotAfter) {
 		return Token{}, ErrTokenExpired
 	}
-	return Token{ID: tokenOf(cert), Scopes: strings.Fields(strings.Join(cert.Subject.OrganizationalUnit, " ")), Expires: cert.NotAfter}, nil
+	return Token{
+		ID: tokenOf(cert), Scopes: strings.Fields(strings.Join(cert.Subject.OrganizationalUnit, " ")), Expires: cert.NotAfter,
+		Holder: strings.Join(cert.Subject.Locality, " "),
+	}, nil
 }
 
 // tokenOf returns the id of the token for which a client node's certificate was issued.

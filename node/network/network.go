@@ -63,6 +63,8 @@ type Network struct {
 	unreached   unreachedSites
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
+	onSuccession func() // see OnSuccession; may be nil
+
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
 	work          sync.WaitGroup // the loop that saves the table, openLoop, and a running Leave
@@ -266,6 +268,7 @@ func (n *Network) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
 		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
 		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
+		onSuccession: n.onSuccession,
 	}
 	if n.cfg.Network.Tunnel {
 		r.address = fsm.TunnelHost(r.nodeID)
@@ -406,3 +409,7 @@ func (n *Network) leave(do func() error) error {
 
 // errStarting is returned while the node is not connected to its network.
 var errStarting = fmt.Errorf("%w: the node is starting or stopping", httpapi.ErrNotInNetwork)
+
+// OnSuccession sets a function that is called when a collector of this node is listed under another node,
+// which this node is about to replace. The function must not block. Call OnSuccession before Open.
+func (n *Network) OnSuccession(f func()) { n.onSuccession = f }

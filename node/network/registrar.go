@@ -41,17 +41,18 @@ type registry interface {
 // opens the collector as soon as both are known. Except for status, its methods are called only
 // during setup and then by the goroutine that runs loop.
 type registrar struct {
-	cfg         config.Collector // as configured
-	address     string           // the advertised address
-	name        string           // the node's name; for a client node, also its address
-	nodeID      string
-	beats       *heartbeats // nil on a member, which needs no heartbeat
-	resumed     *broadcast
-	network     registry
-	tables      *tableStore
-	assignments *assignments
-	log         *slog.Logger
-	open        func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
+	cfg          config.Collector // as configured
+	address      string           // the advertised address
+	name         string           // the node's name; for a client node, also its address
+	nodeID       string
+	beats        *heartbeats // nil on a member, which needs no heartbeat
+	resumed      *broadcast
+	network      registry
+	tables       *tableStore
+	assignments  *assignments
+	onSuccession func() // see Network.OnSuccession; may be nil
+	log          *slog.Logger
+	open         func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
 
 	effective      config.Collector            // with the effective id and port; port 0 until one is assigned
 	skip           []int                       // ports that are in use on this machine
@@ -170,17 +171,27 @@ func (r *registrar) loop(ctx context.Context) {
 // longer has the id under another node, because files bypass the collector from then on. Otherwise
 // it returns early when resumed is closed, and reports whether that happened.
 func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause error, resumed <-chan struct{}) (woken bool) {
-	blocked := func() bool {
-		c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
-		return listed && c.Node != r.nodeID
-	}
-	if !errors.Is(cause, httpapi.ErrConflict) || !blocked() {
+	if !errors.Is(cause, httpapi.ErrConflict) || !r.isListedForOther() {
 		return sleepUnless(ctx, pause, resumed)
 	}
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
-	r.tables.await(ctx, func(fsm.Table) bool { return !blocked() })
+	r.tables.await(ctx, func(fsm.Table) bool { return !r.isListedForOther() })
 	return false
+}
+
+// isListedForOther reports whether the table has the collector's id under another node.
+func (r *registrar) isListedForOther() bool {
+	c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
+	return listed && c.Node != r.nodeID
+}
+
+// reportSuccession calls onSuccession if the collector has never been registered from this data directory,
+// and the table has it under another node.
+func (r *registrar) reportSuccession() {
+	if r.onSuccession != nil && r.stored().Port == 0 && r.isListedForOther() {
+		r.onSuccession()
+	}
 }
 
 // register makes one registration attempt, and opens the collector if it is assigned a port. It
@@ -192,8 +203,10 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 		}
 	}
 	reg := httpapi.Registration{Node: r.nodeID, Address: r.address, Port: r.effective.Port, SkipPorts: r.skip}
+	r.reportSuccession()
 	got, err := r.put(ctx, reg)
 	known := r.stored()
+	r.reportSuccession() // the table may have arrived meanwhile
 	switch {
 	case err == nil:
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.effective.Port != 0 && r.tables.takenElsewhere(r.address, r.effective.Port, r.effective.ID, known.Former):

@@ -53,6 +53,9 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
 		names := h.NodeNames()
 		for d := range audit.Merge(sources) {
+			for i, hop := range d.ClaimedHops {
+				d.ClaimedHops[i] = cmp.Or(names[hop], hop)
+			}
 			if d.Sender = cmp.Or(names[d.Sender], d.Sender); !yield(d) { // another node may know only the id
 				return
 			}

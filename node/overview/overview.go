@@ -28,7 +28,7 @@ type Reporter interface {
 
 // Tracer traces files on this node.
 type Tracer interface {
-	Trace(ctx context.Context, name string) httpapi.Trace
+	Trace(ctx context.Context, name string, before time.Time) httpapi.Trace
 }
 
 // Config configures an Overview.

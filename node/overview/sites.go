@@ -2,7 +2,6 @@ package overview
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -42,7 +41,7 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 	}
 	var added []httpapi.TracedNode
 	for _, s := range sites {
-		why := strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
+		why := noTunnel(s)
 		switch {
 		case isMentioned(s) || s.NodeID == named:
 		case len(t.Steps) > 0 || len(sites) > fewSites:

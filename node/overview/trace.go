@@ -3,6 +3,7 @@ package overview
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,22 +13,31 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
-// Trace implements httpapi.Overview.
-func (o *Overview) Trace(ctx context.Context, name string, local bool) httpapi.Trace {
-	if local {
-		return o.cfg.Tracer.Trace(ctx, name)
+// Trace implements httpapi.Overview. No member records a file that goes from site to site, so only
+// q.Site leads to such a file.
+func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	site, found := findSite(o.cfg.Network.Sites(), q.Site)
+	switch {
+	case q.Local:
+		return o.cfg.Tracer.Trace(ctx, q.Name, q.Before), nil
+	case q.Site == "":
+		return o.traceAll(ctx, q.Name, q.Before, ""), nil
+	case o.cfg.IsClient:
+		return httpapi.Trace{}, fmt.Errorf("%w: only members can query sites", httpapi.ErrClientOnly)
+	case !found:
+		return httpapi.Trace{}, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrInvalid, q.Site)
 	}
-	return o.traceAll(ctx, name, "")
+	return o.traceAll(ctx, q.Name, q.Before, site.NodeID), nil
 }
 
 // traceAll queries all members, the sites that their steps mention, and the site with the node id "site".
-func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trace {
-	out := o.cfg.Tracer.Trace(ctx, name)
+func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, site string) httpapi.Trace {
+	out := o.cfg.Tracer.Trace(ctx, name, before)
 	responses, coversAll := queryOthers(ctx, o.cfg.Network, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 		if o.cfg.IsClient && name != "" { // the server may query sites
 			ctx = httpapi.WithResponseTime(ctx, queryTimeout+siteTimeout+time.Second)
 		}
-		return c.Trace(ctx, name, !o.cfg.IsClient)
+		return c.Search(ctx, httpapi.TraceQuery{Name: name, Local: !o.cfg.IsClient, Before: before})
 	})
 	sites := o.cfg.Network.Sites()
 	for _, resp := range responses {
@@ -46,7 +56,7 @@ func (o *Overview) traceAll(ctx context.Context, name, site string) httpapi.Trac
 		}
 	}
 	if name != "" { // the page polls the latest events
-		o.traceSites(ctx, &out, name, sites, site)
+		o.traceSites(ctx, &out, httpapi.TraceQuery{Name: name, Local: true, Before: before}, sites, site)
 		addSiteReports(&out, sites, site)
 	}
 	out.Nodes = withInvolvedSites(out, sites, site)
@@ -114,6 +124,9 @@ func namePeers(t httpapi.Trace) {
 	}
 	for i, s := range t.Steps {
 		t.Steps[i].Peer = cmp.Or(names[s.Peer], s.Peer)
+		for j, hop := range s.ClaimedHops {
+			s.ClaimedHops[j] = cmp.Or(names[hop], hop)
+		}
 	}
 }
 

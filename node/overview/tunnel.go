@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -37,71 +38,86 @@ func (o *Overview) atSite(site httpapi.Site) (*httpapi.Client, error) {
 	return c, nil
 }
 
-// TraceFrom is like Trace, and also queries the site with the given name or node id. No member records
-// a file that goes from site to site, so nothing else would lead to it.
-func (o *Overview) TraceFrom(ctx context.Context, name, site string) (httpapi.Trace, error) {
-	if o.cfg.IsClient {
-		return httpapi.Trace{}, fmt.Errorf("%w: only members can query sites", httpapi.ErrClientOnly)
-	}
-	first, found := findSite(o.cfg.Network.Sites(), site)
-	if !found {
-		return httpapi.Trace{}, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrInvalid, site)
-	}
-	return o.traceAll(ctx, name, first.NodeID), nil
-}
-
 // traceSites adds the steps of the sites that the trace mentions, and of the site with the node id
 // "first". Their steps may mention further sites. Other sites are not queried, because their links may
-// be metered.
-func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, name string, sites []httpapi.Site, first string) {
+// be metered. A mentioned site that is left out gets an entry with the reason.
+func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.TraceQuery, sites []httpapi.Site, first string) {
+	if o.cfg.IsClient { // its server has queried the sites
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, siteTimeout)
 	defer cancel()
-	for queried := map[string]bool{}; ; {
+	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == first }); i > 0 {
+		sites = slices.Concat(sites[i:i+1], sites[:i], sites[i+1:]) // the limit must not exclude it
+	}
+	entries := map[string]httpapi.TracedNode{} // by node id
+	for queried := 0; ; {
 		var next []httpapi.Site
 		isMentioned := mentionsOf(*t)
 		for _, s := range sites {
-			if !queried[s.NodeID] && len(queried) < maxTracedSites && (s.NodeID == first || !s.Silent && isMentioned(s)) {
-				queried[s.NodeID], next = true, append(next, s)
+			if _, done := entries[s.NodeID]; done || s.NodeID != first && !isMentioned(s) {
+				continue
+			}
+			why := o.whyNotQueried(s, s.NodeID == first, queried)
+			if entries[s.NodeID] = (httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why}); why == "" {
+				queried, next = queried+1, append(next, s)
 			}
 		}
 		if len(next) == 0 {
-			return
+			break
 		}
-		found := make([]httpapi.Trace, len(next))
+		nodes, steps := make([]httpapi.TracedNode, len(next)), make([][]httpapi.Step, len(next))
 		var wg sync.WaitGroup
 		for i, s := range next {
-			wg.Go(func() { found[i] = o.traceSite(ctx, name, s, s.NodeID == first) })
+			wg.Go(func() { nodes[i], steps[i] = o.traceSite(ctx, q, s) })
 		}
 		wg.Wait()
-		for _, one := range found {
-			for _, n := range one.Nodes {
-				t.Nodes = append(slices.DeleteFunc(t.Nodes, func(other httpapi.TracedNode) bool { return other.NodeID == n.NodeID }), n)
-			}
-			t.Steps = append(t.Steps, one.Steps...)
+		for i, n := range nodes {
+			entries[n.NodeID], t.Steps = n, append(t.Steps, steps[i]...)
 		}
 	}
+	t.Nodes = slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool { return entries[n.NodeID].NodeID != "" })
+	t.Nodes = slices.AppendSeq(t.Nodes, maps.Values(entries))
 }
 
-// traceSite returns the steps of one site, under the site's own name whatever it reports. The result is
-// empty for a site without a tunnel, unless the operator has named the site.
-func (o *Overview) traceSite(ctx context.Context, name string, site httpapi.Site, named bool) httpapi.Trace {
+// whyNotQueried returns why a trace that has queried a number of sites leaves out a further one, or "".
+func (o *Overview) whyNotQueried(s httpapi.Site, named bool, queried int) string {
+	switch _, err := o.cfg.SiteClient(s.NodeID); {
+	case err != nil:
+		return noTunnel(s)
+	case named:
+		return ""
+	case s.Silent:
+		return "the site is offline (last contact " + s.LastContact.UTC().Format(time.DateTime) + " UTC), so it was not queried"
+	case queried >= maxTracedSites:
+		return fmt.Sprintf("the site was not queried, because a trace queries at most %d sites; add `--site %s`", maxTracedSites, s.Name)
+	}
+	return ""
+}
+
+// noTunnel says that no member can query a site.
+func noTunnel(s httpapi.Site) string {
+	return strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
+}
+
+// traceSite returns the entry and the steps of one site, under the site's own name whatever it reports.
+func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site httpapi.Site) (node httpapi.TracedNode, _ []httpapi.Step) {
 	var resp response[httpapi.Trace]
 	c, err := o.cfg.SiteClient(site.NodeID)
 	if resp.err = err; err == nil {
-		resp.value, resp.err = c.Trace(ctx, name, true)
+		resp.value, resp.err = c.Search(ctx, q)
 	}
-	if !named && (err != nil || errors.Is(resp.err, httpapi.ErrUnreachable)) {
-		return httpapi.Trace{}
-	}
-	var node httpapi.TracedNode
 	if i := slices.IndexFunc(resp.value.Nodes, func(n httpapi.TracedNode) bool { return n.NodeID == site.NodeID }); i >= 0 {
 		node = resp.value.Nodes[i]
 	}
 	if node.Name, node.NodeID = site.Name, site.NodeID; resp.err != nil {
 		node.Error = resp.failure()
 	}
+	if errors.Is(resp.err, httpapi.ErrUnreachable) {
+		node.Error = "the site is offline or has no tunnel; if it is running, run `bucket-relay trace` on its machine"
+	}
 	for i := range resp.value.Steps {
 		resp.value.Steps[i].Node = site.Name
 	}
-	return httpapi.Trace{Steps: resp.value.Steps, Nodes: []httpapi.TracedNode{node}}
+	return node, resp.value.Steps
 }

@@ -50,11 +50,12 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	if err := in.checkLedger(c); err != nil {
 		return nil, err
 	}
+	record := recorder{in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))}
 	return inbox.Open(in.life, inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: historyRecorder(in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))),
-		Monitor:   &r.monitor,
+		Published: record.published, Recovered: record.recovered,
+		Monitor: &r.monitor,
 	})
 }
 

@@ -53,9 +53,11 @@ type Config struct {
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
 	Mounts  *volume.Mounts
-	History *history.Log
-	Fail    func(error) // called when a collector stops listening, so that the node cannot continue
-	Logger  *slog.Logger
+	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
+	Identify func(*http.Request) spool.Sender
+	History  *history.Log
+	Fail     func(error) // called when a collector stops listening, so that the node cannot continue
+	Logger   *slog.Logger
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -101,7 +103,8 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	}
 	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.senders.recording(in.cfg.Authorize)), KeyScope: keyScope, Logger: log,
+		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.cfg.Authorize),
+		Identify: in.senders.recording(in.cfg.Identify), KeyScope: keyScope, Logger: log,
 	}), log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {

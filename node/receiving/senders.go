@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // maxSenders limits how many senders are remembered.
@@ -20,15 +20,21 @@ type senders struct {
 	at map[string]string
 }
 
-// recording wraps an authorization function so that it also records the address of each authorized
-// sender.
-func (s *senders) recording(allow httpapi.Authorize) httpapi.Authorize {
-	return func(r *http.Request, right httpapi.Right, cluster string) error {
-		err := allow.Check(r, right, cluster)
-		if id := transfer.SenderOf(r.Header); err == nil && id != "" {
+// recording wraps a function that identifies the sender of an upload, so that it also records the sender's
+// address. identify may be nil. In a network with a key, only a member may name a node.
+func (s *senders) recording(identify func(*http.Request) spool.Sender) func(*http.Request) spool.Sender {
+	return func(r *http.Request) (from spool.Sender) {
+		if identify != nil {
+			from = identify(r)
+		}
+		id := from.Node
+		if from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable {
+			id = transfer.SenderOf(r.Header)
+		}
+		if id != "" {
 			s.record(id, r.RemoteAddr)
 		}
-		return err
+		return from
 	}
 }
 

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -80,24 +78,4 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 		search.Add(s)
 	}
 	return err
-}
-
-// historyRecorder returns a callback that records an inbox's published files in the history.
-func historyRecorder(log *history.Log, collector, queue string) func([]inbox.Publication) {
-	if !log.Keeps() {
-		return nil
-	}
-	return func(all []inbox.Publication) {
-		events := make([]history.Event, len(all))
-		for i, p := range all {
-			events[i] = history.Event{
-				At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: collector, Queue: queue,
-				Peer: strings.TrimSpace(p.Hops[strings.LastIndexByte(p.Hops, ',')+1:]), PossibleDuplicate: p.PossibleDuplicate,
-			}
-			if p.PublishedAs != p.Name {
-				events[i].As = p.PublishedAs
-			}
-		}
-		log.Add(events)
-	}
 }

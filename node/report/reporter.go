@@ -235,7 +235,10 @@ func (r *Reporter) basicStatus() httpapi.Status {
 		st.Insecure, st.Warnings = true, append(st.Warnings, warning)
 	}
 	if reason := r.cfg.History.Fault(); reason != "" {
-		st.Warnings = append(st.Warnings, "cannot write the file history, so `bucket-relay trace` will miss events: "+reason)
+		st.Warnings = append(st.Warnings, "cannot write the file history, so `bucket-relay history` and `trace` will miss events: "+reason)
+	}
+	if reason := r.cfg.History.Damage(); reason != "" {
+		st.Warnings = append(st.Warnings, "cannot read a part of the file history: "+reason+"; repair that file or remove it")
 	}
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)

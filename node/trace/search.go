@@ -61,6 +61,9 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, Spool: e.Spool, Queue: e.Queue,
 		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
 	}
+	if step.Repeated = e.Repeated; e.Kind == history.Received {
+		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.ClaimedHops(s.names)
+	}
 	if e.SHA != (spool.Digest{}) {
 		step.SHA256 = e.SHA.String()
 	}
@@ -68,7 +71,7 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 }
 
 // overrides reports whether an existing step makes a history event of the given kind redundant or
-// false. There are two cases. After a crash, an inbox may record that it received the same file
+// false. There are two cases. After a crash, version 0.4.0 recorded that it received the same file
 // twice. And a dead letter that still exists has a step of its own. That step repeats the event
 // that created the dead letter, and proves that any recorded retry or removal failed.
 func overrides(step httpapi.Step, kind history.Kind) bool {

@@ -3,6 +3,8 @@ package trace
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,8 +47,8 @@ func New(cfg Config) *Tracer { return &Tracer{cfg} }
 
 // Trace returns the steps of the files with the given name, pattern or id. If name is empty, it returns the
 // latest events of all files. The first entry of the result's Nodes describes this node, and
-// includes any error of the search.
-func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
+// includes any error of the search. before is zero, or continues an incomplete search.
+func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpapi.Trace {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	s := &Search{node: t.cfg.Name, names: t.cfg.NodeNames()}
@@ -54,15 +56,23 @@ func (t *Tracer) Trace(ctx context.Context, name string) httpapi.Trace {
 		return t.latest(ctx, s)
 	}
 	s.Wanted = outbox.ParseQuery(name)
-	found, err := t.searchHistory(ctx, s.Wanted)
+	found, err := t.searchHistory(ctx, s.Wanted, before)
 	s.Events = found.Events
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = errors.New("the history was not searched, because its disk or other searches took too long; try again")
+	}
 	errs := []error{err}
+	if !found.Continue.IsZero() {
+		errs = append(errs, fmt.Errorf("its history is too large for one search, which reached back to %s UTC; `bucket-relay trace` can continue it",
+			found.Continue.UTC().Format(time.DateTime)))
+	}
 	for _, l := range t.cfg.Locators {
 		errs = append(errs, l.Locate(ctx, s))
 	}
 	s.addEvents()
 	SortSteps(s.steps)
-	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), Missed: found.Missed, More: found.More}
+	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), More: found.More, ContinueBefore: Time(found.Continue)}
+	self.Missed, self.Gap = history.DroppedEvents(found.Gaps), describeGaps(found.Gaps)
 	_, self.Pattern = s.Wanted.Pattern()
 	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
 		self.Error = "the search timed out because the node holds too many files; the trace may be incomplete"
@@ -86,13 +96,26 @@ func (t *Tracer) latest(ctx context.Context, s *Search) httpapi.Trace {
 }
 
 // searchHistory uses at most half of searchTimeout, so that a hung disk leaves time for the queues.
-func (t *Tracer) searchHistory(ctx context.Context, want outbox.Query) (history.Found, error) {
+func (t *Tracer) searchHistory(ctx context.Context, want outbox.Query, before time.Time) (history.Found, error) {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout/2)
 	defer cancel()
+	q := history.Query{Name: want.Name, Before: before, Limit: maxSteps}
 	if pattern, ok := want.Pattern(); ok {
-		return t.cfg.History.FindPattern(ctx, pattern, maxSteps)
+		q.Pattern = &pattern
 	}
-	return t.cfg.History.Find(ctx, want.Name, maxSteps)
+	return t.cfg.History.Find(ctx, q)
+}
+
+// describeGaps describes the latest gap and counts the others.
+func describeGaps(gaps []history.Gap) string {
+	if len(gaps) == 0 {
+		return ""
+	}
+	text := slices.MaxFunc(gaps, func(a, b history.Gap) int { return a.From.Compare(b.From) }).String()
+	if len(gaps) > 1 {
+		text += "; `bucket-relay history` lists its earlier gaps"
+	}
+	return text
 }
 
 // unknownSenders returns the senders of the file that cannot be queried from here: clients and nodes of a

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -48,10 +47,13 @@ type Config struct {
 	// written. Uploads that would use it are rejected. 0 means 1 % of its size, at most 256 MiB. A
 	// negative value disables the reserve and the spare file.
 	ReserveBytes int64
-	// Published, if not nil, is called with the files that were durably published, and may keep the
-	// slice. No further files are published until it returns. After a crash, a file may be reported
-	// again.
+	// Published, if not nil, is called with the files that were durably published, before their senders
+	// get receipts. It may keep the slice. No further files are published until it returns.
 	Published func([]Publication)
+	// Recovered, if not nil, is called by every recovery. unconfirmed has the published files that may or may
+	// not have been reported before. last is the file that was reported last before those. Its time is
+	// zero if that file is unknown.
+	Recovered func(last Publication, unconfirmed []Publication)
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor
 	// Logger is nil for no logging.
@@ -60,15 +62,6 @@ type Config struct {
 	OpenDir func(path string) (disk.Dir, error)
 
 	seams seams
-}
-
-// Publication is a file that was published.
-type Publication struct {
-	spool.Receipt
-	At   time.Time // when the file became visible, or just before
-	Hops string    // the ids of the nodes that it passed through; "" if unknown
-	// PossibleDuplicate reports that another collector may have published the file too.
-	PossibleDuplicate bool
 }
 
 // seams are the dependencies and thresholds that tests override.
@@ -100,6 +93,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Published == nil {
 		c.Published = func([]Publication) {}
+	}
+	if c.Recovered == nil {
+		c.Recovered = func(Publication, []Publication) {}
 	}
 	if c.OpenDir == nil {
 		c.OpenDir = disk.Open

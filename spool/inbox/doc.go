@@ -6,7 +6,7 @@
 // name. publish.go publishes files in groups, and spare.go is the fast path for a single small
 // file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
-// health.go reports failures. The package does not depend on the network or on clusters.
+// health.go reports failures. provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
 //
 // # Terms
 //
@@ -76,6 +76,7 @@
 //	           id      → uuid (16), the same as in ledger-id
 //	           times   → last file published (8), consumer last kept up (8) or 0
 //	           number  → the highest number given to a file (8); absent if none was
+//	           last    → k row: the last row that became DELIVERED, with its provenance
 //	prepared   k       → row        after S5, before S9
 //	delivered  k       → row        until settled or expired
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
@@ -85,7 +86,13 @@
 //	     | length (2) name | length (2) published name; empty if the same
 //	     | length (2) idempotency key as received; empty for 'i'
 //	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier
-//	     | 02, only for an 'i' that must be published in order | checksum (4)
+//	     | 02, only for an 'i' that must be published in order
+//	     | provenance, only in a PREPARED row; absent in rows of version 0.4.0 or earlier
+//	     | checksum (4)
+//
+//	provenance  03 | time in microseconds (8) | 01 if a possible duplicate, else 00
+//	     | the sender's proof (1) | length (2) its token | length (2) its name
+//	     | length (2) its node | length (2) hops
 //
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.

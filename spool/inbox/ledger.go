@@ -100,6 +100,9 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 		}
 		w.sweep = append(w.sweep, e)
 	}
+	if err := storeLast(tx, w.delivered); err != nil {
+		return nil, err
+	}
 	for _, r := range w.delivered {
 		if err := deliver(tx, r); err != nil {
 			return nil, err
@@ -130,6 +133,7 @@ func deliver(tx *bbolt.Tx, r row) error {
 			return err
 		}
 	}
+	r.provenance = Provenance{}
 	return tx.Bucket(bucketDelivered).Put(key, r.encode())
 }
 

@@ -376,15 +376,16 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 	}
 	p.published = slices.Grow(p.published, len(done))
 	publications := make([]Publication, 0, len(done))
-	for _, s := range done { // S8
-		p.published = append(p.published, s.row)
+	for _, s := range done {
+		s.row.publishedAt(at)
+		p.published, publications = append(p.published, s.row), append(publications, s.row.publication())
 		in.countPublished(s.row)
-		receipt := s.row.receipt(false)
-		publications = append(publications, Publication{receipt, at, s.arrival.Hops, s.arrival.PossibleDuplicate})
-		s.sendResult(receipt, nil)
+	}
+	in.cfg.Published(publications)
+	for _, s := range done { // S8
+		s.sendResult(s.row.receipt(false), nil)
 	}
 	disk.Crash(disk.PointAnswered)
-	in.cfg.Published(publications)
 	return nil
 }
 

@@ -74,15 +74,13 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		}
 	}
 	for _, s := range done {
+		s.row.publishedAt(in.cfg.seams.now())
 		in.countPublished(s.row)
 		published[s.row.key] = s.row
 	}
-	publications := make([]Publication, 0, len(published))
-	for _, r := range published {
-		w.delivered = append(w.delivered, r)
-		publications = append(publications, Publication{Receipt: r.receipt(false), At: in.cfg.seams.now()})
+	if w.delivered, err = in.reportRecovered(slices.Collect(maps.Values(published))); err != nil {
+		return nil, err
 	}
-	in.cfg.Published(publications)
 	for _, s := range failed {
 		in.log.Warn("cannot publish a file during recovery; its sender must send it again", "item", s.row.key.String(), "err", s.rejection)
 		w.undo = append(w.undo, s.row.key)

@@ -171,15 +171,16 @@ type row struct {
 	// sender.
 	ownerUnknown bool
 	// inOrder is set for an item from an outbox whose arrival had InOrder set.
-	inOrder bool
+	inOrder    bool
+	provenance Provenance // zero in a DELIVERED row
 }
 
-// inOrderFlag marks the row of an item from an outbox as inOrder. It is the byte before the checksum,
+// inOrderFlag marks the row of an item from an outbox as inOrder. It is the byte after the texts,
 // which versions up to 0.3.0 do not read.
 const inOrderFlag = 2
 
 // scopeAware marks the row of a foreign key as written by a version that distinguishes senders. It
-// is the byte before the checksum. Versions up to 0.3.0 neither write nor read it, so a row without
+// is the byte after the texts. Versions up to 0.3.0 neither write nor read it, so a row without
 // it has ownerUnknown set.
 const scopeAware = 1
 
@@ -187,6 +188,9 @@ const rowVersion = 1
 
 // rowFixed is the length of a row without its names.
 const rowFixed = 1 + 8 + 32 + 8 + 2 + 2 + 2 + crcBytes
+
+// flagsBytes is the usual length of a row's flags and provenance, without the hops.
+const flagsBytes = 96
 
 const crcBytes = 4
 
@@ -204,7 +208,7 @@ func (r row) encode() []byte {
 	if r.key.kind == keyItem {
 		text = "" // derived from the item key
 	}
-	b := make([]byte, 0, rowFixed+len(r.name)+len(as)+len(text)+1)
+	b := make([]byte, 0, rowFixed+len(r.name)+len(as)+len(text)+len(r.provenance.Hops)+flagsBytes)
 	b = append(b, rowVersion)
 	b = binary.BigEndian.AppendUint64(b, uint64(r.size))
 	b = append(b, r.digest[:]...)
@@ -213,17 +217,35 @@ func (r row) encode() []byte {
 		expires = r.expires.Unix()
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(expires))
-	for _, s := range []string{r.name, as, text} {
-		b = binary.BigEndian.AppendUint16(b, uint16(len(s)))
-		b = append(b, s...)
-	}
+	b = appendTexts(b, r.name, as, text)
 	if r.key.kind == keyForeign && !r.ownerUnknown {
 		b = append(b, scopeAware)
 	}
 	if r.inOrder {
 		b = append(b, inOrderFlag)
 	}
+	b = r.provenance.appendTo(b)
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
+}
+
+// appendTexts appends each text after its length.
+func appendTexts(b []byte, texts ...string) []byte {
+	for _, s := range texts {
+		b = append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...)
+	}
+	return b
+}
+
+// cutTexts is the inverse of appendTexts. It returns the bytes after the texts.
+func cutTexts(b []byte, texts ...*string) (rest []byte, ok bool) {
+	for _, s := range texts {
+		if len(b) < 2 || len(b) < 2+int(binary.BigEndian.Uint16(b)) {
+			return nil, false
+		}
+		n := int(binary.BigEndian.Uint16(b))
+		*s, b = string(b[2:2+n]), b[2+n:]
+	}
+	return b, true
 }
 
 func rowSum(k itemKey, value []byte) uint32 {
@@ -244,16 +266,16 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 	if at := int64(binary.BigEndian.Uint64(b[41:])); at != 0 {
 		r.expires = time.Unix(at, 0).UTC()
 	}
-	rest := body[49:]
-	for _, s := range []*string{&r.name, &r.publishedAs, &r.idempotencyKey} {
-		if len(rest) < 2 || len(rest) < 2+int(binary.BigEndian.Uint16(rest)) {
-			return row{}, fmt.Errorf("%w: %s: invalid field lengths", errCorruptRow, k)
-		}
-		n := int(binary.BigEndian.Uint16(rest))
-		*s, rest = string(rest[2:2+n]), rest[2+n:]
+	rest, ok := cutTexts(body[49:], &r.name, &r.publishedAs, &r.idempotencyKey)
+	if !ok {
+		return row{}, fmt.Errorf("%w: %s: invalid field lengths", errCorruptRow, k)
 	}
 	r.ownerUnknown = k.kind == keyForeign && firstByte(rest) != scopeAware
 	r.inOrder = k.kind == keyItem && firstByte(rest) == inOrderFlag
+	if flag := firstByte(rest); flag == scopeAware || flag == inOrderFlag {
+		rest = rest[1:]
+	}
+	r.provenance = decodeProvenance(rest)
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}

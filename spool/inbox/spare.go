@@ -97,7 +97,7 @@ func (p *publisher) fillSpare(s *staging, content []byte) bool {
 	}
 	r, names := s.rowOf(int64(len(content)), sha256.Sum256(content)), newNamePicker(in)
 	names.checkFirst = true
-	if names.choose(&r) != nil {
+	if names.choose(&r) != nil || len(r.encode()) > maxAheadRow {
 		return false
 	}
 	if !p.syncSpare(s, content, r) {

@@ -291,6 +291,8 @@ func (s *staging) finalize() error {
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
 	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
+	r.provenance = Provenance{Sender: s.arrival.Sender, Hops: s.arrival.Hops, PossibleDuplicate: s.arrival.PossibleDuplicate}
+	r.publishedAt(s.in.cfg.seams.now())
 	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
 	if s.row.key.kind == keyForeign {
 		r.expires = s.in.cfg.seams.now().Add(foreignKeyAge).UTC().Truncate(time.Second)

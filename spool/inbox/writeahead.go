@@ -26,8 +26,10 @@ const (
 	// for its own test file, and so removes the row first. At worst, it publishes that one file a
 	// second time.
 	aheadName = "probe.new"
-	// aheadBytes is the size of the file. Every row fits, so a write changes exactly one block.
+	// aheadBytes is the size of the file. A write changes exactly one block.
 	aheadBytes = 4 << 10
+	// maxAheadRow is the longest row that fits. Only very long paths together with very long hops exceed it.
+	maxAheadRow = aheadBytes - (1 + 16 + 8 + 33 + 2) - crcBytes
 	// aheadVersion is the format version. Format 1, which no release wrote, has the same layout and
 	// is still read.
 	aheadVersion = 2

@@ -78,6 +78,7 @@ func (c *chaos) replace(n *node) {
 	c.logf("replace %s (inboxes lost: %t)", n.name, loseInboxes)
 	n.kill()
 	n.wipe()
+	c.replaced[n] = true
 	if loseInboxes {
 		c.oracle.replaceInboxes(n)
 	}

@@ -16,18 +16,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The chaos tests are in four files:
+// The chaos tests are in five files:
 //
 //   - chaos_linux_test.go builds the network and runs a seeded sequence of faults;
 //   - chaos_faults_linux_test.go defines the faults;
 //   - chaos_oracle_linux_test.go produces the files and checks where they arrive;
+//   - chaos_history_linux_test.go compares the history with the files that arrived;
 //   - chaos_root_test.go adds real partitions between network namespaces.
 
 // TestChaos kills, pauses and replaces nodes and changes tokens while files flow. The
 // expected result follows from the configuration, not from the table, so the test also finds
 // a collector that was missing from the table for a moment. Every collector of a cluster of
 // mode all must publish every file once. In mode one, exactly one collector must publish it.
-// A collector without the right for its cluster must receive nothing.
+// A collector without the right for its cluster must receive nothing. The history must list
+// each file that arrived, with its sender, or report a gap.
 //
 // The short form injects each fault once. BUCKET_RELAY_FULL=1 adds more, and wipes a sender.
 // BUCKET_RELAY_SEED repeats the faults of a run, though not their exact timing.
@@ -60,6 +62,10 @@ type chaos struct {
 
 	partition func() // cuts nodes off and reconnects them
 	siteToken string // ID of the site's token; empty while the network is still open
+
+	sourceToken string             // ID of the source's token
+	identities  map[*node][]string // the IDs that each node and its collectors have had
+	replaced    map[*node]bool     // the nodes that have lost their data directory
 }
 
 // newChaos configures the nodes without starting them.
@@ -67,7 +73,7 @@ func newChaos(t *testing.T) *chaos {
 	t.Helper()
 	w, seed := newWorld(t), seedOf(t)
 	t.Logf("seed %d", seed)
-	c := &chaos{world: w, seed: seed, rng: rand.New(rand.NewPCG(seed, 3))}
+	c := &chaos{world: w, seed: seed, rng: rand.New(rand.NewPCG(seed, 3)), identities: map[*node][]string{}, replaced: map[*node]bool{}}
 	c.members = []*node{w.member("n1"), w.member("n2"), w.member("n3")}
 	c.source, c.site = w.client("source", c.members), w.client("site", c.members)
 	c.senders = []*node{c.members[0], c.source}
@@ -98,6 +104,7 @@ func (c *chaos) run(faults []func()) {
 	c.widenToken()
 	c.logf("end")
 	c.oracle.check()
+	c.checkHistory()
 }
 
 // start forms a network that has a network key but still accepts clients without a token.
@@ -115,7 +122,7 @@ func (c *chaos) start() {
 	c.source.net.insecure, c.site.net.insecure = true, true
 	startAll(c.members...)
 	c.members[0].mustRequest(http.MethodPut, "/v1/clusters/"+chaosOne, `{"mode":"one","failover_after":"never"}`)
-	c.issueToken(c.source, "send", chaosClusters...)
+	c.sourceToken = c.issueToken(c.source, "send", chaosClusters...)
 	c.source.net.options = []string{"token_file: " + c.tokenFile(c.source)}
 	startAll(c.source, c.site)
 	for _, sender := range c.senders {
@@ -135,6 +142,7 @@ func (c *chaos) awaitRecovery() {
 	c.t.Helper()
 	c.awaitVoters()
 	c.oracle.awaitNewFiles()
+	c.recordIdentities()
 }
 
 // awaitVoters waits until the network can lose a voter.

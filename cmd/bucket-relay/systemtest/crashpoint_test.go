@@ -209,6 +209,7 @@ func runCrash(t *testing.T, point string, nth int, c crashCase) {
 		c.scenario.finish(r)
 	}
 	r.checkInvariants()
+	r.checkHistory()
 }
 
 // crashEnv returns the environment that arms the crash point, if n is the owner and has not crashed yet.

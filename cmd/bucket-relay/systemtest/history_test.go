@@ -15,7 +15,8 @@ import (
 // expressions for the columns from the sender on. It returns the command's standard error.
 func (n *node) awaitHistory(lines ...string) (errText string) {
 	n.w.t.Helper()
-	want := regexp.MustCompile(`^TIME .*\n\S+ \S+ +` + strings.Join(lines, `\n\S+ \S+ +`) + `\n$`)
+	const end = `( \(sender not verified\))?\n` // in an open network, only a sender's own record has no mark
+	want := regexp.MustCompile(`^TIME .*\n\S+ \S+ +` + strings.Join(lines, end+`\S+ \S+ +`) + end + `$`)
 	nodetest.Within(n.w.t, waitLimit, "the history on "+n.name, func() (bool, string) {
 		code, out, err := n.runCommand("history")
 		errText = err

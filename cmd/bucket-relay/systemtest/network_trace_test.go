@@ -55,7 +55,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	const at = `\S+ \S+ +`
 	hop := []string{
 		at + `n1 .* was taken from outbox first`,
-		at + `n2 .* was published in the inbox of collector mid_1, from n1`,
+		at + `n2 .* was published in the inbox of collector mid_1, from n1 \(not verified\)`,
 		at + `n1 .* was delivered to collector mid_1 on n2`,
 	}
 	p.rename(name, []byte("hello"))
@@ -67,7 +67,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
-	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2`,
+	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2 \(not verified\)`,
 		at+`n2 .* was delivered to collector end_1 on n3`, `now +n3 .* is in the inbox of collector end_1 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {
@@ -76,9 +76,9 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 
 	// The client can query the members, but they cannot query the client.
 	newProducer(t, till.dir, newSamples(2)).rename("sale.json", []byte("1"))
-	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4`,
+	client.awaitTrace("sale.json", at+`n4 .* was taken from outbox till`, at+`n3 .* was published in the inbox of collector end_1, from n4 \(not verified\)`,
 		at+`n4 .* was delivered to collector end_1 on n3`, `now .*`, ` +remedy: .*`)
-	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from n4`, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from n4: ") ||
+	if errText := n1.awaitTrace("sale.json", at+`n3 .* was published in .*, from n4 \(not verified\)`, `now .*`, ` +remedy: .*`); !strings.HasPrefix(errText, "no results from n4: ") ||
 		!strings.Contains(errText, "run `bucket-relay trace` on its machine, 127.") || !regexp.MustCompile(`^.*\n\nSITE .*\nn4 .*\n`).MatchString(errText) {
 		t.Errorf("warning for a file from a client node: %q", errText)
 	}

@@ -12,7 +12,7 @@ const box = document.querySelector('#trace');
 
 const stepTexts = {
   taken: (s) => `was picked up from outbox ${s.spool}`,
-  delivered: (s) => `was delivered to ${recipient(s)}${onPeer(s)}`,
+  delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}`),
   received: (s) => `was published in the inbox of ${recipient(s)}`,
   moved: (s) => `was moved from queue ${s.queue} to ${s.to}`,
   'set-aside': () => 'became a dead letter',
@@ -86,7 +86,7 @@ function stepLine(s, name) {
 // nodeNote describes the gaps in a node's results. If no steps were found, it says when the node's history begins.
 function nodeNote(n, hasSteps) {
   if (n.error) return `The results from ${n.name} are missing or incomplete: ${n.error}`;
-  const missed = `${n.missed ? `${n.name} could not record ${count(n.missed, 'event')}. ` : ''}${n.more ? `${n.name} has older events that are not shown.` : ''}`;
+  const missed = `${n.gap ? `${n.name} ${n.gap}. ` : ''}${n.missed ? `${n.name} could not record ${count(n.missed, 'event')}. ` : ''}${n.more ? `${n.name} has older events that are not shown.` : ''}`;
   if (hasSteps) return missed;
   return n.since ? `The history of ${n.name} begins at ${timestamp(n.since)}. ${missed}` : `The history of ${n.name} is empty.`;
 }

@@ -1,0 +1,28 @@
+package httpapi
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestHistoryForScriptsAndForExcel(t *testing.T) {
+	d := Delivery{
+		Time: time.Date(2026, 7, 1, 12, 0, 0, 1000, time.UTC), Name: "Größe, 東京.csv", Size: 5, Sender: "shop", SenderVerified: true, Token: "12345e10",
+		ClaimedHops: []string{"a", "b"}, Cluster: "c", Collector: "c1", RecordedBy: "n1",
+	}
+	var script, excel strings.Builder
+	for _, w := range []HistoryWriter{NewHistoryCSV(&script), NewHistoryExcel(&excel)} {
+		if err := errors.Join(w.Add(d), w.End(nil)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const columns, cells = ",name,size,sha256,sender,cluster,collector,published_as,id,recorded_by,possible_duplicate", `,"Größe, 東京.csv",5,,shop,c,c1,,,n1,false`
+	if want := "time" + columns + "\n2026-07-01T12:00:00.000001Z" + cells + "\n"; script.String() != want {
+		t.Errorf("got %q, want the bytes of version 0.4.0: %q", script.String(), want)
+	}
+	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b\r\n"; excel.String() != want {
+		t.Errorf("got %q, want %q", excel.String(), want)
+	}
+}

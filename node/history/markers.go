@@ -1,0 +1,69 @@
+package history
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Markers are empty files, which usually fit on a full disk. The package comment lists them.
+const (
+	firstMarker   = "first"
+	runningPrefix = "running-"
+	// droppedMarker replaces the marker of a run that stopped before it could record a gap.
+	droppedMarker = runningPrefix + "dropped"
+)
+
+// bootID returns a text that changes when the machine restarts, or "" if the system has none.
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
+
+func (s *segments) mark(name string) error {
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(s.dir, name), nil, 0o600)
+}
+
+// markers returns the names of the markers that exist.
+func (s *segments) markers() (names []string) {
+	entries, _ := os.ReadDir(s.dir) // Open has listed the directory, or it does not exist yet
+	for _, e := range entries {
+		if e.Name() == firstMarker || strings.HasPrefix(e.Name(), runningPrefix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// removeMarkers removes the markers that match.
+func (s *segments) removeMarkers(match func(name string) bool) error {
+	var errs []error
+	for _, name := range s.markers() {
+		if !match(name) {
+			continue
+		}
+		if err := os.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// lossOfLastRun returns why the previous run may have lost its last events, or "" if it cannot have. A
+// killed process loses nothing that it has written, unless the machine has restarted since.
+func (s *segments) lossOfLastRun(boot string) (cause string) {
+	for _, name := range s.markers() {
+		switch {
+		case name == droppedMarker:
+			return causeDropped
+		case name != firstMarker && (boot == "" || name != runningPrefix+boot):
+			cause = causePowerCut
+		}
+	}
+	return cause
+}

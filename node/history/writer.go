@@ -1,0 +1,153 @@
+package history
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+const (
+	// retryInterval is how long the writer waits after a failed write before it tries again to record the gap.
+	retryInterval = 10 * time.Second
+	// chunk is the approximate size of each write, in bytes.
+	chunk = 64 << 10
+)
+
+// start brings the files up to date at Open. lossCause is why the previous run may have lost events, or "".
+// Every write here may fail on a full disk. The next start then at worst reports a gap that does not exist.
+func (l *Log) start(lossCause string) {
+	if last := lastTime(l.index()); lossCause != "" && !last.IsZero() { // without a time, the history has no beginning yet
+		l.reportGap(between(last, time.Now(), lossCause))
+	}
+	isFirst := func(name string) bool { return name == firstMarker }
+	if l.isFirst.Load() {
+		_ = l.files.mark(firstMarker)
+	} else {
+		_ = l.files.removeMarkers(isFirst)
+	}
+	_ = errors.Join(l.files.mark(l.running), l.files.trim(0, l.files.limit))
+	l.expire()
+	if l.writePending() && l.files.sync() == nil {
+		_ = l.files.removeMarkers(func(name string) bool { return !isFirst(name) && name != l.running })
+	}
+}
+
+// reportGap logs a gap of an earlier run, and adds it to the pending gap.
+func (l *Log) reportGap(g Gap) {
+	l.log.Warn("the file history may lack events; `bucket-relay history` reports this period as a gap", "from", g.From.UTC(), "until", g.Until.UTC(), "reason", g.Cause)
+	l.addPending(g)
+}
+
+// finish ends a run. It leaves a marker unless everything is on stable storage.
+func (l *Log) finish() error {
+	if !l.writePending() {
+		_ = os.Rename(filepath.Join(l.files.dir, l.running), filepath.Join(l.files.dir, droppedMarker)) // Reconcile finds the gap too
+	} else if l.files.sync() == nil {
+		_ = l.files.removeMarkers(func(name string) bool { return name != firstMarker }) // a marker that stays can only cause a false gap
+	}
+	return l.files.close()
+}
+
+// writeLoop writes the queued batches until Close.
+func (l *Log) writeLoop() {
+	defer close(l.stopped)
+	var expiry <-chan time.Time
+	if l.keep > 0 {
+		expiry = time.Tick(expiryInterval)
+	}
+	for {
+		var retry <-chan time.Time
+		if l.fault.Load() != nil {
+			retry = time.After(retryInterval)
+		}
+		select {
+		case <-retry:
+			l.writePending()
+		case <-expiry:
+			l.expire()
+		case b := <-l.batches:
+			l.run(b)
+		case <-l.ctx.Done():
+			for len(l.batches) > 0 {
+				l.run(<-l.batches)
+			}
+			l.err = l.finish()
+			return
+		}
+	}
+}
+
+// run performs one batch.
+func (l *Log) run(b batch) {
+	events := b.events
+	if b.prepare != nil {
+		events = b.prepare()
+	}
+	// No event is written before an earlier gap. Reconcile relies on that.
+	if l.writePending() {
+		events = l.write(events)
+	}
+	l.drop(events)
+	l.waiting.Add(-int64(len(b.events)))
+	if len(l.batches) == 0 {
+		l.behind.Store(false)
+	}
+	if b.done != nil {
+		close(b.done)
+	}
+}
+
+// writePending writes the pending gap, if there is one. It reports whether it succeeded.
+func (l *Log) writePending() bool {
+	g := l.pendingGap()
+	if !g.exists() {
+		return true
+	}
+	if len(l.write(g.events())) > 0 {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.pending.Events -= g.Events; l.pending.Events == 0 { // otherwise further events were dropped meanwhile
+		l.pending = Gap{}
+	}
+	return true
+}
+
+// write writes events in chunks, and returns those that it could not write. Only the first of
+// consecutive failures is logged.
+func (l *Log) write(events []Event) (rest []Event) {
+	for len(events) > 0 {
+		n, earliest, latest := l.encode(events)
+		err := l.files.write(l.lines, earliest, latest)
+		if err != nil {
+			if l.fault.Swap(new(err.Error())) == nil {
+				l.log.Warn("cannot write the file history, so history and trace will miss events; files are still relayed; check the disk of data_dir", "err", err)
+			}
+			return events
+		}
+		if l.fault.Swap(nil) != nil {
+			l.log.Info("writing the file history has resumed")
+		}
+		events = events[n:]
+	}
+	return nil
+}
+
+// encode fills l.lines with one chunk of the first n events, whose order suits one segment.
+func (l *Log) encode(events []Event) (n int, earliest, latest time.Time) {
+	l.lines, earliest, latest = l.lines[:0], events[0].At.Round(0), events[0].At.Round(0)
+	for ; n < len(events) && len(l.lines) < chunk; n++ {
+		switch at := events[n].At.Round(0); { // compare the wall clock, not the monotonic clock
+		case at.Before(latest.Add(-disorder)):
+			return n, earliest, latest
+		case at.Before(earliest):
+			earliest = at
+		case at.After(latest):
+			latest = at
+		}
+		l.lines = events[n].appendTo(l.lines)
+	}
+	return n, earliest, latest
+}

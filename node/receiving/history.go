@@ -1,0 +1,54 @@
+package receiving
+
+import (
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+// recorder records an inbox's published files in the history.
+type recorder struct {
+	history          *history.Log // may be nil
+	collector, queue string
+}
+
+// published implements inbox.Config.Published.
+func (r recorder) published(all []inbox.Publication) {
+	if r.history.Keeps() {
+		r.history.Record(r.eventsOf(all))
+	}
+}
+
+// recovered implements inbox.Config.Recovered.
+func (r recorder) recovered(last inbox.Publication, unconfirmed []inbox.Publication) {
+	r.history.Reconcile(r.eventOf(last), r.eventsOf(unconfirmed))
+}
+
+func (r recorder) eventsOf(all []inbox.Publication) []history.Event {
+	events := make([]history.Event, len(all))
+	for i, p := range all {
+		events[i] = r.eventOf(p)
+	}
+	return events
+}
+
+// eventOf returns the event of a publication. The last hop counts as the sender only if it has the network
+// key, whose holder can act as any node, or if the network has no key, so that no better answer exists.
+func (r recorder) eventOf(p inbox.Publication) history.Event {
+	from := p.Sender
+	e := history.Event{
+		At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: r.collector, Queue: r.queue,
+		Verified: from.Proof == spool.ProofMember || from.Proof == spool.ProofToken, Peer: from.Node, Sender: from.Name, Token: from.Token,
+		Hops: p.Hops, PossibleDuplicate: p.PossibleDuplicate,
+	}
+	if p.PublishedAs != p.Name {
+		e.As = p.PublishedAs
+	}
+	i := strings.LastIndexByte(p.Hops, ',')
+	if last := strings.TrimSpace(p.Hops[i+1:]); from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable || last == from.Node {
+		e.Peer, e.Hops = last, p.Hops[:max(i, 0)]
+	}
+	return e
+}
