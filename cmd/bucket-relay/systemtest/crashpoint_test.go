@@ -209,7 +209,6 @@ func runCrash(t *testing.T, point string, nth int, c crashCase) {
 		c.scenario.finish(r)
 	}
 	r.checkInvariants()
-	r.checkHistory()
 }
 
 // crashEnv returns the environment that arms the crash point, if n is the owner and has not crashed yet.
@@ -274,6 +273,7 @@ func (r *crashRun) checkInvariants() {
 	}
 	r.out.awaitEmpty(waitLimit)
 	r.in.checkStage()
+	r.checkHistory()
 	r.up.stop()
 	r.down.stop()
 	for _, reader := range append(r.others, r.reader) {

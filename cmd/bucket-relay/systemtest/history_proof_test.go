@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -179,7 +180,7 @@ func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
 		})
 		down.kill()
 	}
-	if got := listFiles(t, in.dir); len(got) != 4 {
+	if got, err := filepath.Glob(filepath.Join(in.dir, "*.json")); err != nil || len(got) != 4 {
 		t.Errorf("the inbox has %q", got)
 	}
 }

@@ -67,7 +67,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
-	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2 \(not verified\)`,
+	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2 \(not verified\) \(claimed route: n1\)`,
 		at+`n2 .* was delivered to collector end_1 on n3`, `now +n3 .* is in the inbox of collector end_1 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {
@@ -96,7 +96,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 	code, out, errText := n1.runCommand("trace", "nobody's.json")
-	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\nno results from n3`).MatchString(errText) {
+	if code != 1 || out != "" || !regexp.MustCompile(`(?s)^no results from n3.*\nno responding node .* nobody's.json\nn1 has history since .*\nn2 has (history since .*|no history)\n`).MatchString(errText) {
 		t.Errorf("%d %q %s", code, out, errText)
 	}
 	code, out, errText = n1.runCommand("spools", "--all")
