@@ -141,7 +141,7 @@ func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
 		a.rejectLegacy(w, r, err)
 		return
 	}
-	p := WriteProblem(w, r, err)
+	p := WriteProblem(w, r, adminProblem(err))
 	a.logRejectedToken(r, p)
 	if p.Status >= http.StatusInternalServerError && p.Status != http.StatusNotImplemented && !isExpectedFailure(r, err) {
 		a.cfg.Logger.Warn("admin request failed", "request_id", p.RequestID, "path", r.URL.Path, "err", err)
