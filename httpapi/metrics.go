@@ -119,7 +119,7 @@ var (
 	metricSyncFails    = counter("inbox_sync_failures_total", "Failed syncs of an inbox. Senders retry the affected files.", "inbox", "collector")
 	metricInboxDead    = gauge("inbox_dead_files", "Dead letters of an inbox: files that 'bucket-relay each' could not process.", "inbox", "collector")
 	metricEachBlocked  = gauge("inbox_each_blocked", "Always 1. There is a series while 'bucket-relay each' can process no file. The label cause is local, or a failure of the destination such as credentials, untrusted, missing, full or unreachable. `bucket-relay spools` shows the remedy.", "inbox", "collector", "cause")
-	metricEachRetrying = gauge("inbox_each_retrying_files", "Files whose upload by 'bucket-relay each' has failed and will be retried while other files continue.", "inbox", "collector")
+	metricEachRetrying = gauge("inbox_each_retrying_files", "Files whose upload by 'bucket-relay each' has failed and will be retried.", "inbox", "collector")
 	metricEachBacklog  = gauge("inbox_each_backlog_age_seconds", "How long the oldest file has waited because 'bucket-relay each' is blocked or must retry an upload.", "inbox", "collector")
 	metricHeldBack     = gauge("inbox_held_back_files", "Files that 'bucket-relay each --ordered' holds back behind a failed file.", "inbox", "collector")
 	metricLeftovers    = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")

@@ -1219,7 +1219,7 @@ components:
         remedy: { type: string, description: 'what an operator can do about `blocked`' }
         cause: { type: string, description: 'Classifies `blocked` if the destination of ''each --to'' has failed, for example as credentials, missing, full or unreachable.' }
         held_back: { type: integer, description: 'Counts the files that ''each --ordered'' leaves in the inbox behind a failed file.' }
-        retrying: { type: integer, description: 'Counts the files whose upload has failed and will be retried while other files continue.' }
+        retrying: { type: integer, description: 'Counts the files whose upload has failed and will be retried.' }
         backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked or must retry an upload, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }

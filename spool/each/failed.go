@@ -22,8 +22,9 @@ const (
 	maxRetryTextBytes = 420
 )
 
-// RetryStatus describes the files whose upload has failed and will be retried while other files
-// continue. Every client of the node may read it.
+// RetryStatus describes the files whose upload has failed and will be retried. It includes those whose
+// failure has blocked all files, because the next success clears the Blocker even if one file keeps failing.
+// Every client of the node may read it.
 type RetryStatus struct {
 	Files  int    `json:"files"`
 	Oldest string `json:"oldest"` // the name of the file that failed first
@@ -110,7 +111,7 @@ func (u *failedUploads) evidence(path string) (wasRejected, acceptedSince bool) 
 func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if res.Outcome != Retry || res.failure == nil || res.blockErr != nil { // the Blocker describes a cause that blocks all files
+	if res.Outcome != Retry || res.failure == nil {
 		e := u.files[res.Name]
 		if e != nil {
 			delete(u.files, u.byAge.Remove(e).(*failedUpload).path)

@@ -179,6 +179,23 @@ func TestUploadThatBeganBeforeARejectionIsNoEvidence(t *testing.T) {
 	}
 }
 
+// The connection breaks for one file only, so each other file ends the pause.
+func TestFileThatKeepsBlockingStaysVisible(t *testing.T) {
+	d := newScripted(t, scripted{deliver: func(_ context.Context, name string) error {
+		if name == "a" {
+			return &each.Failure{Cause: each.Unreachable, Reason: "reset"}
+		}
+		return nil
+	}})
+	each.SetBackoff(&d.cfg, 25*time.Second)
+	d.put("a", "")
+	d.start()
+	d.awaitBlocker(each.Unreachable, "reset")
+	d.put("b", "")
+	d.awaitDone(1)
+	d.await("the failing file", func(c each.Counts) bool { return c.Retries.Oldest == "a" && c.Retries.Reason == "reset" })
+}
+
 func TestBusyFileUsesNoAttemptAndBlocksNothing(t *testing.T) {
 	var calls atomic.Int32
 	d := newScripted(t, scripted{deliver: func(context.Context, string) error {
