@@ -16,7 +16,7 @@ const (
 	// everything from receiving the whole backlog, and lets a good file pass a run of bad ones.
 	outageFiles = 32
 	// maxFailedUploads bounds the memory for failed uploads. A further file is not reported, and uses up
-	// no attempt for a rejection until there is room.
+	// no attempt for a rejection until another file is removed.
 	maxFailedUploads = 1 << 16
 	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in reportBytes when escaped.
 	maxRetryTextBytes = 420
@@ -160,7 +160,7 @@ func (u *failedUploads) status() RetryStatus {
 	}
 }
 
-// entryLocked returns the entry of a file, which it adds if there is room.
+// entryLocked returns the entry of a file, which it adds unless maxFailedUploads is reached.
 func (u *failedUploads) entryLocked(path string) *failedUpload {
 	if e := u.files[path]; e != nil {
 		return e.Value.(*failedUpload)
