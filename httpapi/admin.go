@@ -128,6 +128,9 @@ type admin struct {
 // the request ID that the client receives.
 func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
 	r, err := a.admit(w, r, rt.right)
+	if err != nil && a.redirectBrowser(w, r, rt.right) {
+		return
+	}
 	if err == nil {
 		err = rt.checkQuery(r)
 	}
