@@ -1458,7 +1458,7 @@ components:
       required: [files]
       properties:
         files: { type: integer }
-        left: { type: integer, description: 'Counts the files that remain because they are in flight or could not be moved or dropped. Repeat the request for them. In a move without `to`, files that are also queued for other collectors remain too, because routing them again would resend them to all collectors.' }
+        left: { type: integer, description: 'Counts the files that remain because they are in flight or could not be moved or dropped. Repeat the request for them. In a move without `to`, files that other collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files behind a file that cannot be routed.' }
         time: { type: string, format: date-time, description: 'The effective `before` of the request. After a dry run, a request that passes this time affects only files that were counted.' }
     QueueList:
       description: 'The response to GET /v1/queues.'

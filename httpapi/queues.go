@@ -69,9 +69,9 @@ type QueueChange struct {
 type QueueChanged struct {
 	Files int `json:"files"`
 	// Left counts the files that remain because they are in flight or could not be moved or
-	// dropped. Repeat the request for them. In a move without [QueueChange.To], files that are also
-	// queued for other collectors remain too, because routing them again would resend them to all
-	// collectors.
+	// dropped. Repeat the request for them. In a move without [QueueChange.To], files that other
+	// collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files
+	// behind a file that cannot be routed.
 	Left int `json:"left,omitempty"`
 	// Time is the effective [QueueChange.Before] of the request. After a dry run, a request that
 	// passes this time affects only files that were counted.
