@@ -49,7 +49,7 @@ var allowedImports = map[string][]string{
 	"node/fleet":             {"node/datadir", "node/health", "httpapi", "=spool", "fsm"},
 	"node/network":           {"node/config", "node/consensus", "node/datadir", "node/fleet", "node/health", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
-	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "fsm"},
+	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"},
 	"node/volume":            {"node/datadir", "node/health", "=spool", "spool/disk"},
 	"node/activity":          {"httpapi"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},

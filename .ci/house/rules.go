@@ -49,7 +49,9 @@ func mustUseDisk(file string) bool {
 	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // the demo services use files like any other program
 	// The benchmark's reference copy and its producer must be independent of the relay's code.
 	limit := matches("cmd/bucket-relay/bench/limit*.go", file)
-	return !supportsTests(file) && !isDisk && !dataDir && !demo && !limit
+	// The history syncs only at a start and a stop, and detects what a power cut has lost.
+	history := matches("node/history/*.go", file)
+	return !supportsTests(file) && !isDisk && !dataDir && !history && !demo && !limit
 }
 
 func matches(pattern, file string) bool {

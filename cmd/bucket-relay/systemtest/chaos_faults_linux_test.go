@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -164,6 +165,7 @@ func (c *chaos) closeNetwork() {
 		n.sighup("configuration reloaded")
 	}
 	c.awaitRecovery()
+	c.closed = time.Now()
 }
 
 // narrowToken gives the site a token that does not allow collecting for the restricted cluster. The

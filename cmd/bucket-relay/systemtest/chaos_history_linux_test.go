@@ -3,6 +3,7 @@ package systemtest
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -47,21 +48,27 @@ func (c *chaos) listedFor(in *watchedInbox, deliveries []httpapi.Delivery) map[i
 	return listed
 }
 
-// checkSender checks the sender of a delivery. A sender that was wiped since may appear under its former id.
-// A sender whose certificate has not arrived yet is known by its token.
+// checkSender checks the sender of a delivery. A sender that was wiped since may appear under its former id,
+// or under its name with a suffix. The sender's node is only a claim while it has no certificate, and while
+// the network is open enough for it to fall back to plaintext.
 func (c *chaos) checkSender(d httpapi.Delivery) {
 	c.t.Helper()
 	file, err := strconv.Atoi(idOfSample(d.Name))
 	sender := c.senders[file%len(c.senders)]
-	isNamed := func(name string) bool { return name == sender.name || slices.Contains(c.identities[sender], name) }
+	isNamed := func(name string) bool {
+		return name == sender.name || slices.Contains(c.identities[sender], name) || c.replaced[sender] && strings.HasPrefix(name, sender.name+"~")
+	}
+	isClaimed := len(d.ClaimedHops) == 1 && isNamed(d.ClaimedHops[0])
 	switch {
 	case err != nil:
-	case isNamed(d.Sender):
+	case isNamed(d.Sender) && d.SenderVerified:
 		return
-	case d.Sender == "token "+c.sourceToken && sender == c.source && len(d.ClaimedHops) == 1 && isNamed(d.ClaimedHops[0]):
+	case isClaimed && sender == c.source && d.Sender == "token "+c.sourceToken:
+		return
+	case isClaimed && d.Sender == "" && (c.closed.IsZero() || d.Time.Before(c.closed)):
 		return
 	}
-	c.t.Errorf("%s has sent this file: %+v", sender.name, d)
+	c.t.Fatalf("%s has sent this file: %+v", sender.name, d)
 }
 
 func idOfSample(name string) string { return name[:min(len(name), 6)] }

@@ -63,6 +63,7 @@ type chaos struct {
 	partition func() // cuts nodes off and reconnects them
 	siteToken string // ID of the site's token; empty while the network is still open
 
+	closed      time.Time          // when the last node began to reject plaintext
 	sourceToken string             // ID of the source's token
 	identities  map[*node][]string // the IDs that each node and its collectors have had
 	replaced    map[*node]bool     // the nodes that have lost their data directory
