@@ -13,10 +13,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// operatingManual returns the manual page whose messages and commands these tests check.
-func operatingManual(t *testing.T) string {
+// manualPage returns the text of one page of the manual.
+func manualPage(t *testing.T, name string) string {
 	t.Helper()
-	page, err := os.ReadFile(repoRoot + "/deploy/manual/operating.md")
+	page, err := os.ReadFile(repoRoot + "/deploy/manual/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestManualQuotesRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, table, _ := strings.Cut(operatingManual(t), "| It says | Then |")
+	_, table, _ := strings.Cut(manualPage(t, "operating.md"), "| It says | Then |")
 	table, _, _ = strings.Cut(table, "\n## ")
 	messages := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(table, -1)
 	if len(messages) < 10 {
@@ -90,7 +90,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 // The test backs up, upgrades, moves and recovers a network with the manual's commands.
 func TestManualProceduresWork(t *testing.T) {
 	t.Parallel()
-	w, page := newWorld(t), operatingManual(t)
+	w, page := newWorld(t), manualPage(t, "operating.md")
 	out, in := w.outbox("out", "c"), w.netInbox("k2", "c")
 	n1, n2, n3 := w.member("n1", out), w.member("n2", in), w.member("n3")
 	bootstrapTogether(n1, n2, n3)
@@ -110,7 +110,7 @@ func TestManualProceduresWork(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(backup, "network.snap")); err != nil {
 		t.Error(err)
 	}
-	n2.runProcedure(page, "Upgrade")
+	n2.runProcedure(manualPage(t, "upgrading.md"), "Upgrade")
 	relays("upgraded")
 
 	was, disk := n2.status().NodeID, w.mkdir("new-disk")
