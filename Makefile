@@ -7,8 +7,9 @@ SHELL   := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS  := -s -w -X main.version=$(VERSION)
+# The program embeds this file, so the version cannot be set on the command line.
+override VERSION := $(shell cat cmd/bucket-relay/VERSION)
+LDFLAGS  := -s -w
 # GOARM applies only to 32-bit ARM. ARMv6 binaries also run on ARMv7 and on the Raspberry Pi Zero.
 GOBUILD  := CGO_ENABLED=0 GOARM=6 go build -trimpath -ldflags '$(LDFLAGS)'
 FUZZRUNS ?= 100000x
@@ -87,11 +88,12 @@ packages: ## build deb, rpm and tarballs for Linux into dist/, with checksums
 	deploy/packages/build
 
 .PHONY: image
-image: ## build the image bucket-relay:latest, which contains the daemon and the time zones (needs docker)
+image: ## build the image bucket-relay, tagged with the version and as latest (needs docker)
 	rm -rf dist/daemon && mkdir -p dist/daemon/root/data dist/daemon/root/etc/bucket-relay
 	GOOS=linux GOARCH=$$(docker version --format '{{.Server.Arch}}') $(GOBUILD) -o dist/daemon/root/ ./cmd/bucket-relay
 	deploy/zones.sh image dist/daemon/root
-	docker build --quiet --tag bucket-relay --file deploy/Dockerfile dist/daemon
+	docker build --quiet --tag bucket-relay --tag bucket-relay:$(VERSION) \
+	  --label org.opencontainers.image.version=$(VERSION) --file deploy/Dockerfile dist/daemon
 
 .PHONY: demo
 demo: build ## run three nodes, four services and a web page on this machine; DEMO=--static for a static network

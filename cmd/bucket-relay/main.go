@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,9 +17,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 )
 
-// version is set by the linker: -ldflags "-X main.version=v1.2.3". If it is empty, the build is
-// identified by its commit.
-var version string
+// versionFile holds the project's version. The packages and the image take theirs from the same file.
+//
+//go:embed VERSION
+var versionFile string
 
 func main() {
 	configureCrashes()
@@ -36,12 +39,10 @@ type build struct {
 	Platform string `json:"platform"` // for example linux/amd64
 }
 
-// thisBuild returns the build information. The version is the one set by the linker, or else the
-// module's version, or else "dev".
+// thisBuild returns the build information. The commit distinguishes builds of one version.
 func thisBuild() build {
-	b := build{Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	info, ok := debug.ReadBuildInfo()
-	if ok {
+	b := build{Version: strings.TrimSpace(versionFile), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
 			switch s.Key {
 			case "vcs.revision":
@@ -50,12 +51,6 @@ func thisBuild() build {
 				b.Modified = s.Value == "true"
 			}
 		}
-	}
-	if b.Version == "" && ok && info.Main.Version != "(devel)" {
-		b.Version = info.Main.Version
-	}
-	if b.Version == "" {
-		b.Version = "dev"
 	}
 	return b
 }

@@ -82,7 +82,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	nodetest.Within(t, waitLimit, "the file", func() (bool, string) { return len(listFiles(t, ins[0].dir)) > 0, van.tail() })
 
 	site := nodes[1].awaitSite("van", "stuck with one file", func(s httpapi.Site) bool { return s.Status == httpapi.StatusStuck && s.Backlog == 1 })
-	if site.NodeID != van.status().NodeID || !site.Verified || site.Version == "" || site.Oldest == nil || site.TokenExpires == nil ||
+	if site.NodeID != van.status().NodeID || !site.Verified || site.Version != projectVersion(t) || site.Oldest == nil || site.TokenExpires == nil ||
 		site.Server != "n1" || !strings.Contains(site.Reason, "forbidden") || site.Remedy == "" {
 		t.Errorf("the site is %+v", site)
 	}
