@@ -40,7 +40,7 @@ func TestManualQuotesRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, table, _ := strings.Cut(manualPage(t, "operating.md"), "| It says | Then |")
+	_, table, _ := strings.Cut(manualPage(t, "troubleshooting.md"), "| It says | Then |")
 	table, _, _ = strings.Cut(table, "\n## ")
 	messages := regexp.MustCompile("(?m)^\\| `([^`]+)` \\|").FindAllStringSubmatch(table, -1)
 	if len(messages) < 10 {
@@ -90,7 +90,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 // The test backs up, upgrades, moves and recovers a network with the manual's commands.
 func TestManualProceduresWork(t *testing.T) {
 	t.Parallel()
-	w, page := newWorld(t), manualPage(t, "operating.md")
+	w, page := newWorld(t), manualPage(t, "nodes.md")
 	out, in := w.outbox("out", "c"), w.netInbox("k2", "c")
 	n1, n2, n3 := w.member("n1", out), w.member("n2", in), w.member("n3")
 	bootstrapTogether(n1, n2, n3)
@@ -106,7 +106,7 @@ func TestManualProceduresWork(t *testing.T) {
 	}
 
 	backup := w.mkdir("backup")
-	n1.runProcedure(page, "Back up", "/backup", backup)
+	n1.runProcedure(manualPage(t, "operating.md"), "Back up", "/backup", backup)
 	if _, err := os.Stat(filepath.Join(backup, "network.snap")); err != nil {
 		t.Error(err)
 	}
