@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -92,10 +93,11 @@ func brokenSegments(all []span) (gaps []Gap) {
 	return gaps
 }
 
-// resumption returns a time after which the given segments are complete, or zero if there is none.
+// resumption returns a time after which the given segments are complete, or zero if there is none. A
+// segment's first event may be older than the segment, for example if Reconcile has written it.
 func resumption(all []span) time.Time {
 	for _, p := range all {
-		if !p.first.IsZero() {
+		if p.first.After(p.since) {
 			return p.first
 		}
 		if !p.since.IsZero() {
@@ -108,12 +110,17 @@ func resumption(all []span) time.Time {
 // maxGaps limits the gaps in one result.
 const maxGaps = 10
 
-// addGap appends a gap. If the list is full, it extends the last gap instead.
+// addGap appends a gap. It instead extends an overlapping gap with the same cause, or the last gap if the
+// list is full.
 func addGap(gaps []Gap, g Gap) []Gap {
-	if len(gaps) < maxGaps {
-		return append(gaps, g)
+	i := slices.IndexFunc(gaps, func(other Gap) bool { return other.Cause == g.Cause && other.overlaps(g.From, g.Until) })
+	if i < 0 {
+		if len(gaps) < maxGaps {
+			return append(gaps, g)
+		}
+		i = maxGaps - 1
 	}
-	gaps[maxGaps-1] = gaps[maxGaps-1].with(g)
+	gaps[i] = gaps[i].with(g)
 	return gaps
 }
 

@@ -167,6 +167,34 @@ func TestReconcileReportsLostEventsOnce(t *testing.T) {
 	}
 }
 
+// The disk hung from hour 2 until a kill. The first inbox to recover had only one file, near the end.
+func TestRecoveredEventOfAnotherInboxShortensNoGap(t *testing.T) {
+	l, _ := mustOpen(t, mustWriteSegments(t, segmentText(0, 1, 2)), 1<<20)
+	l.Reconcile(received(1), []Event{received(8)})
+	l.Reconcile(received(9), nil)
+	wantListed(t, l, 0, 1, "0", false)
+	wantListed(t, l, 4, 5, "", true)
+}
+
+// The second segment begins with an event that Reconcile has written long after its time.
+func TestGapOfATornSegmentLastsUntilItsSuccessorBegan(t *testing.T) {
+	whole := segmentText(0, 1, 5)
+	next := header + sincePrefix + string(formatTime(hour(6))) + "\n" + segmentText(2, 7)[len(header):]
+	l, _ := mustOpen(t, mustWriteSegments(t, whole[:len(whole)-9], next), 1<<20)
+	wantListed(t, l, 5, 6, "", true)
+	wantListed(t, l, 7, 8, "7", false)
+}
+
+func TestOverlappingGapsWithOneCauseAreMerged(t *testing.T) {
+	var gaps []Gap
+	for _, g := range []Gap{{hour(1), hour(3), causeDamage, 1}, {hour(2), hour(4), causeLedger, 0}, {hour(0), hour(2), causeDamage, 2}, {hour(5), hour(6), causeDamage, 0}} {
+		gaps = addGap(gaps, g)
+	}
+	if want := []Gap{{hour(0), hour(3), causeDamage, 3}, {hour(2), hour(4), causeLedger, 0}, {hour(5), hour(6), causeDamage, 0}}; !slices.Equal(gaps, want) {
+		t.Errorf("got %q, want %q", gaps, want)
+	}
+}
+
 func TestHistoryIsFromTheStartOnlyIfNothingPrecedesIt(t *testing.T) {
 	first := func(c *Config) { c.FirstStart = true }
 	for name, c := range map[string]struct {

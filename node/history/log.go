@@ -42,6 +42,7 @@ type Log struct {
 	keep    time.Duration // how long events are kept; 0 for no limit
 	running string        // the marker of this run
 	lines   []byte        // the writer's reusable buffer
+	lastRun time.Time     // where the history ended at Open, or zero; used only by the writer
 	log     *slog.Logger
 
 	batches chan batch

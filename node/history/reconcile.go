@@ -71,7 +71,11 @@ func (l *Log) checkRecorded(all []span, e Event) {
 	if found || l.predates(all, e) {
 		return
 	}
-	l.reportGap(between(cmp.Or(parseTime(before), beginning(all), e.At), e.At, causeLedger))
+	from := cmp.Or(parseTime(before), beginning(all), e.At)
+	if !l.lastRun.IsZero() && l.lastRun.Before(from) { // Reconcile has written the later events for another inbox
+		from = l.lastRun
+	}
+	l.reportGap(between(from, e.At, causeLedger))
 }
 
 // missing returns the events that the history lacks, oldest first. It omits those that would have expired.

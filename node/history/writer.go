@@ -17,8 +17,8 @@ const (
 // start brings the files up to date at Open. lossCause is why the previous run may have lost events, or "".
 // Every write here may fail on a full disk. The next start then at worst reports a gap that does not exist.
 func (l *Log) start(lossCause string) {
-	if last := lastTime(l.index()); lossCause != "" && !last.IsZero() { // without a time, the history has no beginning yet
-		l.reportGap(between(last, time.Now(), lossCause))
+	if l.lastRun = lastTime(l.index()); lossCause != "" && !l.lastRun.IsZero() { // without a time, the history has no beginning yet
+		l.reportGap(between(l.lastRun, time.Now(), lossCause))
 	}
 	isFirst := func(name string) bool { return name == firstMarker }
 	if l.isFirst.Load() {
