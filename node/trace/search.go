@@ -49,7 +49,7 @@ func (s *Search) addEvents() {
 	for _, e := range s.Events {
 		step := s.stepOf(e)
 		s.AddClaim(step, e.Taken)
-		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e.Kind) }) {
+		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e) }) {
 			s.Add(step)
 		}
 	}
@@ -58,27 +58,35 @@ func (s *Search) addEvents() {
 // stepOf converts a history event to a step.
 func (s *Search) stepOf(e history.Event) httpapi.Step {
 	step := httpapi.Step{
-		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, Spool: e.Spool, Queue: e.Queue,
+		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, SHA256: digestText(e.SHA), Spool: e.Spool, Queue: e.Queue,
 		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
 	}
 	if step.Repeated = e.Repeated; e.Kind == history.Received {
 		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.ClaimedHops(s.names)
 	}
-	if e.SHA != (spool.Digest{}) {
-		step.SHA256 = e.SHA.String()
-	}
 	return step
 }
 
-// overrides reports whether an existing step makes a history event of the given kind redundant or
-// false. There are two cases. After a crash, version 0.4.0 recorded that it received the same file
-// twice. And a dead letter that still exists has a step of its own. That step repeats the event
-// that created the dead letter, and proves that any recorded retry or removal failed.
-func overrides(step httpapi.Step, kind history.Kind) bool {
-	if kind == history.Received {
-		return step.Step == httpapi.StepReceived
+// digestText returns a digest in hexadecimal, or "" if it is unknown.
+func digestText(d spool.Digest) string {
+	if d == (spool.Digest{}) {
+		return ""
 	}
-	return step.Step == httpapi.StepSetAside && step.Now && (kind == history.SetAside || kind == history.Retried || kind == history.Removed)
+	return d.String()
+}
+
+// overrides reports whether an existing step makes a history event with the same id redundant or false.
+// There are two cases:
+//
+//   - After a crash, version 0.4.0 recorded a received file again, without a sender. Any other repeated id
+//     is an idempotency key that was used for another publication.
+//   - A dead letter that still exists has a step of its own. That step repeats the event that created the
+//     dead letter, and proves that any recorded retry or removal failed.
+func overrides(step httpapi.Step, e history.Event) bool {
+	if e.Kind == history.Received {
+		return step.Step == httpapi.StepReceived && !e.Verified && step.Name == e.Name && step.PublishedAs == e.As && step.SHA256 == digestText(e.SHA)
+	}
+	return step.Step == httpapi.StepSetAside && step.Now && (e.Kind == history.SetAside || e.Kind == history.Retried || e.Kind == history.Removed)
 }
 
 // errTooMany ends a search that has too many results.
