@@ -90,6 +90,9 @@ func (r Reader) deliveryOf(e history.Event, names map[string]string) httpapi.Del
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if e.Kind == history.Received {
 		d.Sender, d.SenderVerified, d.Token, d.ClaimedHops = e.SenderName(names), e.Verified, e.Token, e.ClaimedHops(names)
+		if e.Token != "" && e.Sender == "" && e.Peer == r.NodeID { // a site may not know the name that the members list it under
+			d.Sender = e.Peer
+		}
 	}
 	if e.SHA != (spool.Digest{}) {
 		d.SHA256 = e.SHA.String()

@@ -82,10 +82,7 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 			sources[i] = audit.Pages(first, &nodes[i], fetch)
 		})
 	}
-	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) {
-		page, err := h.Page(ctx, f, after, limit)
-		return page, response[httpapi.HistoryPage]{err: err}.failure()
-	})
+	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, limit) })
 	slots := make(chan struct{}, maxSiteQueries)
 	for i, other := range others {
 		isSite := other.Client == nil
@@ -108,12 +105,31 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 	return sources
 }
 
+// ownPage returns a page of this node, or why it cannot. It has the same time limit as another node, so
+// that a hung disk does not hide the records of the other nodes.
+func (h *History) ownPage(ctx context.Context, f httpapi.HistoryFilter, after string, limit int) (_ httpapi.HistoryPage, failure string) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan response[httpapi.HistoryPage], 1)
+	go func() { // outlives the call only while a read hangs
+		page, err := h.Page(ctx, f, after, limit)
+		done <- response[httpapi.HistoryPage]{value: page, err: err}
+	}()
+	select {
+	case resp := <-done:
+		return resp.value, resp.failure()
+	case <-time.After(pageResponseTime):
+		return httpapi.HistoryPage{}, "did not read its history in time; check the disk of its data_dir"
+	}
+}
+
 // attribute replaces the name under which a site has listed its records with the name that the members
-// know it by.
+// know it by. It keeps the sender of a file that came with a token, because the site's own name may equal
+// that of another site.
 func attribute(page *httpapi.HistoryPage, site network.Other) {
 	for i := range page.Deliveries {
 		d := &page.Deliveries[i]
-		if d.RecordedBy = site.Name; d.Sender != "" && d.Sender == page.Node.Name {
+		if d.RecordedBy = site.Name; d.Token == "" && d.Sender != "" && d.Sender == page.Node.Name {
 			d.Sender = site.Name
 		}
 	}
