@@ -17,6 +17,7 @@
 //	<data_dir>/table.json            the last table
 //	<data_dir>/collectors.json       ids and ports that the network assigned to collectors
 //	<data_dir>/ledgers.json          the ledger that belongs to each inbox
+//	<data_dir>/inboxes.json          the path at which each collector last had its inbox open
 //	<data_dir>/directories.json      mount points of the node's directories
 //	<data_dir>/pauses.json           paused queues
 //	<data_dir>/former-outboxes.json  former outboxes that still hold files

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -93,6 +95,9 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if err := n.openAdmin(ctx); err != nil {
 		return nil, err
 	}
+	if _, err := n.followMoves(slices.Collect(maps.Keys(n.mounts.Saved())), cfg.Collectors); err != nil {
+		return nil, err
+	}
 	if err := n.network.Open(ctx, n.Addr()); err != nil {
 		return nil, err
 	}
@@ -138,6 +143,10 @@ func (n *Node) startLoops() {
 func (n *Node) logWarnings(ctx context.Context) {
 	n.state.SetConfig(n.cfg)
 	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))
+	for _, id := range n.network.Abandoned(n.cfg.Collectors) {
+		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
+			"remedy", "configure an inbox for its cluster, or run `bucket-relay collectors rm "+string(id)+"`")
+	}
 	if warning := n.access.InsecureWarning(); warning != "" {
 		n.log.Warn("insecure", "warning", warning)
 	}

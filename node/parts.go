@@ -74,7 +74,7 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
-		DataDir: dir, NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: n.tunnels.Listen,
+		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: n.tunnels.Listen,
 		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err

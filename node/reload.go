@@ -9,8 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
@@ -106,10 +108,22 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.state.SetConfig(next)
 	stay, orphans, unclosed := n.inboxes.CloseRemoved(n.life, was.Collectors, next.Collectors)
-	var unopened []string
+	var before, unopened []string
+	for _, c := range was.Collectors {
+		before = append(before, c.Spool)
+	}
+	moves, moveErr := n.followMoves(before, slices.Concat(stay, next.Collectors))
 	done := n.outboxes.Reload(next.Uploaders, func() {
+		if moveErr != nil {
+			n.inForce.Collectors, unopened = stay, []string{fmt.Sprintf("new and changed inboxes cannot be opened: %v", moveErr)}
+			return
+		}
 		n.inForce.Collectors, unopened = n.inboxes.OpenAdded(n.life, stay, next.Collectors)
 	})
+	for _, m := range moves {
+		orphans = slices.DeleteFunc(orphans, func(id fsm.CollectorID) bool { return id == m.Collector })
+		done.Left = append(done.Left, fmt.Sprintf("collector %s moved from %s to %s and keeps its queues; unread files were not moved", m.Collector, m.From, m.To))
+	}
 	n.inForce.Uploaders = n.outboxes.Configuration()
 	done.Failed = slices.Concat(unclosed, unopened, done.Failed)
 	done.Retried = append(n.inboxes.RetryUnopened(n.inForce.Collectors), done.Retried...)
@@ -121,4 +135,9 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 		}
 	}
 	return done
+}
+
+// followMoves lets inboxes at new paths keep their collectors. before lists the paths that were in use.
+func (n *Node) followMoves(before []string, after []config.Collector) ([]network.Move, error) {
+	return n.network.FollowMoves(network.InboxChange{Before: before, After: after, OwnerAt: n.inboxes.OwnerAt})
 }

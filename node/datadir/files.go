@@ -31,6 +31,10 @@ const (
 	//
 	//	{"version":1,"ledgers":{"7c9e6679-…":"c-1f0a…"}}
 	LedgersFile = "ledgers.json"
+	// InboxesFile is the Index that maps each collector to the path at which its inbox was last open:
+	//
+	//	{"version":1,"inboxes":{"c-1f0a…":"/srv/in"}}
+	InboxesFile = "inboxes.json"
 	// DirectoriesFile is the Index of the outboxes, inboxes and archives that the node has opened.
 	// Package config reads it too.
 	//

@@ -89,12 +89,24 @@ func (s *assignments) assignIDs(registrars ...*registrar) error {
 				if (r.cfg.ID != "") != configured || next == all[r.cfg.Spool] {
 					continue
 				}
+				for !configured && all[r.cfg.Spool].ID == "" && isAssigned(all, next.ID) { // an inbox that moved from this path has it
+					next.ID = r.deriveID(string(next.ID))
+				}
 				// An inbox that had this id gets another one if it comes back.
 				maps.DeleteFunc(all, func(_ string, other assignment) bool { return other.ID == next.ID })
 				all[r.cfg.Spool] = next
 			}
 		}
 	})
+}
+
+func isAssigned(all map[string]assignment, id fsm.CollectorID) bool {
+	for _, a := range all {
+		if a.ID == id {
+			return true
+		}
+	}
+	return false
 }
 
 // initialAssignment returns what the collector starts with, given what was stored for its inbox.

@@ -91,7 +91,20 @@ func (r *registrar) begin(ctx context.Context) error {
 // that other nodes have queued for the collector.
 func (r *registrar) deriveID(taken ...string) fsm.CollectorID {
 	sum := sha256.Sum256([]byte(strings.Join(append([]string{strings.ToLower(r.name), r.cfg.Spool}, taken...), "\x00")))
-	return fsm.CollectorID(fmt.Sprintf("%s-%x", r.cfg.Cluster[:min(len(r.cfg.Cluster), 80)], sum[:6]))
+	return fsm.CollectorID(fmt.Sprintf("%s%x", derivedPrefix(r.cfg.Cluster), sum[:derivedBytes]))
+}
+
+// derivedBytes is the length of the hash at the end of a derived id.
+const derivedBytes = 6
+
+func derivedPrefix(cluster fsm.ClusterName) string {
+	return string(cluster[:min(len(cluster), 80)]) + "-"
+}
+
+// isDerivedFor reports whether an id has the form that deriveID gives the collectors of a cluster.
+func isDerivedFor(cluster fsm.ClusterName, id fsm.CollectorID) bool {
+	hash, ok := strings.CutPrefix(string(id), derivedPrefix(cluster))
+	return ok && len(hash) == 2*derivedBytes && strings.Trim(hash, "0123456789abcdef") == ""
 }
 
 // switchID switches a collector that has never been registered to the next derived id. It closes

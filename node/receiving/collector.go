@@ -50,13 +50,21 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	if err := in.checkLedger(c); err != nil {
 		return nil, err
 	}
+	former, err := in.formerDir(c, log)
+	if err != nil {
+		return nil, err
+	}
 	record := recorder{in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))}
-	return inbox.Open(in.life, inbox.Config{
+	cfg := inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: record.published, Recovered: record.recovered,
 		Monitor: &r.monitor,
-	})
+	}
+	if former != "" {
+		return inbox.OpenMoved(in.life, cfg, former)
+	}
+	return inbox.Open(in.life, cfg)
 }
 
 // endpoint returns the inbox that handles a request.

@@ -4,7 +4,8 @@
 // [Inboxes] is the only entry point. The network calls [Inboxes.Open] when a collector has its id and
 // port. A collector whose inbox cannot be opened still listens and registers, so senders queue its
 // files, and [Inboxes.Check] keeps trying to open the inbox. <data_dir>/ledgers.json records which
-// ledger belongs to which collector.
+// ledger belongs to which collector. <data_dir>/inboxes.json records where each inbox was last open, so
+// that an inbox at a new path imports the record of deliveries from its former directory.
 //
 // [Inboxes.Statuses] reports the state as values, which package report converts to JSON. The status
 // also covers `bucket-relay each`, a separate process that works in an inbox.

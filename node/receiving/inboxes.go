@@ -42,9 +42,10 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Guard, Tunnels and History are required.
+// Config configures Inboxes. All fields but Backlog, Guard, Tunnels and History are required.
 type Config struct {
 	DataDir   string
+	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
 	NodeID    string
 	Network   Network
 	Guard     *keyring.Guard // authenticates connections; nil in an open network
@@ -66,6 +67,8 @@ type Inboxes struct {
 	life    context.Context // ends when the node closes
 	log     *slog.Logger
 	ledgers *datadir.Index[fsm.CollectorID] // the owner of each ledger, by ledger id
+	paths   *datadir.Index[string]          // where each collector last had its inbox open, by collector id
+	saving  sync.Mutex                      // held by SaveLedgers, so that older records never replace newer ones
 	senders senders
 
 	mu      sync.Mutex       // guards the fields below; never held during I/O
@@ -81,7 +84,11 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
 	}
-	return &Inboxes{cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, added: make(chan struct{}), unbound: map[string]error{}}, nil
+	paths, err := openPaths(cfg, ledgers)
+	if err != nil {
+		return nil, err
+	}
+	return &Inboxes{cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, added: make(chan struct{}), unbound: map[string]error{}}, nil
 }
 
 // Open opens the inbox of a collector and starts to listen. former is a previous id of the
@@ -134,7 +141,10 @@ func (in *Inboxes) Check(ctx context.Context) {
 
 // Close closes all collectors concurrently. Requests in flight may finish until ctx ends. An inbox
 // whose disk hangs results in volume.ErrStalled.
-func (in *Inboxes) Close(ctx context.Context) error { return volume.CloseAll(ctx, in.all()) }
+func (in *Inboxes) Close(ctx context.Context) error {
+	in.SaveLedgers()
+	return volume.CloseAll(ctx, in.all())
+}
 
 // Monitor returns the disk monitor of the inbox at path, or nil. Tests use it to simulate a hung disk.
 func (in *Inboxes) Monitor(path string) *disk.Monitor {

@@ -1,6 +1,7 @@
 package receiving
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,15 +33,17 @@ func (in *Inboxes) checkLedger(c config.Collector) error {
 	}
 }
 
-// SaveLedgers records the owner of each ledger for the next start.
+// SaveLedgers records the owner of each ledger and the path of each open inbox, for the next start or reload.
 func (in *Inboxes) SaveLedgers() {
-	owners := map[string]fsm.CollectorID{}
+	in.saving.Lock()
+	defer in.saving.Unlock()
+	owners, paths := map[string]fsm.CollectorID{}, map[string]string{}
 	for _, r := range in.all() {
 		if id := r.ledger.Load(); id != nil {
-			owners[id.String()] = r.cfg.ID
+			owners[id.String()], paths[string(r.cfg.ID)] = r.cfg.ID, r.cfg.Spool
 		}
 	}
-	if err := in.ledgers.Put(owners); err != nil {
+	if err := errors.Join(in.ledgers.Put(owners), in.paths.Put(paths)); err != nil {
 		in.log.Debug("cannot record the ledgers of the inboxes", "err", err)
 	}
 }

@@ -2,6 +2,7 @@ package receiving
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 // new configuration. It returns the inboxes that stay open, the ids of the collectors that no
 // longer have an inbox, and descriptions of the failures.
 func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []string) {
+	in.SaveLedgers() // a moved inbox needs the records of its former directory
 	for _, c := range was {
 		if slices.Contains(next, c) {
 			stay = append(stay, c)
@@ -35,7 +37,11 @@ func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collecto
 // current. It returns current with the opened inboxes appended, and descriptions of the failures.
 func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collector) (_ []config.Collector, failed []string) {
 	for _, c := range next {
-		if slices.ContainsFunc(current, func(one config.Collector) bool { return one.Spool == c.Spool }) {
+		if hasPath(current, c.Spool) {
+			continue
+		}
+		if slices.ContainsFunc(current, func(one config.Collector) bool { return one.Cluster == c.Cluster && !hasPath(next, one.Spool) }) {
+			failed = append(failed, in.logFailure(c, "opened", errPredecessorOpen))
 			continue
 		}
 		if err := in.cfg.Network.AddLater(ctx, c); err != nil {
@@ -45,6 +51,13 @@ func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collect
 		current = append(current, c)
 	}
 	return current, failed
+}
+
+// errPredecessorOpen keeps a moved inbox from getting a new collector.
+var errPredecessorOpen = errors.New("a removed inbox of its cluster is still open")
+
+func hasPath(all []config.Collector, path string) bool {
+	return slices.ContainsFunc(all, func(c config.Collector) bool { return c.Spool == path })
 }
 
 // RetryUnopened retries the inboxes that are not open and describes the remaining failures. A new

@@ -70,6 +70,10 @@ func (m *Mounts) Save(paths []string) error {
 	return m.saved.Replace(next)
 }
 
+// Saved returns the saved records by path. Before the first Save, they describe the directories of the
+// previous run. The caller must not modify the map.
+func (m *Mounts) Saved() map[string]datadir.Directory { return m.saved.All() }
+
 // last returns the newest record of a directory, which may not be saved yet.
 func (m *Mounts) last(path string) datadir.Directory {
 	m.mu.Lock()

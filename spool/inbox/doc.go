@@ -6,7 +6,8 @@
 // name. publish.go publishes files in groups, and spare.go is the fast path for a single small
 // file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
-// health.go reports failures. provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
+// health.go reports failures. follow.go and move.go continue in another directory.
+// provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
 //
 // # Terms
 //

@@ -45,12 +45,17 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		return in, err
 	}
 	if in.phase == stopped { // otherwise openNext released it, because the inbox directory is the same
-		in.logUnreadFiles()
-		if err := in.dropParts(); err != nil {
-			in.log.Debug("cannot remove partial uploads from the former inbox directory", "err", err)
-		}
+		in.retire(in.cfg.Dir)
 	}
 	return next, in.release()
+}
+
+// retire cleans up a stopped inbox whose successor is open at nextDir.
+func (in *Inbox) retire(nextDir string) {
+	in.logUnreadFiles(nextDir)
+	if err := in.dropParts(); err != nil {
+		in.log.Debug("cannot remove partial uploads from the former inbox directory", "err", err)
+	}
 }
 
 // openNext opens what is at the path now.
@@ -76,7 +81,7 @@ func (in *Inbox) restoreLedgerID() {
 }
 
 // logUnreadFiles logs how many unread files remain in the former inbox directory.
-func (in *Inbox) logUnreadFiles() {
+func (in *Inbox) logUnreadFiles(nextDir string) {
 	left := 0
 	err := disk.Each(in.dirs.root, func(e disk.Entry) error {
 		if !strings.HasPrefix(e.Name, ".") {
@@ -86,7 +91,7 @@ func (in *Inbox) logUnreadFiles() {
 	})
 	if err == nil && left > 0 {
 		in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.CurrentPath(in.dirs.root),
-			"remedy", fmt.Sprintf("process the files where they are, or move them to %s", in.cfg.Dir))
+			"remedy", fmt.Sprintf("process the files where they are, or move them to %s", nextDir))
 	}
 }
 

@@ -77,7 +77,8 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	if err := CheckFileSystem(cfg.Dir); err != nil {
 		return nil, err
 	}
-	d, err := openDirs(cfg.Dir, cfg.Monitor.Wrap(cfg.seams.openDir), former == nil || former.dirs.wasLink)
+	followLink := former == nil || former.dirs.wasLink || former.cfg.Dir != cfg.Dir
+	d, err := openDirs(cfg.Dir, cfg.Monitor.Wrap(cfg.seams.openDir), followLink)
 	if err != nil {
 		return nil, err
 	}
@@ -135,8 +136,10 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 			return err
 		}
 	}
-	_, err = in.recover(ctx, !hadStage)
-	return err
+	if _, err = in.recover(ctx, !hadStage); err != nil || former == nil {
+		return err
+	}
+	return in.saveNumber()
 }
 
 // warningLedgerReset is the warning for an inbox that had to replace its ledger with an empty one.

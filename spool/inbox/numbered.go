@@ -62,6 +62,19 @@ func storeNumber(tx *bbolt.Tx, rows []row) error {
 	for _, r := range rows {
 		highest = max(highest, r.number())
 	}
+	return raiseNumber(tx, highest)
+}
+
+// saveNumber stores the number that the inbox has inherited from its former directory, so that a
+// restart before the next file does not begin again at 1.
+func (in *Inbox) saveNumber() error {
+	if in.lastNumber == 0 {
+		return nil
+	}
+	return in.ledger.Load().db.Update(func(tx *bbolt.Tx) error { return raiseNumber(tx, in.lastNumber) })
+}
+
+func raiseNumber(tx *bbolt.Tx, highest uint64) error {
 	if highest == 0 || highest <= storedNumber(tx) {
 		return nil
 	}
