@@ -75,7 +75,7 @@ nodes, and four services that exchange files through it:
 The other commands control a running demo or run a single service.`,
 		Example: `  bucket-demo up                    start the demo at http://127.0.0.1:10092/
   bucket-demo status                list the processes
-  bucket-demo kill n2               crash a node, and watch the page
+  bucket-demo stop n2               stop a node, and watch the page
   bucket-demo logs --follow gateway`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
