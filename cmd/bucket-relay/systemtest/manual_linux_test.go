@@ -139,16 +139,34 @@ func TestManualProceduresWork(t *testing.T) {
 	}
 }
 
-// Every relative link in the README and the manual must point to an existing file and heading.
+// documents returns the paths of the Markdown files in the repository's root and in its source directories.
+func documents(t *testing.T) []string {
+	t.Helper()
+	pages, err := filepath.Glob(repoRoot + "/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{"cmd", "deploy", "fsm", "httpapi", "membership", "node", "spool"} {
+		err := filepath.WalkDir(filepath.Join(repoRoot, dir), func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".md") {
+				pages = append(pages, path)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return pages
+}
+
+// Every relative link in the README, the manual and the design documents must point to an existing
+// file and heading.
 func TestManualLinksResolve(t *testing.T) {
 	t.Parallel()
-	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*.md")
-	if err != nil || len(pages) == 0 {
-		t.Fatal(pages, err)
-	}
 	link, heading := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`), regexp.MustCompile(`(?m)^#+ (.*)$`)
 	noAnchor := regexp.MustCompile(`[^\p{L}\p{N} _-]`)
-	for _, page := range append(pages, repoRoot+"/README.md") {
+	for _, page := range documents(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
