@@ -149,7 +149,16 @@ func (b *fixture) stop() {
 func (b *fixture) drop(names ...string) {
 	b.t.Helper()
 	for _, n := range names {
-		if err := os.WriteFile(filepath.Join(b.dir, n), []byte("content of "+n), 0o644); err != nil {
+		path := filepath.Join(b.dir, n)
+		first := path
+		if b.ready == intake.Rename { // a running scan would claim the file before it has its content
+			first = filepath.Join(b.dir, ".incomplete")
+		}
+		err := os.WriteFile(first, []byte("content of "+n), 0o644)
+		if err == nil && first != path {
+			err = os.Rename(first, path)
+		}
+		if err != nil {
 			b.t.Fatal(err)
 		}
 	}
