@@ -79,10 +79,16 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 	return issue
 }
 
+// unregisteredInbox is the issue of a collector that is not registered.
+type unregisteredInbox struct {
+	health.Issue
+	id fsm.CollectorID
+}
+
 // unregisteredInboxes returns, by inbox path, the issues of collectors whose registration needs an
 // operator. The node's status lists them as issues of the node.
-func (r *Reporter) unregisteredInboxes() map[string]health.Issue {
-	found := map[string]health.Issue{}
+func (r *Reporter) unregisteredInboxes() map[string]unregisteredInbox {
+	found := map[string]unregisteredInbox{}
 	connected := sync.OnceValue(func() bool {
 		reason, _ := r.cfg.Network.Status(&httpapi.Status{})
 		return reason == ""
@@ -93,7 +99,7 @@ func (r *Reporter) unregisteredInboxes() map[string]health.Issue {
 		}
 		if issue := r.registrationIssue(reg, connected()); issue.Status == spool.StatusStuck {
 			issue.Reason = reg.Why
-			found[reg.Spool] = issue
+			found[reg.Spool] = unregisteredInbox{issue, reg.ID}
 		}
 	}
 	return found

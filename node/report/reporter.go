@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -115,9 +116,14 @@ func (r *Reporter) Spools() httpapi.Spools {
 	unregistered := r.unregisteredInboxes()
 	for _, s := range r.inboxStatuses() {
 		if issue, found := unregistered[s.Collector.Spool]; found {
-			s.Issues = append(s.Issues, issue)
+			s.Issues = append(s.Issues, issue.Issue)
+			delete(unregistered, s.Collector.Spool)
 		}
 		spools = append(spools, inboxSpool(s, r.worst(s.Issues).ForSpool()))
+	}
+	for _, path := range slices.Sorted(maps.Keys(unregistered)) { // their collectors do not listen
+		in := unregistered[path]
+		spools = append(spools, closedInboxSpool(in.id, path, r.log.WithSince(in.Issue).ForSpool()))
 	}
 	return httpapi.Spools{Spools: spools}
 }

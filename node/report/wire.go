@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
@@ -143,6 +144,13 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 	if s.Each.Err != nil {
 		out.Each.Unreadable = s.Each.Err.Error()
 	}
+	return out
+}
+
+// closedInboxSpool returns the entry of an inbox whose collector has not been opened. It has no counts.
+func closedInboxSpool(id fsm.CollectorID, path string, why spool.Condition) httpapi.Spool {
+	out := httpapi.Spool{Name: string(id), Kind: httpapi.KindInbox, Path: path, State: why.Reason, Targets: []httpapi.Target{}}
+	out.SetCondition(why)
 	return out
 }
 

@@ -43,3 +43,19 @@ func TestEveryMachineWithASitesTokenIsListed(t *testing.T) {
 	}
 	hub.awaitSite("shop", "the only machine", func(s httpapi.Site) bool { return isOK(s) && slices.Equal(s.Collectors, []string{"copy0"}) })
 }
+
+// A missing scope is rejected like a collector above the token's limit. The collector gets no port, so its
+// inbox is never opened.
+func TestRejectedCollectorIsShownInSpoolsAndMetrics(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub := w.member("hub")
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	_, token := hub.recordedToken("--site", "shop", "--collect", "allowed")
+	shop := w.site("shop", token, []*node{hub}, w.netInbox("good", "allowed"), w.netInbox("bad", "forbidden"))
+	shop.start()
+	shop.awaitMatch("spools", `inbox good .* ok; `, `inbox bad .* stuck: not registered: .*forbidden`, `remedy: correct the cause`)
+	shop.awaitBody("/metrics", `relay_status{kind="inbox",name="bad",status="stuck"} 1`)
+	hub.awaitMatch("spools --all", `inbox bad .* stuck`)
+}
