@@ -25,11 +25,17 @@ func (r *router) chooseInOrder(cl fsm.Cluster, active []*queue, name string) *qu
 	}
 	best, highest := active[0], uint64(0)
 	for _, q := range r.known[cl.Name] {
-		if s := routing.Score(q.id, key); s > highest && (slices.Contains(active, q) || q != r.emptied && q.keepsKeys()) {
+		if s := routing.Score(q.id, key); s > highest && (slices.Contains(active, q) || !r.hasPassed(q, key) && q.keepsKeys()) {
 			best, highest = q, s
 		}
 	}
 	return best
+}
+
+// hasPassed reports whether the file that is being moved has already passed q in the ranking for its routing
+// key. Files with that key in q are then newer, so the file must not return behind them.
+func (r *router) hasPassed(q *queue, key string) bool {
+	return r.emptied != nil && r.emptied.cluster == q.cluster && routing.Score(q.id, key) >= routing.Score(r.emptied.id, key)
 }
 
 // keepsKeys reports whether the queue has files, or whether its files are being moved.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -513,5 +514,161 @@ func TestOrderedQueueIsNotUnpackedForANodeJSCollector(t *testing.T) {
 		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace that collector") || strings.Contains(remedy, "unpack") {
 			t.Errorf("got the remedy %q", remedy)
 		}
+	})
+}
+
+// The second collector is unreachable until the repair is done or half done, so its queue has not read the file.
+func TestRepairAppliesToEveryQueueOfASharedFile(t *testing.T) {
+	for _, repair := range []string{"touch", "in two attempts"} {
+		t.Run(repair, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newAuditFixture(t, true, cluster("c", fsm.ModeAll, "a"))
+				b.offline("a", "z")
+				b.start()
+				b.complete("1-shared", "2-shared")
+				b.advance(time.Minute)
+				path := filepath.Join(b.dir, b.remaining()[0])
+				b.stop()
+				rewrite(t, path, "corrupt", 0)
+				b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
+					return map[fsm.CollectorID]Pause{"z": {Reason: "paused"}}[id]
+				}
+				b.net.setResponder(nil)
+				b.start()
+				b.advance(time.Minute)
+				content := map[string]string{"touch": "corrupt", "in two attempts": "content"}[repair]
+				rewrite(t, path, content, time.Second)
+				b.advance(time.Hour)
+				b.r.Paused = nil
+				b.up.SetRoutes(b.r)
+				b.advance(time.Hour)
+				if repair == "in two attempts" {
+					b.wantArrived("z")
+					content = "content of 1-shared"
+					rewrite(t, pathIn(t, b.status("z").Condition.Remedy), content, time.Second)
+					b.advance(time.Hour)
+				}
+				for _, collector := range []string{"a", "z"} {
+					b.wantArrived(collector, "1-shared", "2-shared")
+					if got := b.net.received(collector); !slices.Contains(got, "1-shared="+content) {
+						t.Errorf("%s got %q", collector, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+// An operator moves the corrupt file away to examine it.
+func TestCorruptFileKeepsItsPositionWhileItIsMissing(t *testing.T) {
+	for _, first := range []string{"1", "1-shared"} {
+		for _, then := range []string{"restore", "skip"} {
+			t.Run(first+" "+then, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					b := newAuditFixture(t, true, cluster("c", fsm.ModeAll, "a"))
+					b.startWithCorruptFile(first)
+					path, order := pathIn(t, b.status("a").Condition.Remedy), []string{first, "2-shared", "3"}
+					err := os.Remove(path)
+					b.advance(time.Hour)
+					b.wantArrived("a")
+					if then == "restore" {
+						err = errors.Join(err, os.WriteFile(path, []byte("content of "+first), 0o600))
+					} else {
+						order = order[1:]
+						for _, q := range b.queues() {
+							if q.BlockedBy != "" {
+								_, skipErr := b.up.Skip(t.Context(), q.Name, "", false)
+								err = errors.Join(err, skipErr)
+							}
+						}
+					}
+					if err != nil {
+						t.Fatal(err)
+					}
+					b.advance(time.Hour)
+					b.wantArrived("a", order...)
+					b.wantArrived("z", onlyShared(order)...)
+					if dead := b.dead(); len(dead) > 0 || b.ob.Stats().Dead > 0 {
+						t.Errorf("dead letters remain: %+v", dead)
+					}
+					b.wantEmpty()
+				})
+			})
+		}
+	}
+}
+
+func TestMoveGivesACopyToItsOwnClusterOnly(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		for _, lacking := range []string{"symlink", "link"} {
+			t.Run(fmt.Sprint("ordered ", ordered, " without ", lacking), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					b, sim := newAuditFixture(t, ordered, cluster("c", fsm.ModeKey, "a")), disktest.New(t)
+					sim.FailWhen(func(op disktest.Op) error { return map[string]error{lacking: syscall.EOPNOTSUPP}[op.Kind] })
+					b.openDir = sim.Open
+					b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
+						return map[fsm.CollectorID]Pause{"a": {Reason: "paused"}}[id]
+					}
+					b.start()
+					b.complete(mixed...)
+					b.stop()
+					b.r.Table = tableOf(cluster("c", fsm.ModeKey, "b"), cluster("audit", fsm.ModeAll, "z"))
+					b.start()
+					b.advance(time.Second)
+					b.move("c@a", Changed{Files: len(mixed)})
+					b.wantHas("b", mixed...)
+					b.wantHas("z", onlyShared(mixed)...)
+					if ordered {
+						b.wantArrived("b", mixed...)
+					}
+					b.wantEmpty()
+				})
+			})
+		}
+	}
+}
+
+// The collector that is being refilled fails for good.
+func TestMoveGivesAResentFileToItsOwnClusterOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newAuditFixture(t, true, cluster("c", fsm.ModeOne, "a"))
+		b.start()
+		b.complete(mixed...)
+		b.offline("a")
+		b.refill("a")
+		b.routes(withAudit(), cluster("c", fsm.ModeOne, "b"), cluster("audit", fsm.ModeAll, "z"))
+		b.move("c@a", Changed{Files: len(mixed)})
+		b.wantArrived("b", mixed...)
+		b.wantArrived("z", onlyShared(mixed)...)
+		b.wantEmpty()
+	})
+}
+
+// Two collectors are lost. A file arrives during the move of the first queue, and stays there.
+func TestMoveDoesNotReturnFilesBehindNewerOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newAuditFixture(t, true, cluster("c", fsm.ModeOne, "a", "b", "d"))
+		down := b.offline("a", "b", "d")
+		b.start()
+		ids := []string{"a", "b", "d"}
+		slices.SortFunc(ids, func(x, y string) int {
+			return cmp.Compare(routing.Score(fsm.CollectorID(y), b.up.router.outboxKey), routing.Score(fsm.CollectorID(x), b.up.router.outboxKey))
+		})
+		b.complete("1")
+		counted := time.Now()
+		b.advance(time.Second)
+		b.complete("2")
+		b.routes(withAudit(), cluster("c", fsm.ModeOne, ids[1:]...))
+		if c, err := b.up.Move(t.Context(), "c@"+ids[0], "", counted); c.Files != 1 || err != nil {
+			t.Fatal(c, err)
+		}
+		b.routes(withAudit(), cluster("c", fsm.ModeOne, ids[2]))
+		b.move("c@"+ids[1], Changed{Files: 1})
+		if _, err := b.up.Move(t.Context(), "c@"+ids[0], "", time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		down.Store(false)
+		b.advance(time.Hour)
+		b.wantArrived(ids[2], "1", "2")
 	})
 }

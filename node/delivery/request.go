@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -106,6 +107,9 @@ func (r *request) send() {
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 	u, files := r.from.u, r.from.dir.files
 	o, release, err = u.reader.open(u.ctx, files, f, !r.legacy && mayStream(f))
+	if err != nil {
+		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
+	}
 	if errors.Is(err, outbox.ErrChanged) && u.outbox.Ordered() {
 		if release != nil {
 			release()

@@ -14,7 +14,7 @@ import (
 
 // reroute is a move without a destination. A file that only this queue has is routed like a new file. A
 // shared file goes to another collector of the queue's cluster, because its other clusters have it or
-// have their own queue entries.
+// have their own queue entries. The same applies to a copy of such a file; see [reroute.isShared].
 //
 // In an ordered outbox, a file stays if its route leads to the same queue, because it would return behind
 // later files. A file that stays for any other reason holds back all later files.
@@ -38,11 +38,12 @@ func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.
 	*r = reroute{u: r.u, from: from, held: r.held, direct: map[string][]outbox.Item{}}
 	ordered := r.u.outbox.Ordered()
 	for _, it := range items {
-		if !ordered && !it.Shared() {
+		shared := r.isShared(it)
+		if !ordered && !shared {
 			r.asNew = append(r.asNew, it)
 			continue
 		}
-		to := r.route(it)
+		to := r.route(it, shared)
 		if ordered && (len(to) != 1 && len(r.direct) > 0 || len(to) <= 1 && len(r.asNew) > 0) {
 			r.flush(ctx) // the two kinds of move would overtake each other
 		}
@@ -106,14 +107,27 @@ func (r *reroute) admit(f intake.File) (routed intake.File) {
 	return routed
 }
 
+// isShared reports whether other clusters or collectors get a file without this queue. For a file that may
+// be a copy, only the rules can tell: they name the queue's cluster and another cluster.
+func (r *reroute) isShared(it outbox.Item) bool {
+	if it.Shared() {
+		return true
+	}
+	var clusters []fsm.ClusterName
+	r.withRouter(func(rt *router) { clusters, _ = rt.Rules.Clusters(it.Name, it.Size) })
+	own, _, _ := outbox.CutQueueName(r.from.Name())
+	isOther := func(name fsm.ClusterName) bool { return string(name) != own }
+	return slices.Contains(clusters, fsm.ClusterName(own)) && slices.ContainsFunc(clusters, isOther) && r.u.outbox.MayBeCopy(it)
+}
+
 // route returns the new recipients of a file, or nil if it has none.
-func (r *reroute) route(it outbox.Item) (to []intake.Recipient) {
-	if !it.Shared() {
+func (r *reroute) route(it outbox.Item, shared bool) (to []intake.Recipient) {
+	if !shared {
 		f := intake.File{Name: it.Name}
 		f.Stat.Size = it.Size
 		return r.admit(f).To
 	}
-	if it.Fixed && !r.u.outbox.Ordered() { // the cluster had mode all when the file was claimed
+	if it.Shared() && it.Fixed && !r.u.outbox.Ordered() { // the cluster had mode all when the file was claimed
 		return nil
 	}
 	r.withRouter(func(rt *router) {

@@ -159,10 +159,11 @@ func (t *triage) unreadable(f *file, err error) {
 	switch {
 	case t.stopping:
 		t.schedule.Delay(f, t.now)
+	case f.damage != nil && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, outbox.ErrChanged)): // an operator is still restoring the content
+		f.code, f.reason = outbox.CodeCorrupt, f.damage.Error()
+		t.dead = append(t.dead, f)
 	case errors.Is(err, fs.ErrNotExist):
 		t.vanished = append(t.vanished, f)
-	case errors.Is(err, outbox.ErrChanged) && f.damage != nil: // an operator is still restoring the content
-		t.dead = append(t.dead, f)
 	case errors.Is(err, outbox.ErrChanged):
 		t.changed = append(t.changed, f)
 	case corrupt && t.ordered: // the file blocks its queue; see failedFirst

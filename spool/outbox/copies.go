@@ -38,6 +38,17 @@ func wrapNoMarkers(err error) error {
 	return err
 }
 
+// MayBeCopy reports whether other collectors may have the file of an item that is not shared. That applies
+// to a resent file, and to every file on a file system without markers, where a copy leaves no record.
+func (o *Outbox) MayBeCopy(it Item) bool {
+	if o.lacksLinks || o.beginCall() != nil {
+		return true
+	}
+	defer o.endCall()
+	_, resent := o.originalOf(it.Name, it.stat)
+	return resent
+}
+
 // copyPlan is the content of shared/<id>.to.
 type copyPlan struct {
 	Format int                `json:"format"`

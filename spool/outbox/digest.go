@@ -306,7 +306,7 @@ func (f *File) Verify(sum spool.Digest) error {
 	if f.recorded == nil || *f.recorded == sum {
 		return nil
 	}
-	return &CorruptError{Recorded: *f.recorded, Found: sum, mtime: f.item.MTime}
+	return f.item.recordDamage(&CorruptError{Recorded: *f.recorded, Found: sum, mtime: f.item.MTime})
 }
 
 // CodeCorrupt is the code of a dead letter that failed Verify.

@@ -220,6 +220,7 @@ func (o *Outbox) removeContent(q *Queue, it Item, to *archive) error {
 	}
 	if err == nil && it.Shared() {
 		o.counts.shared.Add(-1)
+		o.damaged.Delete(it.body)
 	}
 	return err
 }

@@ -40,8 +40,10 @@ type Outbox struct {
 		claims  atomic.Int64 // files that are being claimed from the outbox
 		preread atomic.Int64 // bytes that were read ahead
 	}
+	lacksLinks bool // Open has found that the file system does not support markers
 	// positionsFail reports that the last attempt to record a position has failed.
 	positionsFail atomic.Bool
+	damaged       sync.Map // the last *CorruptError of shared files, by the name of the body; see repair.go
 
 	deadMu     sync.Mutex          // serializes retries and removals of dead letters
 	setAsideMu sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored

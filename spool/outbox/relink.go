@@ -38,7 +38,9 @@ func (o *Outbox) checkMarkers() error {
 			return nil // without a witness, the next Open reports them again
 		}
 	}
-	if err := errors.Join(o.clearDir(relinkName), o.writeWitness()); err != nil {
+	err := errors.Join(o.clearDir(relinkName), o.writeWitness())
+	o.lacksLinks = disk.IsUnsupported(err) || err == nil && !o.hasWitness()
+	if err != nil {
 		o.log.Debug("cannot write the hard link witness, so the next start checks all markers", "err", err)
 	}
 	return nil

@@ -41,6 +41,22 @@ func (it Item) DeadPath() string {
 	return filepath.Join(it.queue.o.dirs.dead.Path(), it.queue.name, disk.StoredName(it.fileName()))
 }
 
+// SharedDamage returns the last CorruptError that any queue of an ordered outbox has found in a shared
+// file, or nil. A queue that has not read the file needs it to tell a repair from a modification.
+func (it Item) SharedDamage() *CorruptError {
+	found, _ := it.queue.o.damaged.Load(it.body)
+	damage, _ := found.(*CorruptError)
+	return damage
+}
+
+// recordDamage stores damage for SharedDamage, and returns it.
+func (it Item) recordDamage(damage *CorruptError) error {
+	if o := it.queue.o; it.Shared() && o.cfg.Ordered {
+		o.damaged.Store(it.body, damage)
+	}
+	return damage
+}
+
 // Recheck decides whether an item for which Open has returned ErrChanged can keep its id, and with it
 // its position. That is the case if its content matches the recorded digest. Recheck then returns the
 // item with its current metadata.
@@ -83,7 +99,7 @@ func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Ite
 		current.rechecked = &sum
 		return current, nil
 	case damage != nil:
-		return it, &CorruptError{Recorded: *recorded, Found: sum, mtime: st.MTime}
+		return it, it.recordDamage(&CorruptError{Recorded: *recorded, Found: sum, mtime: st.MTime})
 	}
 	return it, changed
 }

@@ -263,13 +263,19 @@ func hasOriginal(archive *disk.Tree, path string, resent disk.Stat) bool {
 
 // isRedundantCopy reports whether a queued file is a resent copy whose original the archive has or will get.
 func (o *Outbox) isRedundantCopy(archive *disk.Tree, name string, st disk.Stat) bool {
+	path, resent := o.originalOf(name, st)
+	return resent && hasOriginal(archive, path, st)
+}
+
+// originalOf reports whether a queued file is a resent copy, and returns the content of its record.
+func (o *Outbox) originalOf(name string, st disk.Stat) (path string, resent bool) {
 	records, err := o.dirs.relay.Sub(resentName, false)
 	if err != nil {
-		return false
+		return "", false
 	}
 	defer func() { _ = records.Close() }() // it was only read
 	at, err := disk.ReadSmall(records, resentRecord(name, st), spool.MaxPathBytes)
-	return err == nil && hasOriginal(archive, string(at), st)
+	return string(at), err == nil
 }
 
 // forget removes the record of an item whose content is gone.
