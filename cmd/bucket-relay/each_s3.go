@@ -20,9 +20,8 @@ func (s *s3Flags) register(cmd *cobra.Command) *pflag.FlagSet {
 	f.StringVar(&s.cfg.KMSKey, "sse-kms-key-id", "", "S3: ID, alias or ARN of the KMS `KEY`; implies --sse aws:kms")
 	f.StringVar(&s.cfg.StorageClass, "storage-class", "", "S3: storage `CLASS` of the objects, such as STANDARD_IA")
 	f.StringArrayVar(&s.cfg.Headers, "header", nil, "S3: further request `HEADER`, such as 'x-amz-acl: private'; may be repeated")
-	f.StringVar(&s.cfg.ProbeName, "probe-name", "", "S3: `NAME` of the test object, if a policy allows only certain names (default .bucket-relay-probe)")
 	cmd.Flags().AddFlagSet(f)
-	noCompletion(cmd, "endpoint", "region", "sse", "sse-kms-key-id", "storage-class", "header", "probe-name")
+	noCompletion(cmd, "endpoint", "region", "sse", "sse-kms-key-id", "storage-class", "header")
 	return f
 }
 

@@ -27,6 +27,7 @@ credentials, all files wait and 'bucket-relay spools' shows why.
 type destinationFlags struct {
 	url       string
 	overwrite bool
+	probeName string
 	s3        s3Flags
 	sftp      sftpFlags
 
@@ -43,13 +44,15 @@ func (d *destinationFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&d.url, "to", "", "upload each file to this s3:// or sftp:// `URL` instead of running a command")
 	f.BoolVar(&d.overwrite, "overwrite", false, "with --to: replace a file or object of the same name")
-	noCompletion(cmd, "to")
+	f.StringVar(&d.probeName, "probe-name", "", "with --to: `NAME` of the test file, if the server allows only certain names or with --in-place")
+	noCompletion(cmd, "to", "probe-name")
 	d.s3Only, d.sftpOnly = d.s3.register(cmd), d.sftp.register(cmd)
 }
 
 // open returns the destination, or nil without --to. It does not contact the server.
 func (d *destinationFlags) open() (destination, error) {
 	scheme, _, _ := strings.Cut(d.url, "://")
+	d.s3.cfg.ProbeName, d.sftp.cfg.ProbeName = d.probeName, d.probeName
 	switch forS3, forSFTP := usedFlag(d.s3Only), usedFlag(d.sftpOnly); {
 	case scheme != "s3" && forS3 != "":
 		return nil, fmt.Errorf("--%s needs --to s3://BUCKET", forS3)
@@ -57,6 +60,8 @@ func (d *destinationFlags) open() (destination, error) {
 		return nil, fmt.Errorf("--%s needs --to sftp://USER@HOST", forSFTP)
 	case d.url == "" && d.overwrite:
 		return nil, errors.New("--overwrite needs --to")
+	case d.url == "" && d.probeName != "":
+		return nil, errors.New("--probe-name needs --to")
 	case d.url == "":
 		return nil, nil
 	case scheme == "s3":

@@ -49,6 +49,9 @@ func (r *runner) send(t *input, res *Result) (v decision, e commandResult, finge
 		res.timedOut = true
 		res.failure = &Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
 		return hasFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint
+	case mayConcernFile(err) && acceptsOthers && res.failure.MayBeDelivered:
+		e.cause = InDoubt
+		return isRejected, e, fingerprint
 	case mayConcernFile(err) && acceptsOthers:
 		e.cause = Rejected
 		return hasFailed, e, fingerprint

@@ -32,6 +32,13 @@ type Prober interface {
 	Probe(ctx context.Context) error
 }
 
+// Warner is a Destination that can have a problem which holds up no file. The runner reports the first
+// warning once.
+type Warner interface {
+	// Warning describes the problem and its remedy, or returns "". It may run during the other methods.
+	Warning() string
+}
+
 // File is an input on its way to a Destination.
 type File struct {
 	Name    string // a path that passes spool.CheckPath, without the number of an ordered runner
@@ -130,6 +137,9 @@ type Failure struct {
 	// as "permission denied". Cause is then the cause that applies if the server is at fault. Other files
 	// continue, and the file uses up an attempt only if the server demonstrably accepts other files.
 	MayConcernFile bool
+	// MayBeDelivered is set if the partner may have the file, and a repeat of Deliver uploads nothing.
+	// If MayConcernFile is set too and the file turns out to be at fault, the file is InDoubt.
+	MayBeDelivered bool
 	// CredentialsChanged is set if the server has rejected a login and may ban a client that repeats it.
 	// The runner then waits a long time, or until the function returns true. See WatchFiles.
 	CredentialsChanged func() bool

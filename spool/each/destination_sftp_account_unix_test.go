@@ -5,6 +5,7 @@ package each_test
 // This file tests SFTP accounts that restrict requests or names.
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -177,7 +178,7 @@ func TestSFTPPartnerThatTakesFilesGetsOneCopyDespiteABrokenConnection(t *testing
 
 func TestSFTPWriteOnlyPartnerThatTakesFilesGetsOneCopy(t *testing.T) {
 	t.Parallel()
-	for _, denied := range [][]string{{"Stat", "Lstat"}, {"Stat", "Lstat", "Rename"}, {"Stat", "Lstat", "Rename", "Remove", "Rmdir"}} {
+	for _, denied := range [][]string{{"Stat", "Lstat"}, {"Stat", "Lstat", "Rename"}} {
 		root := disktest.MemDir(t)
 		s := desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{Request: failing(desttest.SFTPDenied, denied...), Closed: desttest.Take(t, root)})
 		d := newDelivery(t, s)
@@ -187,6 +188,108 @@ func TestSFTPWriteOnlyPartnerThatTakesFilesGetsOneCopy(t *testing.T) {
 			t.Errorf("without %v: the partner has %d copies", denied, copiesAtPartner(t, s))
 		}
 	}
+}
+
+// createOnly lists the methods that an account lacks if it may only create files.
+var createOnly = []string{"Stat", "Lstat", "Get", "Rename", "Remove", "Rmdir"}
+
+// awaitRetries waits until n files have failed and wait for a retry. It fails if a file is a dead letter.
+func (d *delivery) awaitRetries(n int) {
+	d.t.Helper()
+	d.await("the retries", func(c each.Counts) bool { return c.Dead > 0 || c.Retries.Files == n && c.Blocker.Reason != "" })
+	if c := d.counts(); c.Dead > 0 {
+		d.t.Fatalf("%d files are dead letters", c.Dead)
+	}
+}
+
+func TestSFTPAccountThatMayOnlyCreateFilesKeepsTheBacklog(t *testing.T) {
+	onServers(t, func(t *testing.T, s *desttest.Server) {
+		d := newDelivery(t, s)
+		d.cfg.Tries = 1
+		for i := range 5 {
+			d.put(fmt.Sprint(i), "1")
+		}
+		stop := d.start()
+		d.awaitRetries(5)
+		d.awaitBlocker(each.Unsupported, "--in-place")
+		stop()
+		uploads := 0
+		for name := range s.Files(t) {
+			if !strings.Contains(name, "bucket-relay-probe") {
+				uploads++
+			}
+		}
+		if uploads != 1 {
+			t.Fatalf("the server has %q, want one temporary file", s.Files(t))
+		}
+		d.target.SFTP.InPlace = true
+		d.start()
+		d.awaitDone(4)
+		d.awaitDead(each.InDoubt) // the partner may have taken the temporary file
+	}, map[string]startServer{
+		"OpenSSH":   openSSHWith("ForceCommand internal-sftp -p open,write,close"),
+		"ProFTPD":   proFTPDDenying("STAT LSTAT READ RNFR RNTO DELE"),
+		"fake SFTP": fakeSFTPFailing(desttest.SFTPDenied, createOnly...),
+	})
+}
+
+func TestSFTPWriteOnlyAccountRenamesItsPartWhenItMay(t *testing.T) {
+	t.Parallel()
+	var mayRename atomic.Bool
+	var uploads atomic.Int32
+	d := newDelivery(t, desttest.FakeSFTPWith(t, disktest.MemDir(t), desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+		if r.Method == "Put" && !strings.Contains(r.Filepath, "bucket-relay-probe") {
+			uploads.Add(1)
+		}
+		if r.Method == "Rename" && mayRename.Load() {
+			return nil
+		}
+		return failing(desttest.SFTPDenied, createOnly...)(r)
+	}}))
+	d.put("a", "1")
+	d.put("b", "2")
+	report, results := d.cfg.Report, 0
+	d.cfg.Report = func(r each.Result) { // no upload is running
+		results++
+		mayRename.Store(results >= 6)
+		report(r)
+	}
+	d.start()
+	d.awaitDone(2)
+	if got := d.server.Files(t); got["a"] != "1" || got["b"] != "2" || uploads.Load() != 2 {
+		t.Errorf("the server has %q after %d uploads", got, uploads.Load())
+	}
+}
+
+func TestSFTPPartThatAloneCannotBeRenamedOrRemovedIsInDoubt(t *testing.T) {
+	t.Parallel()
+	d := newDelivery(t, fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+		if r.Method == "Rename" && !strings.HasSuffix(r.Target, ".exe") {
+			return nil
+		}
+		return failing(desttest.SFTPDenied, createOnly...)(r)
+	}})(t, disktest.MemDir(t)))
+	d.put("a.exe", "1")
+	d.start()
+	d.awaitDead(each.InDoubt)
+	d.put("b", "2")
+	d.awaitDone(1)
+}
+
+// The rename reports a missing directory in the same way as a part that has vanished.
+func TestSFTPWriteOnlyAccountWithATemporaryDirectorySurvivesAMissingDirectory(t *testing.T) {
+	onServers(t, func(t *testing.T, s *desttest.Server) {
+		must(t, errors.Join(os.Remove(s.Dir), os.Mkdir(filepath.Join(s.Dir, "..", "tmp"), 0o777)))
+		d := newDelivery(t, s)
+		d.target.SFTP.TempName, d.cfg.Tries = "../tmp/{name}.{id}", 1
+		d.put("a", "1")
+		d.start()
+		d.awaitRetries(1)
+		d.awaitBlocker(each.Missing, "correct --to")
+		must(t, os.Mkdir(s.Dir, 0o777))
+		d.awaitDone(1)
+		d.wantOnServer(map[string]string{"a": "1"})
+	}, map[string]startServer{"OpenSSH": writeOnlyServers["OpenSSH"], "fake SFTP": writeOnlyServers["fake SFTP denying"]})
 }
 
 var csvOnlyServers = map[string]startServer{
@@ -211,6 +314,27 @@ func TestSFTPServerThatRejectsTheTemporaryName(t *testing.T) {
 		d.target.SFTP.TempName = "tmp-{id}-{name}"
 		d.finish()
 		d.wantOnServer(map[string]string{"a.csv": "1"})
+	}, csvOnlyServers)
+}
+
+func TestSFTPProbeNameLetsALoneRejectedFileBecomeADeadLetter(t *testing.T) {
+	onServers(t, func(t *testing.T, s *desttest.Server) {
+		for _, temp := range []string{"tmp-{id}-{name}", "tmp-{name}", ""} {
+			d := newDelivery(t, s)
+			d.target.SFTP.TempName, d.target.SFTP.InPlace = temp, temp == ""
+			d.put("a.exe", "1")
+			stop := d.start()
+			d.awaitRetries(1)
+			if d.target.SFTP.InPlace {
+				d.awaitBlocker(each.Denied, "--probe-name")
+			}
+			stop()
+			d.target.SFTP.ProbeName = "bucket-relay-probe.csv"
+			stop = d.start()
+			d.awaitDead(each.Rejected)
+			stop()
+			d.wantOnServer(nil)
+		}
 	}, csvOnlyServers)
 }
 

@@ -13,7 +13,7 @@
 // removed the part, and the file is [each.InDoubt].
 //
 // A write-only account cannot check whether a name exists. Each step then sends its request anyway, and
-// relies on the response.
+// relies on the response. A part that such an account can neither rename nor remove is called stranded.
 //
 // upload.go has the steps, rename.go the last step, inplace.go the upload without a part, and files.go
 // the requests that they share. login.go opens a connection with the help of credentials.go, hostkeys.go

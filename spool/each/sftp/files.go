@@ -25,7 +25,13 @@ func (d directory) path(name string) string { return path.Join(d.dir, name) }
 
 func (d directory) remove(name string) error { return d.conn.Remove(d.path(name)) }
 
-func (d directory) rename(from, to string) error { return d.conn.Rename(d.path(from), d.path(to)) }
+func (d directory) rename(from, to string) error {
+	err := d.conn.Rename(d.path(from), d.path(to))
+	if err == nil {
+		d.hasRenamed.Store(true)
+	}
+	return err
+}
 
 // presence says whether a name exists on the server.
 type presence int

@@ -6,12 +6,25 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
+
+	"github.com/pkg/sftp"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
 // publish renames the complete part to the chosen name, or to the next one if that name is taken.
+// If the part stays on the server, a repeat starts with the same name.
 func (u *upload) publish() (string, error) {
+	first := u.file.Progress
+	name, err := u.renameToFreeName()
+	if isStranded(err) {
+		err = cmp.Or(u.save(first), err)
+	}
+	return name, err
+}
+
+func (u *upload) renameToFreeName() (string, error) {
 	for {
 		name := u.chosen
 		refusal := u.renamePart(name)
@@ -31,11 +44,41 @@ func (u *upload) publish() (string, error) {
 			}
 		}
 		if part.presence != present && errors.Is(refusal, fs.ErrNotExist) {
-			return "", cmp.Or(u.check(), u.vanished())
+			return "", u.explainMissing(part.presence, refusal)
 		}
 		if err := u.tryNextName(part.presence, refusal); err != nil {
 			return "", err
 		}
+	}
+}
+
+// explainMissing explains a rename for which the part or the directory of the final name is missing.
+func (u *upload) explainMissing(part presence, refusal error) error {
+	if err := u.check(); err != nil || !u.temp.hasDir() { // a missing directory would have taken the part with it
+		return cmp.Or(err, u.vanished())
+	}
+	return u.withdrawPart(part, u.failure(u.conn, during("rename "+u.path(u.part)+" to "+u.path(u.chosen), refusal)))
+}
+
+// checkRenames keeps an account that may only create files from putting each file in doubt. After the
+// first stranded part, it renames a temporary name that holds no file. A server that forbids renames
+// says so instead of reporting that the file is missing.
+func (d directory) checkRenames(name string) error {
+	if !d.hasStrandedPart.Load() || d.hasRenamed.Load() {
+		return nil
+	}
+	unused := func(digit string) string { return d.temp.expand(path.Base(name), strings.Repeat(digit, idDigits)) }
+	switch err := d.conn.Rename(d.path(unused("2")), d.path(unused("3"))); {
+	case errors.Is(err, fs.ErrPermission), hasStatus(err, sftp.ErrSSHFxOpUnsupported):
+		return &each.Failure{
+			Cause: each.Unsupported, MayConcernFile: true,
+			Reason: fmt.Sprintf("%s does not let user %s rename or remove files in %s", d.address, d.user, d.dir),
+			Remedy: "use --in-place, or ask the server's operator to allow renames",
+		}
+	case isResponse(err):
+		return nil
+	default:
+		return err
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
@@ -39,6 +41,9 @@ type Config struct {
 	// identify the file. A pattern with a slash is relative to the directory of URL. Otherwise the
 	// temporary file is beside the final one.
 	TempName string
+	// ProbeName is the file name from which Probe derives its temporary names. With InPlace, Probe writes
+	// this name itself, and writes nothing if it is empty. It must contain "bucket-relay-probe".
+	ProbeName string
 	// Overwrite replaces a file of the same name instead of choosing another name.
 	Overwrite bool
 	// Dial connects to the server through a proxy. Its errors must be of type *each.Failure. With nil,
@@ -54,6 +59,8 @@ func (cfg Config) validateOptions() error {
 		return errors.New("--passphrase-file needs --identity")
 	case cfg.InPlace && cfg.TempName != "":
 		return errors.New("--temp-name cannot be combined with --in-place, which uses no temporary name")
+	case cfg.ProbeName != "" && (!strings.Contains(cfg.ProbeName, probeMark) || strings.Contains(cfg.ProbeName, "/")):
+		return fmt.Errorf("--probe-name must be a name without a slash that contains %q, because that file is replaced and removed", probeMark)
 	}
 	return nil
 }
@@ -76,9 +83,11 @@ type Server struct {
 	knownHosts         []string
 	temp               tempName
 	pool               pool
-	reserved           sync.Map   // the final names that running deliveries have chosen
-	exclusive          sync.Map   // the results of upload.sharedName for the running deliveries
-	replacing          sync.Mutex // held during upload.replaceInTwoSteps
+	reserved           sync.Map    // the final names that running deliveries have chosen
+	exclusive          sync.Map    // the results of upload.sharedName for the running deliveries
+	replacing          sync.Mutex  // held during upload.replaceInTwoSteps
+	hasRenamed         atomic.Bool // a rename has succeeded
+	hasStrandedPart    atomic.Bool // a new part could be neither renamed nor removed
 }
 
 // New validates the configuration and reads its files. It does not contact the server.
@@ -130,6 +139,9 @@ func (s *Server) Deliver(ctx context.Context, f *each.File) (as string, err erro
 		as, err = (&upload{directory: d, file: f}).run()
 		return err
 	})
+	if f, ok := errors.AsType[*each.Failure](err); ok && f.MayConcernFile && !s.canProbe() {
+		f.Remedy += "; if it rejects only some files, set --probe-name so that they become dead letters"
+	}
 	if err != nil {
 		return "", err
 	}

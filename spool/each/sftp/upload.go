@@ -59,10 +59,17 @@ func (u *upload) run() (string, error) {
 	if u.cfg.InPlace {
 		return u.writeInPlace()
 	}
+	if err := u.checkRenames(u.file.Name); err != nil {
+		return "", err
+	}
 	if err := u.writePart(); err != nil {
 		return "", err
 	}
-	return u.publish()
+	as, err := u.publish()
+	if isStranded(err) {
+		u.hasStrandedPart.Store(true)
+	}
+	return as, err
 }
 
 // sharedName returns the name on the server that the upload of another file could write at the same
@@ -272,10 +279,28 @@ func (u *upload) withdrawPart(part presence, why error) error {
 	case err == nil || part == present:
 		return cmp.Or(u.save(each.Progress{}), why)
 	case isResponse(err):
-		return u.inDoubt("the upload to " + u.path(u.part) + " is complete, but the server does not let this user rename, remove or check it")
+		return u.stranded(why)
 	default:
 		return err
 	}
+}
+
+// stranded describes a complete part that can be neither renamed, removed nor checked. If the rename may
+// have failed because of the server, the progress stays, so that a repeat only tries the rename again.
+func (u *upload) stranded(why error) error {
+	if f, ok := errors.AsType[*each.Failure](why); ok && (f.MayConcernFile || f.Cause == each.Full) {
+		return &each.Failure{
+			Cause: f.Cause, MayConcernFile: f.MayConcernFile, MayBeDelivered: true,
+			Reason: f.Reason + ", and this user may not remove or check the complete upload",
+			Remedy: f.Remedy + "; before `bucket-relay dead retry`, ask the partner whether the file arrived",
+		}
+	}
+	return u.inDoubt("the upload to " + u.path(u.part) + " is complete, but the server does not let this user rename, remove or check it")
+}
+
+func isStranded(err error) bool {
+	f, ok := errors.AsType[*each.Failure](err)
+	return ok && f.MayBeDelivered
 }
 
 func (u *upload) vanished() error {
