@@ -171,7 +171,7 @@ func syncIfFile(w io.Writer) func() error {
 	return nil
 }
 
-// eachReporter prints a line for each failed attempt and, with --json, a record for every attempt.
+// eachReporter prints a line for each new failure and, with --json, a record for every attempt.
 type eachReporter struct {
 	*call
 	line     *console.Line
@@ -212,6 +212,9 @@ func resultText(r each.Result) string {
 	text := console.Printable(r.Name) + ": "
 	switch r.Outcome {
 	case each.Retry:
+		if r.IsRepeat {
+			return ""
+		}
 		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
 	case each.DeadLettered:
 		return text + console.Printable(r.Why) + "; the file is now a dead letter, see 'bucket-relay dead ls'"

@@ -34,6 +34,9 @@ type Result struct {
 	PublishedAs string `json:"published_as,omitempty"`
 	// Leftovers is the directory with the files that the command left beside its input, or "".
 	Leftovers string `json:"leftovers,omitempty"`
+	// IsRepeat is set if a server has rejected the file for the same reason as before, and the rejection
+	// uses up no attempt. That can happen every 16 s for as long as the server rejects all files.
+	IsRepeat bool `json:"-"`
 
 	failure      *Failure // why an upload or a check has failed, or nil
 	isUndecided  bool     // the decision was isUndecided

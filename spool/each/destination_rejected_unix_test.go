@@ -62,6 +62,23 @@ func TestDestinationRejectsOneFile(t *testing.T) {
 	}, rejectingServers)
 }
 
+func TestUndecidedRejectionIsMarkedWhenItRepeats(t *testing.T) {
+	t.Parallel()
+	d := newDelivery(t, fakeSFTPFailing(desttest.SFTPDenied, "Put")(t, t.TempDir()))
+	var results, news atomic.Int32
+	d.cfg.Report = func(r each.Result) {
+		if r.Outcome == each.Retry && !r.IsRepeat {
+			news.Add(1)
+		}
+		results.Add(1)
+	}
+	d.put("a", "1")
+	d.start()
+	if d.await("three rejections", func(each.Counts) bool { return results.Load() >= 3 }); news.Load() != 1 {
+		t.Errorf("%d rejections are not marked as repeats, want 1", news.Load())
+	}
+}
+
 // takingS3 moves each complete object to the directory Dir + ".taken" before the client gets the response.
 func takingS3(t testing.TB, root string) *desttest.Server {
 	s := desttest.FakeS3(t, root)

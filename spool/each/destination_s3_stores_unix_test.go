@@ -372,16 +372,28 @@ func TestS3MarksRejectionsThatMayConcernOneFile(t *testing.T) {
 	}
 }
 
-func TestS3DeliversWithoutThePermissionToAbort(t *testing.T) {
-	t.Parallel()
-	s := newS3Script(t, func(w http.ResponseWriter, r *http.Request, step string, n int) bool {
-		return step == "abort" && s3Fail(w, r, http.StatusForbidden, "AccessDenied") ||
-			step == "complete" && n == 1 && s3Fail(w, r, http.StatusConflict, "ConditionalRequestConflict")
-	})
-	s.put("a", large)
-	s.start()
-	if s.awaitDone(1); s.server.Files(t)["a"] != large {
-		t.Error("the object is missing")
+func TestS3DeliversWithoutThePermissionToAbortAndWarnsOnce(t *testing.T) {
+	for _, status := range []int{http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			t.Parallel()
+			s := newS3Script(t, func(w http.ResponseWriter, r *http.Request, step string, n int) bool {
+				return step == "abort" && s3Fail(w, r, status, "SomeCode") ||
+					step == "complete" && n <= 2 && s3Fail(w, r, http.StatusConflict, "ConditionalRequestConflict")
+			})
+			var warnings atomic.Int32
+			s.cfg.OnError = func(err error) {
+				if strings.Contains(err.Error(), "s3:AbortMultipartUpload") {
+					warnings.Add(1)
+				}
+			}
+			s.put("a", large)
+			s.put("b", "2")
+			stop := s.start()
+			s.awaitDone(2)
+			if stop(); s.server.Files(t)["a"] != large || warnings.Load() != 1 {
+				t.Errorf("the object has %d bytes, and there were %d warnings", len(s.server.Files(t)["a"]), warnings.Load())
+			}
+		})
 	}
 }
 

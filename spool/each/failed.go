@@ -107,6 +107,14 @@ func (u *failedUploads) evidence(path string) (wasRejected, acceptedSince bool) 
 	return !at.IsZero(), !at.IsZero() && u.accepted.After(at)
 }
 
+// isRepeat returns Result.IsRepeat for a result that is not recorded yet.
+func (u *failedUploads) isRepeat(res Result) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	e := u.files[res.Name]
+	return res.isUndecided && e != nil && e.Value.(*failedUpload).failure.Reason == res.failure.Reason
+}
+
 // record records the result of an upload. The suspicion applies only to an undecided result.
 func (u *failedUploads) record(res Result) (s suspicion, changed bool) {
 	u.mu.Lock()

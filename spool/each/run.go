@@ -215,6 +215,9 @@ func (r *runner) record(res Result) {
 	if res.isSettling {
 		r.settling.Add(-1)
 	}
+	if w, ok := r.cfg.To.(Warner); ok && w.Warning() != "" {
+		r.reportOnce(w.Warning(), "warning")
+	}
 	if res.isCheck {
 		r.recordCheck(res)
 		return
@@ -222,6 +225,7 @@ func (r *runner) record(res Result) {
 	if r.ordered != nil {
 		r.ordered.record(res)
 	}
+	res.IsRepeat = r.failed.isRepeat(res)
 	r.cfg.Report(res)
 	if res.droppedEmpty {
 		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")

@@ -35,8 +35,9 @@ type Bucket struct {
 	// probeWasRefused is set if the last check has ended with the S3 error for a failed condition. It
 	// shows that the endpoint is a store and had kept the probe object.
 	probeWasRefused atomic.Bool
-	probing         sync.Mutex // held while the probe object is in use
-	interrupted     sync.Map   // the *upload of each upload ID that the next delivery can continue
+	abortWasRefused atomic.Bool // the parts of an upload have stayed in the store
+	probing         sync.Mutex  // held while the probe object is in use
+	interrupted     sync.Map    // the *upload of each upload ID that the next delivery can continue
 }
 
 // New validates the configuration. It does not contact the store.

@@ -193,10 +193,23 @@ func (b *Bucket) Abandon(ctx context.Context, p each.Progress) (err error) {
 	default:
 		err = b.abortEmpty(ctx, b.prefix+p.Name)
 	}
-	if cause := each.CauseOf(b.failure(err)); cause == each.Denied || statusOf(err) == http.StatusNotImplemented {
-		return nil
+	if status := statusOf(err); each.CauseOf(b.failure(err)) != each.Denied && status != http.StatusNotImplemented && status != http.StatusMethodNotAllowed {
+		return b.failure(err)
 	}
-	return b.failure(err)
+	if p.Upload != "" { // otherwise the upload has no parts
+		b.abortWasRefused.Store(true)
+	}
+	return nil
+}
+
+// Warning implements each.Warner.
+func (b *Bucket) Warning() string {
+	if !b.abortWasRefused.Load() {
+		return ""
+	}
+	return b.client.host() + " refuses to abort an unfinished multipart upload in bucket " + b.client.endpoint.bucket +
+		", so its parts stay there and use space; allow the credentials s3:AbortMultipartUpload, " +
+		"and give the bucket a lifecycle rule that removes incomplete multipart uploads"
 }
 
 func (b *Bucket) abort(ctx context.Context, key, id string) error {
