@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
 )
 
@@ -89,6 +91,37 @@ func TestEachToShowsTheCauseAndTheRemedy(t *testing.T) {
 	nodetest.Eventually(t, "the upload", func() (bool, string) { return log.Has(`"name":"a","outcome":"done"`), "" })
 }
 
+// The test waits for the real delay of an alarm.
+func TestBlockedEachReachesAWebhook(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("takes 15 seconds")
+	}
+	var received nodetest.Log
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(&received, r.Body) // the test fails without the body
+	}))
+	t.Cleanup(hook.Close)
+	s := desttest.FakeS3(t, t.TempDir())
+	_, inbox := startOrdersNode(t, fmt.Sprintf("notify: [ { url: %s/hook } ]", hook.URL))
+	if err := os.Remove(s.Root); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(inbox, "a"), "1")
+	runInBackground(t, "each", inbox, "--to", s.S3.URL, "--endpoint", s.S3.Endpoint)
+	for _, want := range []string{`"status":"stuck","kind":"inbox","name":"k1"`, "NoSuchBucket", "create the bucket"} {
+		nodetest.Eventually(t, "a message with "+want, func() (bool, string) { return received.Has(want), "" })
+	}
+}
+
+func TestEachPrintsNoLineForARepeatedRejection(t *testing.T) {
+	r := each.Result{Name: "a", Outcome: each.Retry, Why: "denied"}
+	first := resultText(r)
+	if r.IsRepeat = true; first == "" || resultText(r) != "" {
+		t.Errorf("got %q and then %q", first, resultText(r))
+	}
+}
+
 func TestEachToRejectsContradictingFlags(t *testing.T) {
 	sftp := "--to sftp://a@127.0.0.1:1/x --password-file /dev/null --known-hosts /dev/null"
 	for args, want := range map[string]string{
@@ -96,6 +129,8 @@ func TestEachToRejectsContradictingFlags(t *testing.T) {
 		"--to sftp://a@127.0.0.1:1/x":      "needs --identity or --password-file",
 		"--in-place -- cat":                "needs --to sftp://",
 		"--overwrite -- cat":               "--overwrite needs --to",
+		"--probe-name x -- cat":            "--probe-name needs --to",
+		sftp + " --probe-name a.csv":       "must be a name without a slash",
 		sftp + " --region x":               "needs --to s3://",
 		sftp + " -- cat":                   "cannot be combined with a command",
 		sftp + " --identity /nonexistent/": "cannot read the private key",
