@@ -141,7 +141,9 @@ func newDeadRemove() *cobra.Command {
 		Use:     "rm ID… --yes | --all --yes",
 		Aliases: []string{"remove"},
 		Short:   "Delete dead letters permanently",
-		Long: `Delete dead letters permanently. The node keeps no other copy of them.
+		Long: `Delete dead letters permanently. The node keeps no other copy of them, unless
+another collector has received the file and the outbox has an archive. The file
+is then archived.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.
 Without --yes, the command only reports how many files it would delete.`,
