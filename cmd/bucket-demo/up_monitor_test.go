@@ -31,6 +31,9 @@ func TestUpPrintsOnlyURLsAndProcessEvents(t *testing.T) {
 	if !found || strings.Count(before, "\n") > 3 || strings.Count(banner, "\n") > 16 {
 		t.Errorf("want the URL in the first 4 of at most 16 lines:\n%s", banner)
 	}
+	if !strings.Contains(banner, " stop n2 ") || !strings.Contains(banner, " start n2 ") {
+		t.Errorf("want a suggestion whose effect lasts until the user undoes it:\n%s", banner)
+	}
 
 	d.kill("n2")
 	awaitTerminal("n2 restarted\n")

@@ -114,7 +114,6 @@ func (l layout) printReady(w io.Writer, took time.Duration) {
 
 Try these in another terminal:
 
-  %s  # list the processes
   %s  # stop a node; the page shows files taking another route
   %s  # bring the node back
   %s  # show the output of a process
@@ -123,7 +122,7 @@ Try these in another terminal:
 Press Ctrl-C to stop the demo.
 
 `, took.Seconds(), l.url(portPage), strings.Join(nodes, " "), l.warehouse(),
-		l.command("status  "), l.command("stop n2 "), l.command("start n2"), l.command("logs n2 "), shortPath(l.relay), l.url(portNode))
+		l.command("stop n2 "), l.command("start n2"), l.command("logs n2 "), shortPath(l.relay), l.url(portNode))
 }
 
 // command returns the command line that runs a bucket-demo command against this demo.
