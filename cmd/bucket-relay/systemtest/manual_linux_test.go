@@ -53,6 +53,13 @@ func TestManualQuotesRealMessages(t *testing.T) {
 	}
 }
 
+// shell returns a command that runs a line of the manual. In it, bucket-relay addresses this node.
+func (n *node) shell(ctx context.Context, line string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "sh", "-c", line)
+	cmd.Env = append(n.cliCommand().Env, "BUCKET_RELAY_ADDR="+strings.TrimPrefix(n.admin, "http://"))
+	return cmd
+}
+
 // runProcedure runs the commands of one manual section without sudo. paths holds pairs of a
 // path in the manual and its replacement. Commands for systemd and apt are simulated by stopping
 // and starting the node.
@@ -76,9 +83,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 			n.start()
 		default:
 			ctx, cancel := context.WithTimeout(n.w.t.Context(), waitLimit) // some commands are loops
-			cmd := exec.CommandContext(ctx, "sh", "-c", localPaths.Replace(line))
-			cmd.Env = append(os.Environ(), "BUCKET_RELAY_ADDR="+n.admin)
-			out, err := cmd.CombinedOutput()
+			out, err := n.shell(ctx, localPaths.Replace(line)).CombinedOutput()
 			cancel()
 			if err != nil && !strings.Contains(string(out), "add --yes") {
 				n.w.t.Fatalf("%s: %v\n%s", line, err, out)

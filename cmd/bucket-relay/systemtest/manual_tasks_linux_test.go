@@ -71,7 +71,7 @@ func (hosts taskHosts) follow(t *testing.T, page string) {
 		}
 		return hosts[name]
 	}
-	for _, block := range codeBlock.FindAllStringSubmatch(repoFile(t, "deploy/manual/"+page), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(manualPage(t, page), -1) {
 		switch file := hostFile.FindStringSubmatch(block[2]); {
 		case block[1] == "": // a diagram
 		case file != nil:
@@ -116,8 +116,7 @@ func (h *taskHost) edit(path, text string) {
 
 // command returns a shell command that runs a line of a page on this host.
 func (h *taskHost) command(line string) *exec.Cmd {
-	cmd := exec.CommandContext(h.w.t.Context(), "sh", "-c", h.localize(line))
-	cmd.Env = append(h.cliCommand().Env, "BUCKET_RELAY_ADDR="+strings.TrimPrefix(h.admin, "http://"))
+	cmd := h.shell(h.w.t.Context(), h.localize(line))
 	cmd.Dir = h.w.dir
 	return cmd
 }
