@@ -1516,6 +1516,7 @@ components:
         changed: { type: array, items: { type: string }, description: 'settings that are in effect now' }
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
+        warnings: { type: array, items: { type: string }, description: 'Describes the settings that are valid but probably not intended.' }
     Resend:
       description: 'A request to send archived files again.'
       type: object

@@ -77,6 +77,8 @@ type Reloaded struct {
 	// Failed describes the outboxes and inboxes that do not run as configured. After the cause is
 	// fixed, another reload is enough.
 	Failed []string `json:"failed,omitempty"`
+	// Warnings describes the settings that are valid but probably not intended.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Disk is the space on a file system, as of a few seconds ago.

@@ -33,6 +33,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // openParts creates and locks the data directory and increments the start count. It then constructs
@@ -44,7 +45,7 @@ func (n *Node) openParts() (err error) {
 		return fmt.Errorf("data_dir: %w", err)
 	}
 	if n.lock, err = datadir.Lock(filepath.Join(dir, datadir.LockFile)); err != nil {
-		return fmt.Errorf("data_dir %s: %w", dir, err)
+		return spool.ErrorAt("data_dir", dir, err)
 	}
 	if n.id, err = datadir.OpenIdentity(dir, n.cfg.Name); err != nil {
 		return err

@@ -95,6 +95,9 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...), Failed: slices.Concat(roles.Failed, roles.Retried)}
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
 	done.Restart = config.Differences(n.inForce, next)
+	for _, w := range n.state.Config().Warnings {
+		done.Warnings = append(done.Warnings, w.String())
+	}
 	n.state.Reloaded(done.Restart, roles.Failed)
 	n.log.Info("configuration reloaded", "changes", strings.Join(done.Changed, "; "), "index", n.Table().Index)
 	if len(done.Restart) > 0 {

@@ -22,7 +22,9 @@ is an error or a test fails.
 
 Problems that are specific to this machine are reported as warnings: files and
 directories that the node's user cannot access, and ports that another program
-uses. The ports of a running node are not reported.
+uses. The ports of a running node are not reported. With such a problem, the
+last line does not call the file valid. The exit code is still 0, because the
+file may be meant for another machine; --json counts them as "obstacles".
 
 When root runs the check on Linux, it tests the permissions of the user that
 owns data_dir, with the groups of the systemd service. Use --user to test
@@ -44,21 +46,27 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 				err = failed
 			}
 		}
+		var obstacles config.Problems
 		if err == nil {
 			account, err := cfg.ServiceAccount(ctx, *userName)
 			if err != nil {
 				return usageError{fmt.Errorf("--user: %w", err)}
 			}
-			cfg.Warnings = append(cfg.Warnings, node.ObstaclesFor(ctx, cfg, account)...)
+			obstacles = node.ObstaclesFor(ctx, cfg, account)
+			cfg.Warnings = append(cfg.Warnings, obstacles...)
 		}
 		if c.json {
-			return printCheck(c, cfg, err)
+			return printCheck(c, cfg, len(obstacles), err)
 		}
 		if err != nil {
 			return err
 		}
 		for _, p := range cfg.Warnings {
 			fmt.Fprintf(c.stderr, "warning: %s\n", p)
+		}
+		if len(obstacles) > 0 {
+			fmt.Fprintf(c.stdout, "%s is not ready to run on this machine: correct %s above\n", cfg.File, console.Count(len(obstacles), "problem", "problems"))
+			return nil
 		}
 		fmt.Fprintf(c.stdout, "%s is valid: %s\n", cfg.File, summary(cfg))
 		return nil
@@ -97,13 +105,13 @@ func findings(ps config.Problems) []finding {
 
 // printCheck prints the result as JSON. The result includes the errors, so they are not printed
 // separately. The exit code is the same as without --json.
-func printCheck(c *call, cfg config.Config, err error) error {
+func printCheck(c *call, cfg config.Config, obstacles int, err error) error {
 	problems, ok := errors.AsType[config.Problems](err)
 	if err != nil && !ok {
 		return err
 	}
 	shown := c.printJSON(map[string]any{
-		"ok": err == nil, "problems": findings(problems), "warnings": findings(cfg.Warnings), "tests": len(cfg.Tests),
+		"ok": err == nil, "problems": findings(problems), "warnings": findings(cfg.Warnings), "obstacles": obstacles, "tests": len(cfg.Tests),
 	})
 	if shown == nil && err != nil {
 		return usageError{errShown}

@@ -27,6 +27,11 @@ exit code is 2.
 If an outbox or inbox cannot be opened, the other changes still apply, and the
 exit code is 1. Correct the cause, then check with 'bucket-relay spools'.
 
+Warnings, such as a rule for a cluster that the node's token does not permit, do
+not change the exit code.
+
+An inbox with a new path keeps its collector and the files queued for it.
+
 SIGHUP also reloads the configuration, but reports the result only in the log.`,
 		Example: `  bucket-relay reload
   bucket-relay reload --json | jq .restart`,
@@ -44,6 +49,9 @@ SIGHUP also reloads the configuration, but reports the result only in the log.`,
 				spools, _ := c.node.Spools(ctx) // without the names, the paths stay
 				nameSpools(done.Changed, spools.Spools)
 				nameSpools(done.Failed, spools.Spools)
+			}
+			for _, warning := range done.Warnings {
+				fmt.Fprintf(c.stderr, "warning: %s\n", console.Printable(warning))
 			}
 			printReloaded(w, done)
 		}))

@@ -16,3 +16,10 @@ func TestReloadExitCode(t *testing.T) {
 	f.runAt(t, "reload").check(t, 0, "needs a restart: http")
 	f.runAt(t, "reload").check(t, 0, "nothing has changed")
 }
+
+func TestReloadPrintsWarnings(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"POST /v1/reload": {`{"changed":[],"restart":[],"warnings":["relay.yaml:6:3: not permitted"]}`}})
+	if got := f.runAt(t, "reload"); got.code != 0 || got.err != "warning: relay.yaml:6:3: not permitted\n" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
 // Secret is a string that is hidden in logs and errors.
@@ -80,15 +83,43 @@ func (c *Config) loadToken() (ps Problems) {
 }
 
 // tokenWarnings warns about an expired token, which members reject. It is only a warning, because
-// the node keeps receiving files with the certificate that it obtained earlier.
+// the node keeps receiving files with the certificate that it obtained earlier. It also warns about
+// the rules and inboxes whose clusters the token does not permit.
 func (c Config) tokenWarnings(ps *Problems) {
 	if c.Security.Token == "" {
 		return
 	}
-	if _, token, err := keyring.FromToken(string(c.Security.Token)); err == nil && time.Now().After(token.Expires) {
+	_, token, err := keyring.FromToken(string(c.Security.Token))
+	if err != nil {
+		return // loadToken has reported it
+	}
+	if time.Now().After(token.Expires) {
 		ps.add(c.at("network.token_file"), remedyToken+", then reload", "token %s expired on %s, so members reject this node",
 			token.ID, token.Expires.Format(time.DateOnly))
 	}
+	for i, u := range c.Uploaders {
+		for _, name := range u.Nexthop.Clusters() {
+			if token.May(keyring.ScopeAdmin) || token.May(keyring.ScopeSend+string(name)) {
+				continue
+			}
+			nexthop := fmt.Sprintf("uploaders[%d].nexthop", i)
+			rule := slices.IndexFunc(u.Nexthop.List(), func(r routing.Rule) bool { return slices.Contains(r.Clusters, name) })
+			ps.add(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), remedyScope("--send", name),
+				"this node's token does not permit sending to cluster %s, so its files will wait in the outbox", name)
+		}
+	}
+	for i, col := range c.Collectors {
+		if !token.MayCollect(string(col.Cluster)) {
+			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), remedyScope("--collect", col.Cluster),
+				"this node's token does not permit collecting for cluster %s, so the inbox will receive no files", col.Cluster)
+		}
+	}
+}
+
+// remedyScope says how to get a token with another scope. flag is the flag of 'token new' that adds it.
+func remedyScope(flag string, cluster fsm.ClusterName) string {
+	return fmt.Sprintf("correct the cluster, or run 'bucket-relay token new %s %s' on a member with the other scopes that this node needs, "+
+		"save the token in network.token_file and reload", flag, cluster)
 }
 
 // checkScheme requires https for a client node with a token, and http for one without.

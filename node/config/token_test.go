@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,38 @@ func TestTokenLengthensTheDefaultHeartbeat(t *testing.T) {
 	} {
 		if got := mustLoad(t, dir, "network: { "+network+" }\n").Network.Heartbeat; got != want {
 			t.Errorf("%s: the heartbeat is %v, want %v", network, got, want)
+		}
+	}
+}
+
+func TestWarningsAboutClustersOutsideTheToken(t *testing.T) {
+	const text = `network: { servers: [https://n1:10088], token_file: token }
+uploaders:
+  - spool: out
+    nexthop:
+      - { match: '^a', cluster: a }
+      - { match: '', cluster: b }
+collectors: [ { cluster: c, spool: in } ]
+`
+	for scopes, want := range map[string][]string{
+		"send:a collect:c":    {"6: this node's token does not permit sending to cluster b"},
+		"send:* collect:b":    {"7: this node's token does not permit collecting for cluster c"},
+		"collect:a collect:*": {"5: this node's token does not permit sending to cluster a", "6: this node's token does not permit sending to cluster b"},
+		"admin":               nil,
+	} {
+		dir := configDir(t)
+		token := keyring.Token{Scopes: strings.Fields(scopes), Expires: time.Now().Add(time.Hour)}
+		mustWrite(t, filepath.Join(dir, "token"), keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{}))
+		mustChmod(t, filepath.Join(dir, "token"), 0o600)
+		var got []string
+		for _, w := range mustLoad(t, dir, text).Warnings {
+			message, _, _ := strings.Cut(w.Message, ",")
+			if strings.Contains(message, "token") {
+				got = append(got, fmt.Sprintf("%d: %s", w.Line, message))
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("scopes %s: got %q, want %q", scopes, got, want)
 		}
 	}
 }

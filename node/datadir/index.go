@@ -40,10 +40,11 @@ func OpenDeferredIndex[E comparable](file, key string, backlog *Backlog) (*Index
 	if errors.Is(err, fs.ErrNotExist) {
 		return x, nil
 	}
-	var doc map[string]json.RawMessage
-	if err == nil {
-		err = json.Unmarshal(raw, &doc)
+	if err != nil {
+		return nil, err // it names the file
 	}
+	var doc map[string]json.RawMessage
+	err = json.Unmarshal(raw, &doc)
 	if err == nil && string(doc["version"]) != "1" {
 		err = fmt.Errorf("version %q is unknown", doc["version"])
 	}

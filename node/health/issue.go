@@ -61,7 +61,7 @@ func (i Issue) ForSpool() spool.Condition {
 // is the node.
 func (i Issue) ForNode() spool.Condition {
 	if i.Kind != KindNode && !i.OK() {
-		i.Reason = string(i.Kind) + " " + i.Name + ": " + i.Reason
+		i.Reason = string(i.Kind) + " " + i.Name + ": " + spool.WithoutPath(i.Reason, i.Name)
 	}
 	return i.Condition
 }

@@ -140,7 +140,7 @@ func (r *role) closeInbox() error {
 		return r.inbox.Load().Close()
 	})
 	if err != nil {
-		return fmt.Errorf("close inbox %s: %w", r.cfg.Spool, err)
+		return spool.ErrorAt("close inbox", r.cfg.Spool, err)
 	}
 	return nil
 }

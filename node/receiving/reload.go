@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // CloseRemoved closes the inboxes that were removed or changed. was and next are the old and the
@@ -77,7 +78,7 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
 			continue
 		}
 		if issues := r.blockers(); len(issues) > 0 {
-			lines = append(lines, fmt.Sprintf("cannot open inbox %s: %s; %s", c.Spool, issues[0].Reason, issues[0].Remedy))
+			lines = append(lines, fmt.Sprintf("cannot open inbox %s: %s; %s", c.Spool, spool.WithoutPath(issues[0].Reason, c.Spool), issues[0].Remedy))
 		}
 	}
 	return lines

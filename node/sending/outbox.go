@@ -58,7 +58,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 		},
 	})
 	if err != nil {
-		return nil, fmt.Errorf("uploader %s: %w", c.Name, err)
+		return nil, err // it names the outbox
 	}
 	links := httplink.NewPool(httplink.Config{
 		NodeID: o.nodeID, MaxIdle: c.MaxConn, Access: o.access, Compress: compress.Mode(c.Compress).WithRate(c.Rate), Logger: log,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Reloaded describes what a reload could not do.
@@ -55,7 +56,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	o.route()
 	for _, s := range o.pendingStatuses() {
-		done.Retried = append(done.Retried, fmt.Sprintf("cannot open outbox %s: %s; %s", s.Path, s.Issues[0].Reason, s.Issues[0].Remedy))
+		done.Retried = append(done.Retried, fmt.Sprintf("cannot open outbox %s: %s; %s", s.Path, spool.WithoutPath(s.Issues[0].Reason, s.Path), s.Issues[0].Remedy))
 	}
 	return done
 }
@@ -122,7 +123,7 @@ func (o *Outboxes) reopen(c config.Uploader) (failed []string) {
 	next, err := o.openMounted(c)
 	if err != nil {
 		r.setAway(fmt.Errorf("cannot open the outbox with its new settings: %w", err))
-		return []string{fmt.Sprintf("cannot open outbox %s with its new settings: %v; the node keeps retrying", c.Spool, err)}
+		return []string{fmt.Sprintf("cannot open outbox %s with its new settings: %s; the node keeps retrying", c.Spool, spool.WithoutPath(err.Error(), c.Spool))}
 	}
 	o.replace(r, next, nil)
 	return nil

@@ -65,7 +65,7 @@ func (o *Outboxes) Blocked() string {
 			return fmt.Sprintf("outbox %s: %v", r.name, volume.ErrStalled)
 		}
 		if c := r.claimCondition(); !c.OK() {
-			return fmt.Sprintf("outbox %s: %s", r.name, c.Reason)
+			return fmt.Sprintf("outbox %s: %s", r.name, spool.WithoutPath(c.Reason, r.name))
 		}
 		if r.outbox.Stats().Full {
 			return fmt.Sprintf("outbox %s: the disk is full", r.name)

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Maker collects entries and writes one file for each time slice that has entries. Create it with
@@ -63,7 +65,7 @@ func Open(cfg Config) (*Maker, error) {
 	m.close = sync.OnceValue(m.closeOnce)
 	if cfg.Write == nil || cfg.Journal {
 		if err := m.openStage(); err != nil {
-			return nil, fmt.Errorf("open %s: %w", filepath.Clean(cfg.Dir), errors.Join(err, m.unlock()))
+			return nil, spool.ErrorAt("open", filepath.Clean(cfg.Dir), errors.Join(err, m.unlock()))
 		}
 	}
 	m.loop.Go(m.writeLoop)

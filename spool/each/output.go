@@ -186,7 +186,7 @@ func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) err
 	}
 	if was := string(last); was != "" {
 		if err := s.recoverOutputs(was, open); err != nil && (was == path || !errors.Is(err, fs.ErrNotExist)) {
-			return fmt.Errorf("outbox %s: %w", was, err)
+			return spool.ErrorAt("outbox", was, err)
 		}
 	}
 	if string(last) == path {

@@ -93,7 +93,7 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	s = &store{tries: map[int]*disk.Tree{}, busy: map[attemptKey]bool{}, wasLink: disk.IsLink(path)}
 	defer func() {
 		if err != nil {
-			err = errors.Join(fmt.Errorf("inbox %s: %w", path, err), s.close())
+			err = errors.Join(spool.ErrorAt("inbox", path, err), s.close())
 		}
 	}()
 	root, err := open(path)

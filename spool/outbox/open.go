@@ -50,7 +50,7 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	o.registry = registry{queues: map[string]*Queue{}, deadDirs: map[string]*Queue{}, deadCount: map[string]int{},
 		foreign: map[string]struct{}{}, v1Waiting: map[string]intake.Count{}}
 	if err := o.open(ctx); err != nil {
-		return nil, fmt.Errorf("open outbox %s: %w", cfg.Dir, errors.Join(err, o.release()))
+		return nil, spool.ErrorAt("open outbox", cfg.Dir, errors.Join(err, o.release()))
 	}
 	o.Rescan() // finds the files that are already there
 	return o, nil

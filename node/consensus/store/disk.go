@@ -59,6 +59,9 @@ func Open(dir string, readOnly bool) (Disk, error) {
 		_ = os.Remove(path) // a full disk leaves half of a new database, which bbolt could never open
 	}
 	if err != nil {
+		if named, ok := errors.AsType[*fs.PathError](err); ok && named.Path == path {
+			return nil, err
+		}
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	if readOnly {
