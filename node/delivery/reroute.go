@@ -108,7 +108,7 @@ func (r *reroute) admit(f intake.File) (routed intake.File) {
 }
 
 // isShared reports whether other clusters or collectors get a file without this queue. For a file that may
-// be a copy, only the rules can tell: they name the queue's cluster and another cluster.
+// be a copy, it assumes so if the rules name the queue's cluster and another cluster.
 func (r *reroute) isShared(it outbox.Item) bool {
 	if it.Shared() {
 		return true

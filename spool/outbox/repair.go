@@ -42,7 +42,7 @@ func (it Item) DeadPath() string {
 }
 
 // SharedDamage returns the last CorruptError that any queue of an ordered outbox has found in a shared
-// file, or nil. A queue that has not read the file needs it to tell a repair from a modification.
+// file, or nil. A queue that has not read the file needs it to distinguish a repair from a modification.
 func (it Item) SharedDamage() *CorruptError {
 	found, _ := it.queue.o.damaged.Load(it.body)
 	damage, _ := found.(*CorruptError)
