@@ -24,27 +24,29 @@ machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
 The node listens on every interface. Other machines reach it by its host name,
 unless you give --advertise.
 
+` + directoriesHelp + `
+
 Nothing is changed if the machine already has a configuration or a network key.
 A configuration that has only comments, as the package installs it, is kept
 below the new settings.`,
-		Example: `  sudo bucket-relay init
+		Example: `  sudo bucket-relay init --collect files=/srv/B --start
   sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	send, collect := clusterFlags(cmd)
+	spools := addSpoolFlags(cmd)
 	machine := machineFlags(cmd)
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
-		inv := setup.Invitation{Send: namedClusters(*send), Collect: namedClusters(*collect), Keys: keyring.NewKey(time.Now()).Secret()}
+		inv := setup.Invitation{Keys: keyring.NewKey(time.Now()).Secret()}
 		if len(c.args) > 0 {
 			inv.Name = c.args[0]
 		} else if inv.Name, err = os.Hostname(); err != nil {
 			return usageError{fmt.Errorf("give the node a name, because the host name is unknown: %w", err)}
 		}
-		if err := inv.CheckNames(); err != nil {
-			return usageError{err}
+		if err := spools.addTo(&inv, localDir); err != nil {
+			return err
 		}
-		plan, err := machine.plan(inv, false)
+		plan, err := machine.plan(ctx, inv, false)
 		if err != nil {
 			return err
 		}
@@ -54,6 +56,9 @@ below the new settings.`,
 		if err := checkMachine(plan); err != nil {
 			return err
 		}
-		return applyPlan(ctx, c, plan)
+		if err := machine.confirmDirectories(ctx, c, plan, nil); err != nil {
+			return err
+		}
+		return machine.apply(ctx, c, plan)
 	})
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +9,14 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -36,50 +37,59 @@ By default, the invitation is for a site: a client node that needs no open port.
 It contains a new token that is tied to NAME and permits only the given
 clusters. The site gets an outbox for each --send and an inbox for each
 --collect. The cluster '*' permits all clusters and creates no directory.
+CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
+override. The invitation also carries --subdirectories.
 
 A site connects to two of the members, at their advertised addresses. If it must
 use other addresses, such as public DNS names, give them with --server.
+If this machine is advertised by its host name, the invitation also has its IP
+addresses, for a site that cannot resolve the name.
 
 With --member, the invitation contains the network key. Run the command on a
 member's machine, as a user who can read the key file.
 
-Keep an invitation as secret as a password. To cancel a site's invitation,
-revoke its token.`,
-		Example: `  (umask 077; bucket-relay invite truck-17 --send tracking --collect truck-17 > truck-17.invite)
+Keep an invitation as secret as a password. If standard output is a file, the
+command makes it private. To cancel a site's invitation, revoke its token.`,
+		Example: `  sudo bucket-relay invite a --send files > a.invite
+  bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
   bucket-relay invite shop-4 --send sales --server hub1.example.com --server hub2.example.com
   bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	send, collect := clusterFlags(cmd)
+	spools := addSpoolFlags(cmd)
 	flags := cmd.Flags()
 	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
 	expires := flags.String("expires", "365d", "lifetime of a site's token, such as 730d or 12h")
 	member := flags.Bool("member", false, "invite a member instead of a site")
-	path := configPathFlag(cmd, "with --member, the configuration that names the key file")
+	path := configPathFlag(cmd, "with --member, the configuration that names the key file", false)
 	noCompletion(cmd, "server", "expires")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		inv := setup.Invitation{Name: c.args[0], Send: namedClusters(*send), Collect: namedClusters(*collect)}
+		inv := setup.Invitation{Name: c.args[0]}
 		valid, err := parseLifetime(*expires)
 		switch {
 		case err != nil:
 			return usageError{fmt.Errorf("--expires %w", err)}
 		case *member && flags.Changed("expires"):
 			return usageError{errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key")}
-		case !*member && len(*send)+len(*collect) == 0:
+		case !*member && len(spools.scopes()) == 0:
 			return usageError{errors.New("give --send CLUSTER or --collect CLUSTER for a site, or --member for a member")}
 		}
-		if inv.Servers, err = serverURLs(*servers); cmp.Or(err, inv.CheckNames()) != nil {
-			return usageError{cmp.Or(err, inv.CheckNames())}
+		if inv.Servers, err = serverURLs(*servers); err != nil {
+			return usageError{err}
+		}
+		if err := spools.addTo(&inv, remoteDir); err != nil {
+			return err
 		}
 		members, err := describeNetwork(ctx, c, &inv)
 		if err != nil {
 			return err
 		}
+		protectOutput(c)
 		if *member {
-			return inviteMember(c, inv, members, *path)
+			return inviteMember(c, inv, members, path())
 		}
-		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{Scopes: clusterScopes(*send, *collect), Valid: valid.String(), Site: inv.Name})
+		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{Scopes: spools.scopes(), Valid: valid.String(), Site: inv.Name})
 	})
 }
 
@@ -130,6 +140,7 @@ func describeNetwork(ctx context.Context, c *call, inv *setup.Invitation) ([]htt
 func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []httpapi.Member, req httpapi.TokenRequest) error {
 	if len(inv.Servers) == 0 {
 		inv.Servers = chooseServers(members, inv.Name, siteServers)
+		inv.Fallbacks = localFallbacks(inv.Servers)
 		warnAboutLoopback(c, members)
 	}
 	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
@@ -209,6 +220,54 @@ func chooseServers(members []httpapi.Member, name string, n int) (urls []string)
 	return urls
 }
 
+// maxFallbacks limits the IP addresses of a server in an invitation.
+const maxFallbacks = 8
+
+// localFallbacks returns this machine's URLs by IP address, if a server has its host name. Often only
+// the machine itself can resolve that name.
+func localFallbacks(servers []string) map[string][]string {
+	hostname, _ := os.Hostname()         // an empty name matches no server
+	addresses, _ := net.InterfaceAddrs() // the name may work without them
+	fallbacks := map[string][]string{}
+	for _, server := range servers {
+		host, port, err := net.SplitHostPort(strings.TrimPrefix(server, "https://"))
+		if err != nil || host != hostname {
+			continue
+		}
+		var v4, v6 []string // IPv6 addresses are often temporary, so they come last
+		for _, address := range addresses {
+			ip, ok := address.(*net.IPNet)
+			if !ok || !ip.IP.IsGlobalUnicast() {
+				continue
+			}
+			if url := "https://" + net.JoinHostPort(ip.IP.String(), port); ip.IP.To4() != nil {
+				v4 = append(v4, url)
+			} else {
+				v6 = append(v6, url)
+			}
+		}
+		fallbacks[server] = append(v4, v6...)[:min(len(v4)+len(v6), maxFallbacks)]
+	}
+	return fallbacks
+}
+
+// protectOutput makes standard output private if it is a file. A shell creates it readable by everyone.
+func protectOutput(c *call) {
+	f, ok := console.Raw(c.stdout).(*os.File)
+	if !ok || runtime.GOOS == "windows" {
+		return
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 == 0 {
+		return
+	}
+	if err := f.Chmod(info.Mode() &^ 0o077); err != nil {
+		fmt.Fprintf(c.stderr, "warning: other users can read the output file: %v\n", err)
+		return
+	}
+	fmt.Fprintln(c.stderr, "note: the output file is now readable only by its owner")
+}
+
 func warnAboutLoopback(c *call, members []httpapi.Member) {
 	for _, m := range members {
 		if host, _, err := net.SplitHostPort(m.HTTP); err == nil && config.IsLoopback(host) {
@@ -237,15 +296,6 @@ func serverURLs(addresses []string) (urls []string, err error) {
 		urls = append(urls, "https://"+u.Host)
 	}
 	return urls, nil
-}
-
-// clusterFlags adds --send and --collect for a new node.
-func clusterFlags(cmd *cobra.Command) (send, collect *[]string) {
-	send = cmd.Flags().StringArray("send", nil, "give the node an outbox for this `cluster`; can be repeated")
-	collect = cmd.Flags().StringArray("collect", nil, "give the node an inbox for this `cluster`; can be repeated")
-	completeFlag(cmd, "send", completeFromNode(clusterNames))
-	completeFlag(cmd, "collect", completeFromNode(clusterNames))
-	return send, collect
 }
 
 // namedClusters returns the clusters in order, without duplicates and without the wildcard.

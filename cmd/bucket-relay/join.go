@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,9 @@ The invitation may be wrapped, in quotes or a code fence, or saved as UTF-16.
 
 It first verifies that the servers belong to the network and accept the
 invitation. It then writes the configuration and the token or network key,
-creates the outboxes and inboxes, and prints the command that starts the node.
+and sets up an outbox or inbox for each cluster of the invitation.
+
+` + directoriesHelp + `
 
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
@@ -34,17 +37,18 @@ kept below the new settings. Running the command twice does no harm.
 A site uses a tunnel, so it needs no open port and connects only to the HTTP
 ports of its servers. To give a site a new token, create a new invitation with
 the same name and use --renew.`,
-		Example: `  sudo bucket-relay join truck-17.invite
+		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
   sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
   ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join
-  bucket-relay join --config ~/relay/relay.yaml --dir ~/relay laptop.invite`,
+  bucket-relay join laptop.invite --send photos=~/outgoing --archive ~/sent --start`,
 		Args: cobra.MaximumNArgs(1),
 	}
+	spools := addSpoolFlags(cmd)
 	machine := machineFlags(cmd)
 	flags := cmd.Flags()
 	proxy := flags.String("proxy", "", "reach the servers through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
 	noTunnel := flags.Bool("no-tunnel", false, "connect to collectors directly, and receive files on open ports")
-	offline := flags.Bool("offline", false, "do not verify the servers, for a device that is not connected yet")
+	flags.BoolVar(&machine.offline, "offline", false, "do not verify the servers, for a device that is not connected yet")
 	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
 	noCompletion(cmd, "proxy")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
@@ -55,7 +59,11 @@ the same name and use --renew.`,
 		if err := checkJoinFlags(cmd, inv, *renew); err != nil {
 			return usageError{err}
 		}
-		plan, err := machine.plan(inv, !inv.IsMember() && !*noTunnel)
+		invitedInboxes, err := chooseDirectories(&inv, spools, *renew)
+		if err != nil {
+			return err
+		}
+		plan, err := machine.plan(ctx, inv, !inv.IsMember() && !*noTunnel)
 		if err != nil {
 			return err
 		}
@@ -63,19 +71,45 @@ the same name and use --renew.`,
 		if *renew {
 			plan.Existing = setup.Renew
 		}
-		if err := checkMachine(plan); err != nil {
+		if err := machine.verify(ctx, c, &plan); err != nil {
 			return err
 		}
-		if plan.Servers, plan.Proxy, err = plan.Route(); err != nil {
+		if err := machine.confirmDirectories(ctx, c, plan, invitedInboxes); err != nil {
 			return err
 		}
-		if !*offline {
-			if err := verifyServers(ctx, c, plan); err != nil {
-				return err
-			}
-		}
-		return applyPlan(ctx, c, plan)
+		return machine.apply(ctx, c, plan)
 	})
+}
+
+// verify checks the machine and the servers, and sets the servers that the node will use.
+func (m *machine) verify(ctx context.Context, c *call, p *setup.Plan) (err error) {
+	// An existing configuration may name a fallback, so a conflict is certain only after the servers are known.
+	conflict := checkMachine(*p)
+	if conflict != nil && (m.offline || len(p.Fallbacks) == 0 || !errors.Is(conflict, setup.ErrExists)) {
+		return conflict
+	}
+	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
+		return err
+	}
+	if p.Servers, err = verifyServers(ctx, c, *p); err != nil {
+		return cmp.Or(conflict, err)
+	}
+	return checkMachine(*p)
+}
+
+// chooseDirectories combines an invitation's directories with the flags. It returns the inboxes that
+// the invitation chose.
+func chooseDirectories(inv *setup.Invitation, spools *spoolFlags, renew bool) ([]setup.Spool, error) {
+	if renew {
+		return nil, nil
+	}
+	if err := spools.addTo(inv, localDir); err != nil {
+		return nil, err
+	}
+	if err := spools.checkPermitted(*inv); err != nil {
+		return nil, err
+	}
+	return resolveInvited(inv, spools)
 }
 
 // checkJoinFlags rejects flags that would have no effect.
@@ -85,7 +119,7 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 	case inv.IsMember():
 		unused, reason = []string{"proxy", "no-tunnel", "renew"}, "applies only to a site, but the invitation is for a member"
 	case renew:
-		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel")
+		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "collect", "subdirectories", "archive", "start")
 		reason = "cannot be combined with --renew, which keeps the configuration"
 	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
 		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")

@@ -28,25 +28,61 @@ const (
 	serviceDir    = "/srv/relay"
 )
 
-// configPathFlag adds --config to a command that defaults to the service's configuration.
-func configPathFlag(cmd *cobra.Command, usage string) *string {
-	path := cmd.Flags().String("config", cmp.Or(os.Getenv("BUCKET_RELAY_CONFIG"), serviceConfig), usage+" ($BUCKET_RELAY_CONFIG)")
+// directoriesHelp is the part of the help that init and join share.
+const directoriesHelp = `With CLUSTER=DIRECTORY, the outbox or inbox is a directory of your choice. The
+command gives the node's user and the directory's owner access to each other's
+files, opens the directory for the systemd service, and prints each change.
+An outbox MOVES its files. If it already has some, the command asks first.
+
+With --start, the command enables and starts the service, and waits until the
+node is ready. Without root or systemd, it starts a background process.`
+
+// configPathFlag adds --config. The function that it returns yields the path. Without the flag, that is the
+// service's configuration, unless an ordinary user has their own or is about to create it.
+func configPathFlag(cmd *cobra.Command, usage string, creates bool) func() string {
+	path := cmd.Flags().String("config", "", usage+" ($BUCKET_RELAY_CONFIG; default: "+serviceConfig+", or ~/.config/bucket-relay/relay.yaml without root)")
 	completeFlag(cmd, "config", anyFiles)
-	return path
+	return func() string {
+		if given := cmp.Or(*path, os.Getenv("BUCKET_RELAY_CONFIG")); given != "" || cmd.Flags().Changed("config") {
+			return given
+		}
+		own := userConfig()
+		if _, err := os.Stat(own); own != "" && (err == nil || creates && !ownsDir(filepath.Dir(serviceConfig))) {
+			return own
+		}
+		return serviceConfig
+	}
 }
+
+// userConfig returns the default configuration of an ordinary user, or "" for root and for a user without a home.
+func userConfig() string {
+	dir, err := os.UserConfigDir()
+	if err != nil || os.Geteuid() == 0 {
+		return ""
+	}
+	return filepath.Join(dir, "bucket-relay", "relay.yaml")
+}
+
+func ownsDir(dir string) bool { return setup.OwnerOf(dir).UID == os.Geteuid() }
 
 // machine holds the flags that describe this machine.
 type machine struct {
-	choices setup.Plan
-	config  *string
-	user    string
-	force   bool
+	choices           setup.Plan
+	config            func() string
+	user              string
+	force, yes, start bool
+	offline           bool // only for join
+	useSystemd        bool // --start uses the unit; set by plan
 }
 
 func machineFlags(cmd *cobra.Command) *machine {
 	m, flags := &machine{}, cmd.Flags()
-	m.config = configPathFlag(cmd, "configuration file to write; the token or network key is stored beside it")
-	flags.StringVar(&m.choices.Dir, "dir", serviceDir, "directory in which the outboxes and inboxes are created")
+	m.config = configPathFlag(cmd, "configuration file to write; the token or network key is stored beside it", true)
+	flags.StringVar(&m.choices.Dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: "+serviceDir+", or ~/relay without root)")
+	flags.StringVar(&m.choices.Archive, "archive", "", "move delivered files from the outboxes to this `directory` instead of deleting them")
+	flags.BoolVar(&m.yes, "yes", false, "do not ask about the files that a directory already contains")
+	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
+	completeFlag(cmd, "archive", directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
 	flags.StringVar(&m.user, "user", "", "user that runs the node (default: "+setup.ServiceUser+" if you are root and that user exists, otherwise you)")
 	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
@@ -61,14 +97,28 @@ func machineFlags(cmd *cobra.Command) *machine {
 }
 
 // plan combines the flags with an invitation.
-func (m *machine) plan(inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
+func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
 	p = m.choices
-	p.Invitation, p.ConfigFile, p.Tunnel = inv, *m.config, tunnel
+	p.Invitation, p.ConfigFile, p.Tunnel = inv, m.config(), tunnel
+	if p.Dir == "" && p.ConfigFile == userConfig() {
+		p.Dir = "~/relay"
+	}
+	p.Dir = cmp.Or(p.Dir, serviceDir)
 	if m.force {
 		p.Existing = setup.Replace
 	}
-	if p.ConfigFile == "" || p.Dir == "" {
-		return p, usageError{errors.New("--config and --dir cannot be empty")}
+	if p.ConfigFile == "" {
+		return p, usageError{errors.New("--config cannot be empty")}
+	}
+	if m.start && strings.HasSuffix(p.HTTP, ":0") {
+		return p, usageError{errors.New("--start needs a fixed port in --http")}
+	}
+	if p.Archive != "" && len(p.Send) == 0 {
+		return p, usageError{errors.New("--archive needs an outbox; add --send")}
+	} else if p.Archive != "" {
+		if p.Archive, err = localDir(p.Archive); err != nil {
+			return p, usageError{fmt.Errorf("--archive: %w", err)}
+		}
 	}
 	for _, path := range []*string{&p.ConfigFile, &p.Dir, &p.DataDir} {
 		if *path, err = config.ExpandPath(*path, os.Getenv); err == nil && *path != "" {
@@ -80,6 +130,12 @@ func (m *machine) plan(inv setup.Invitation, tunnel bool) (p setup.Plan, err err
 	}
 	if p.Owner, err = setup.LookupOwner(m.user); err != nil {
 		return p, usageError{fmt.Errorf("--user: %w", err)}
+	}
+	if p.ConfigFile == serviceConfig && p.Owner != nil {
+		m.useSystemd = m.start && hasServiceUnit(ctx)
+		if _, err := os.Stat("/etc/systemd/system"); err == nil && (m.useSystemd || p.Owner.Name == setup.ServiceUser) {
+			p.DropIn = setup.DropInFile
+		}
 	}
 	if p.Advertise == "" && (inv.IsMember() || !tunnel && len(inv.Collect) > 0) {
 		if p.Advertise, err = os.Hostname(); err != nil {
@@ -104,7 +160,12 @@ func checkMachine(p setup.Plan) error {
 
 // explainSetup adds the remedy to an error of package setup.
 func explainSetup(err error, p setup.Plan) error {
+	sharing, notShared := errors.AsType[*setup.ShareError](err)
 	switch {
+	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
+		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, shellWord(sharing.Owner.Name))
+	case notShared:
+		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, shellWord(p.Owner.Name), shellWord(sharing.Dir))
 	case errors.Is(err, setup.ErrExists) && p.IsMember():
 		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
@@ -126,6 +187,9 @@ type configured struct {
 	Inboxes  []setup.Spool `json:"inboxes"`
 	Warnings []finding     `json:"warnings"`
 	Next     []nextStep    `json:"next"`
+	Grants   []setup.Grant `json:"grants"`
+	Opened   []string      `json:"opened"` // directories that the drop-in lets the service write to
+	Started  *started      `json:"started,omitempty"`
 }
 
 // nextStep is a command that the operator should run next.
@@ -134,16 +198,26 @@ type nextStep struct {
 	Command string `json:"command"`
 }
 
-// applyPlan writes the files and reports the result.
-func applyPlan(ctx context.Context, c *call, p setup.Plan) error {
+// apply writes the files, starts the node on request, and reports the result.
+func (m *machine) apply(ctx context.Context, c *call, p setup.Plan) error {
+	if paths := p.ForeignPaths(); m.start && len(paths) > 0 {
+		return m.explainOtherUser(p, paths)
+	}
 	result, err := p.Apply()
 	if err != nil {
 		return explainSetup(err, p)
 	}
+	var running *started
+	var startErr error
+	if m.start { // before the warnings, because systemd adjusts the data directory's owner
+		running, startErr = m.startNode(ctx, c, p, result)
+		result.Config.DataDir = m.dataDir(p, result)
+	}
 	warnings := warningsFor(ctx, p, result.Config)
 	out := configured{
 		Name: p.Name, Role: "site", Config: p.ConfigFile, Written: append([]string{}, result.Written...), Backups: append([]string{}, result.Backups...),
-		Outboxes: p.Outboxes(), Inboxes: p.Inboxes(), Warnings: findings(warnings), Next: nextSteps(p, result),
+		Outboxes: p.Outboxes(), Inboxes: p.Inboxes(), Warnings: findings(warnings),
+		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Started: running, Next: nextSteps(p, result, running),
 	}
 	if p.IsMember() {
 		out.Role = "member"
@@ -151,10 +225,29 @@ func applyPlan(ctx context.Context, c *call, p setup.Plan) error {
 	if p.Existing == setup.Renew { // the configuration may name other directories
 		out.Outboxes, out.Inboxes = []setup.Spool{}, []setup.Spool{}
 	}
+	if slices.Contains(result.Written, p.DropIn) {
+		out.Opened = p.SandboxPaths()
+	}
 	for _, w := range warnings {
 		fmt.Fprintf(c.stderr, "warning: %s\n", w)
 	}
-	return show(c, out, nil, printConfigured)
+	if p.Existing != setup.Renew {
+		noteUnreadableFiles(c.stderr, p)
+	}
+	return cmp.Or(show(c, out, nil, printConfigured), startErr)
+}
+
+// explainOtherUser returns the error for a node that has run as another user.
+func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
+	command, first := "sudo chown -R "+shellWord(p.Owner.Name+":"), "Stop the node, run"
+	for _, path := range paths {
+		command += " " + shellWord(path)
+	}
+	if m.useSystemd {
+		command, first = "sudo systemctl stop bucket-relay && "+command, "Run"
+	}
+	return fmt.Errorf("the node's files belong to the user %s; nothing was changed\n%s this command to give them to %s, and try again:\n  %s",
+		setup.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
 }
 
 // warningsFor returns what 'check' would report, except that a new member may have no spools yet.
@@ -167,41 +260,66 @@ func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Pr
 	return append(warnings, node.ObstaclesFor(ctx, cfg, account)...)
 }
 
-func nextSteps(p setup.Plan, r setup.Result) []nextStep {
-	isService := p.ConfigFile == serviceConfig && p.Owner != nil && p.Owner.Name == setup.ServiceUser
-	sudo, address := "", ""
+// nextSteps returns the commands that remain. s is nil unless the node has been started.
+func nextSteps(p setup.Plan, r setup.Result, s *started) []nextStep {
+	sudo, kill, address := "", "kill ", ""
 	if p.Owner != nil {
-		sudo = "sudo "
+		sudo, kill = "sudo ", "sudo kill "
 	}
 	if p.IsMember() && p.DataDir != "" {
 		sudo += "BUCKET_RELAY_DATA_DIR=" + shellWord(p.DataDir) + " "
 	}
-	if listen := r.Config.HTTP; listen != config.DefaultHTTP && listen != ":10088" {
-		if strings.HasPrefix(listen, ":") {
-			listen = "127.0.0.1" + listen
-		}
-		address = " --addr " + shellWord(listen)
+	if p.HTTP = r.Config.HTTP; p.LocalAddress() != addrDefault { // a renewal has no flag for it
+		address = " --addr " + shellWord(p.LocalAddress())
 	}
 	if p.Existing == setup.Renew {
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
 	}
-	start := nextStep{"Start the node", "bucket-relay start --config " + shellWord(p.ConfigFile)}
+	steps := accessSteps(p)
 	switch {
-	case isService && len(r.Backups) > 0:
-		start.Command = "sudo systemctl enable bucket-relay && sudo systemctl restart bucket-relay"
-	case isService:
-		start.Command = "sudo systemctl enable --now bucket-relay"
-	case p.Owner != nil:
-		start.Command = "sudo -u " + shellWord(p.Owner.Name) + " " + start.Command
+	case s == nil:
+		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
+	case s.PID != 0:
+		steps = append(steps, nextStep{"Stop the node", fmt.Sprint(kill, s.PID)},
+			nextStep{"It does not start at boot. Start it again with", processCommand(p, r)})
 	}
-	steps := []nextStep{start, {"Check that it is ready", sudo + "bucket-relay status" + address}}
-	if isService && !strings.HasPrefix(p.Dir+"/", "/srv/") {
-		steps = slices.Insert(steps, 0, nextStep{"Add ReadWritePaths=" + p.Dir + " to the section [Service]", "sudo systemctl edit bucket-relay"})
+	if s != nil && p.IsMember() {
+		steps = append(steps, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
 	}
-	if p.IsMember() && len(p.Seeds) == 0 {
-		steps = append(steps, nextStep{"Invite each further member", sudo + "bucket-relay invite NAME --member" + address + configArgument(p)})
+	if !p.IsMember() || len(p.Seeds) > 0 {
+		return steps
 	}
-	return steps
+	if len(p.Collect) > 0 {
+		invite := sudo + "bucket-relay invite NAME --send " + shellWord(p.Collect[0])
+		if p.Subdirectories {
+			invite += " --subdirectories"
+		}
+		steps = append(steps, nextStep{"Invite a machine that sends files here", invite + address + " > NAME.invite"})
+	}
+	return append(steps, nextStep{"Invite each further member", sudo + "bucket-relay invite NAME --member" + address + configArgument(p)})
+}
+
+// startCommand returns the command that starts the node, as the service if it can.
+func startCommand(p setup.Plan, r setup.Result) string {
+	switch {
+	case p.DropIn == "":
+		return processCommand(p, r)
+	case len(r.Backups) > 0 || slices.Contains(r.Written, p.DropIn):
+		return "sudo systemctl enable bucket-relay && sudo systemctl restart bucket-relay" // enable reloads the unit
+	}
+	return "sudo systemctl enable --now bucket-relay"
+}
+
+// processCommand returns the command that runs the node without systemd.
+func processCommand(p setup.Plan, r setup.Result) string {
+	command := "bucket-relay start --config " + shellWord(p.ConfigFile)
+	if p.Owner == nil {
+		return command
+	}
+	if p.DataDir == "" { // the default depends on the user
+		command += " --data-dir " + shellWord(processDataDir(p, r))
+	}
+	return "sudo -u " + shellWord(p.Owner.Name) + " " + command
 }
 
 func configArgument(p setup.Plan) string {
@@ -227,8 +345,12 @@ func printConfigured(w io.Writer, c configured) {
 	for _, path := range c.Written {
 		fmt.Fprintf(w, "wrote    %s\n", path)
 	}
+	printGrants(w, c.Grants)
+	for _, path := range c.Opened {
+		fmt.Fprintf(w, "opened   %s: the service may write here\n", path)
+	}
 	for _, s := range c.Outboxes {
-		fmt.Fprintf(w, "outbox   %s: files that you put here are sent to the cluster %s\n", s.Path, s.Cluster)
+		fmt.Fprintf(w, "outbox   %s: files that you put here are moved to the cluster %s\n", s.Path, s.Cluster)
 	}
 	for _, s := range c.Inboxes {
 		fmt.Fprintf(w, "inbox    %s: files for the cluster %s arrive here\n", s.Path, s.Cluster)
@@ -238,6 +360,16 @@ func printConfigured(w io.Writer, c configured) {
 		already = "already "
 	}
 	fmt.Fprintf(w, "\nThis machine is %sconfigured as the %s %s.\n", already, c.Role, c.Name)
+	if s := c.Started; s != nil {
+		state := "ready"
+		if !s.Ready {
+			state = "running, but not connected yet"
+		}
+		fmt.Fprintf(w, "The node is %s. Its page is at %s\n", state, s.Page)
+		if s.Log != "" {
+			fmt.Fprintf(w, "It runs in the background and logs to %s\n", s.Log)
+		}
+	}
 	for _, step := range c.Next {
 		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
 	}

@@ -141,6 +141,7 @@ func TestJoinVerifiesTheServers(t *testing.T) {
 			t.Errorf("%v %s: got %+v and\n%s", tc.inv.Servers, tc.flag, got, configuration)
 		}
 	}
+	checkFallbacks(t, through(down), stranger, server)
 	if tunnels.Load() == 0 {
 		t.Error("join did not use the proxy")
 	}
@@ -150,6 +151,19 @@ func TestJoinVerifiesTheServers(t *testing.T) {
 		got, _ := joinWith(t, inv)
 		return got.code == 1 && strings.Contains(got.err, "the network rejects the invitation"), got.err
 	})
+}
+
+// checkFallbacks checks that join replaces an unreachable server with the fallback that belongs to its network.
+func checkFallbacks(t *testing.T, inv setup.Invitation, stranger, server string) {
+	t.Helper()
+	inv.Fallbacks = map[string][]string{inv.Servers[0]: {stranger, server}}
+	if got, configuration := joinWith(t, inv); got.code != 0 || !strings.Contains(got.err, "will use "+server) || !strings.Contains(configuration, fmt.Sprintf("servers: [%q]", server)) {
+		t.Errorf("with a working fallback: got %+v and\n%s", got, configuration)
+	}
+	inv.Fallbacks[inv.Servers[0]] = []string{stranger}
+	if got, _ := joinWith(t, inv); got.code != 1 || !strings.Contains(got.err, "also tried "+stranger) {
+		t.Errorf("with a fallback in another network: got %+v", got)
+	}
 }
 
 // checkRenewal checks that --renew verifies a token with the servers and the proxy of the configuration.

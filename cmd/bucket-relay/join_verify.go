@@ -17,39 +17,76 @@ import (
 
 // verifyServers sends an authenticated request to each server of an invitation. The credential also
 // authenticates the server, so a server of another network never sees it. One working server is enough,
-// because the node tolerates the failure of the others.
-func verifyServers(ctx context.Context, c *call, p setup.Plan) error {
+// because the node tolerates the failure of the others. It returns the servers to configure, with a
+// fallback address in place of each host name that does not work.
+func verifyServers(ctx context.Context, c *call, p setup.Plan) ([]string, error) {
 	access, err := invitedAccess(p)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if p.Existing == setup.Renew { // the node keeps its servers
+		p.Fallbacks = nil
 	}
 	fmt.Fprintf(c.stderr, "verifying %s\n", strings.Join(p.Servers, ", "))
-	errs := make([]error, len(p.Servers))
+	servers, errs := make([]string, len(p.Servers)), make([]error, len(p.Servers))
 	var wg sync.WaitGroup
 	for i, server := range p.Servers {
-		wg.Go(func() { errs[i] = verifyServer(ctx, access, server) })
+		wg.Go(func() { servers[i], errs[i] = findServer(ctx, access, server, p.Fallbacks[server]) })
 	}
 	wg.Wait()
 	var failures []string
 	rejected := false
 	for i, err := range errs {
+		if servers[i] != p.Servers[i] {
+			fmt.Fprintf(c.stderr, "note: %s does not work from here, so the node will use %s; if that address changes, edit network.servers in %s\n", p.Servers[i], servers[i], p.ConfigFile)
+		}
 		if err != nil {
 			failures = append(failures, p.Servers[i]+": "+verifyFailure(err))
-			rejected = rejected || errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden)
+			rejected = rejected || isRejection(err)
 		}
 	}
 	switch list := strings.Join(failures, "\n  "); {
 	case ctx.Err() != nil:
-		return context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	case rejected:
-		return fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'", list)
+		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'", list)
 	case len(failures) == len(p.Servers):
-		return fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
+		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
 	}
 	for _, failure := range failures {
 		fmt.Fprintf(c.stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
 	}
-	return nil
+	return servers, nil
+}
+
+// findServer verifies a server. If that fails, it returns the first fallback that reaches a member.
+func findServer(ctx context.Context, access httpapi.Access, server string, fallbacks []string) (string, error) {
+	err := verifyServer(ctx, access, server)
+	if err == nil || isRejection(err) || len(fallbacks) == 0 {
+		return server, err
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results := make([]chan error, len(fallbacks))
+	for i, fallback := range fallbacks {
+		results[i] = make(chan error, 1)
+		wg.Go(func() { results[i] <- verifyServer(ctx, access, fallback) })
+	}
+	for i, result := range results {
+		if err := <-result; err == nil {
+			return fallbacks[i], nil
+		} else if isRejection(err) {
+			return server, err
+		}
+	}
+	return server, fmt.Errorf("%w (also tried %s)", err, strings.Join(fallbacks, ", "))
+}
+
+// isRejection reports whether a member of the network has refused the credential.
+func isRejection(err error) bool {
+	return errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden)
 }
 
 const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +

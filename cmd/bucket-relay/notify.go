@@ -43,9 +43,9 @@ message with status 200 and an error in the body.`,
 		Example: `  sudo bucket-relay notify test
   bucket-relay notify test --config relay.yaml`,
 	}
-	path := configPathFlag(cmd, "configuration file")
+	path := configPathFlag(cmd, "configuration file", false)
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
-		cfg, err := loadConfigFile(*path)
+		cfg, err := loadConfigFile(path())
 		if err != nil {
 			return err
 		}

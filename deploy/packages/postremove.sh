@@ -4,4 +4,5 @@
 set -e
 case $1 in
   remove | 0) [ ! -d /run/systemd/system ] || systemctl daemon-reload || true ;;
+  purge) rm -f /etc/systemd/system/bucket-relay.service.d/50-setup.conf ;; # it belongs to the purged configuration
 esac

@@ -20,8 +20,9 @@ var ErrExists = errors.New("already exists")
 type Result struct {
 	Config  config.Config // as the node will load it
 	Written []string      // files that are new or have changed
-	Created []string      // new outboxes and inboxes
+	Created []string      // new outboxes, inboxes and archives
 	Backups []string      // copies of replaced files
+	Grants  []Grant       // changes of permissions
 }
 
 // file is a file that a plan must write.
@@ -37,9 +38,16 @@ func (p Plan) Check() error {
 	return err
 }
 
-// Apply creates the directories and files, and loads the resulting configuration. It leaves existing
-// directories, and files that already have the right content, as they are. After an error it has
-// undone all changes. A Plan with a value that the loader rejects results in [config.Problems].
+// IsConfigured reports whether an earlier run has already written the plan's configuration.
+func (p Plan) IsConfigured() bool {
+	old, err := readRegular(p.ConfigFile)
+	return err == nil && strings.HasPrefix(old, p.configuration())
+}
+
+// Apply creates the directories and files, loads the resulting configuration, and gives the node's
+// user access to the named directories. It leaves files that already have the right content as they
+// are. After an error it has undone all changes.
+// A Plan with a value that the loader rejects results in [config.Problems].
 func (p Plan) Apply() (_ Result, err error) {
 	files, err := p.files()
 	if err != nil {
@@ -63,6 +71,14 @@ func (p Plan) Apply() (_ Result, err error) {
 	}
 	if in.result.Config, err = load(p.ConfigFile); err != nil {
 		return Result{}, err
+	}
+	if p.Existing != Renew {
+		if err := in.writeDropIn(p); err != nil {
+			return Result{}, err
+		}
+		if err := in.shareDirs(p); err != nil {
+			return Result{}, err
+		}
 	}
 	for _, path := range in.obsolete {
 		_ = os.Remove(path) // a leftover is as private as the original was
@@ -184,15 +200,47 @@ func (in *installer) makeDirs(p Plan) error {
 		}
 	}
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
-		created, err := in.makeDir(s.Path, 0o755, in.owner)
-		if err != nil {
+		mode := fs.FileMode(0o755)
+		if slices.Contains(p.SendDirs, s) || slices.Contains(p.CollectDirs, s) {
+			mode = 0o750
+		}
+		if err := in.makeSpool(s.Path, mode); err != nil {
 			return err
 		}
-		if created {
-			in.result.Created = append(in.result.Created, s.Path)
-		}
 	}
-	return nil
+	if p.Archive == "" {
+		return nil
+	}
+	return in.makeSpool(p.Archive, 0o700) // an outbox's mode may be all that protects its files
+}
+
+func (in *installer) makeSpool(path string, mode fs.FileMode) error {
+	created, err := in.makeDir(path, mode, in.owner)
+	if created {
+		in.result.Created = append(in.result.Created, path)
+	}
+	return err
+}
+
+// writeDropIn replaces the systemd drop-in, or removes it if the plan needs none.
+func (in *installer) writeDropIn(p Plan) error {
+	if p.DropIn == "" {
+		return nil
+	}
+	f := file{path: p.DropIn, text: p.dropIn()}
+	if old, err := readRegular(f.path); err != nil || old == f.text {
+		return err
+	}
+	if f.text == "" {
+		return in.setAside(f)
+	}
+	if _, err := in.makeDir(filepath.Dir(f.path), 0o755, nil); err != nil {
+		return err
+	}
+	if err := in.write(f); err != nil {
+		return err
+	}
+	return os.Chmod(f.path, 0o644) // systemd warns about a unit that is not public
 }
 
 // makeDir creates a directory unless it exists. Missing parents belong to the caller. The modes do

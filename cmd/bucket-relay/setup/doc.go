@@ -1,4 +1,4 @@
-// Package setup prepares a machine to run a node. It implements the commands init, invite and join.
+// Package setup prepares a machine to run a node. It implements the commands init, invite, join and grant.
 //
 // An [Invitation] holds everything that a new node must know about its network. A [Plan] adds the
 // choices that belong to the machine. [Plan.Apply] creates these files and directories:
@@ -8,6 +8,11 @@
 //	/etc/bucket-relay/network.key   a member's network key; only the node's user may read it
 //	/srv/relay/out/CLUSTER          one outbox for each cluster that the node sends to
 //	/srv/relay/in/CLUSTER           one inbox for each cluster that the node collects for
+//	/etc/systemd/system/bucket-relay.service.d/50-setup.conf
+//	                                opens the directories outside /srv for the service
+//
+// A plan may name other directories. Their owners and the node's user then get access to each other's
+// files through POSIX ACLs. [Share] does the same for any user.
 //
 // The package opens no connections and starts no node.
 package setup

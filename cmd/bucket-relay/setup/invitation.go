@@ -48,6 +48,16 @@ type Invitation struct {
 	Seeds   []string `json:"seeds,omitempty"` // gossip addresses of members; only with Keys
 	// NetworkID identifies the network. It is empty for the first member.
 	NetworkID string `json:"network_id,omitempty"`
+
+	// Release 0.4.0 ignores the following fields.
+
+	// SendDirs and CollectDirs name directories for clusters in Send and Collect. The other clusters
+	// get their default directories.
+	SendDirs       []Spool `json:"send_dirs,omitempty"`
+	CollectDirs    []Spool `json:"collect_dirs,omitempty"`
+	Subdirectories bool    `json:"subdirectories,omitempty"`
+	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.
+	Fallbacks map[string][]string `json:"fallbacks,omitempty"`
 }
 
 var (
@@ -140,9 +150,14 @@ func (inv Invitation) CheckNames() error {
 	return nil
 }
 
-// isComplete reports whether the invitation has servers and exactly one well-formed credential.
+// isComplete reports whether the invitation has servers, a cluster for each directory, and exactly one
+// well-formed credential.
 func (inv Invitation) isComplete() bool {
 	if len(inv.Servers) == 0 {
+		return false
+	}
+	if slices.ContainsFunc(inv.SendDirs, func(s Spool) bool { return !slices.Contains(inv.Send, s.Cluster) }) ||
+		slices.ContainsFunc(inv.CollectDirs, func(s Spool) bool { return !slices.Contains(inv.Collect, s.Cluster) }) {
 		return false
 	}
 	if inv.IsMember() {

@@ -1,20 +1,27 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"os/user"
+	"path/filepath"
+	"slices"
 	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // ServiceUser is the user that the package creates and the systemd unit runs as.
 const ServiceUser = "bucket-relay"
 
-// Owner is the user that runs the node.
+// Owner is a user of this machine, usually the one that runs the node.
 type Owner struct {
 	Name     string
 	UID, GID int
+	Groups   []int // supplementary groups
+	Home     string
 }
 
 // LookupOwner returns the user with the given name, or nil for the caller. An empty name means
@@ -27,19 +34,63 @@ func LookupOwner(name string) (*Owner, error) {
 		}
 		name = ServiceUser
 	}
+	o, err := LookupUser(name)
+	switch {
+	case err != nil || o.UID == os.Geteuid():
+		return nil, err
+	case !isRoot:
+		return nil, errors.New("only root can create files for another user")
+	}
+	return o, nil
+}
+
+// LookupUser returns the user with the given name.
+func LookupUser(name string) (*Owner, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
 		return nil, fmt.Errorf("user %q does not exist on this machine", name)
 	}
-	uid, uidErr := strconv.Atoi(u.Uid)
-	gid, gidErr := strconv.Atoi(u.Gid)
-	switch {
-	case uidErr == nil && uid == os.Geteuid():
-		return nil, nil
-	case uidErr != nil || gidErr != nil || !isRoot:
-		return nil, errors.New("only root can create files for another user")
+	return newOwner(u), nil
+}
+
+// ownerByID returns the user with an id, even if the user database does not list it.
+func ownerByID(uid int) *Owner {
+	u, err := user.LookupId(strconv.Itoa(uid))
+	if err != nil {
+		return &Owner{Name: strconv.Itoa(uid), UID: uid, GID: uid}
 	}
-	return &Owner{Name: u.Username, UID: uid, GID: gid}, nil
+	return newOwner(u)
+}
+
+func newOwner(u *user.User) *Owner {
+	o := &Owner{Name: u.Username, Home: u.HomeDir}
+	o.UID, _ = strconv.Atoi(u.Uid) // ids are numeric except on Windows, where they are not used
+	o.GID, _ = strconv.Atoi(u.Gid)
+	groups, _ := u.GroupIds() // without a group database the user has no supplementary groups
+	for _, group := range groups {
+		if gid, err := strconv.Atoi(group); err == nil {
+			o.Groups = append(o.Groups, gid)
+		}
+	}
+	return o
+}
+
+// ForeignPaths returns the paths of an earlier setup that belong to a user other than the plan's. The
+// node cannot start until their owner is changed. It returns nothing for a new machine.
+func (p Plan) ForeignPaths() (paths []string) {
+	secret, _ := p.secret()
+	if p.Owner == nil || !exists(secret) {
+		return nil
+	}
+	previous := OwnerOf(secret).UID
+	if previous == p.Owner.UID || previous == 0 {
+		return nil
+	}
+	paths = []string{secret, p.ConfigFile, cmp.Or(p.DataDir, config.DefaultDataDir(os.Getenv, os.Geteuid()))}
+	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		paths = append(paths, filepath.Join(s.Path, ".relay"))
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return !exists(path) })
 }
 
 // give makes the user the owner of a file or directory. A nil Owner changes nothing.

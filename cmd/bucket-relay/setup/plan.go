@@ -5,6 +5,7 @@ import (
 	"net"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -13,7 +14,9 @@ import (
 type Plan struct {
 	Invitation
 	ConfigFile string // absolute path; the token or network key is stored beside it
-	Dir        string // absolute path of the directory that holds the outboxes and inboxes
+	Dir        string // absolute path of the directory that holds the default outboxes and inboxes
+	Archive    string // absolute path of the archive of all outboxes, or empty to delete delivered files
+	DropIn     string // path of the systemd drop-in to maintain, or empty if the node is not the service
 	DataDir    string // absolute path, or empty for the default
 	Owner      *Owner // the node's user; nil is the caller
 
@@ -47,18 +50,37 @@ type Spool struct {
 	Path    string `json:"path"`
 }
 
-// Outboxes returns one outbox for each cluster that the node sends to.
-func (p Plan) Outboxes() []Spool { return p.spools("out", p.Send) }
+// Outboxes returns the outboxes, at least one for each cluster that the node sends to.
+func (p Plan) Outboxes() []Spool { return p.spools("out", p.Send, p.SendDirs) }
 
-// Inboxes returns one inbox for each cluster that the node collects for.
-func (p Plan) Inboxes() []Spool { return p.spools("in", p.Collect) }
+// Inboxes returns the inboxes, at least one for each cluster that the node collects for.
+func (p Plan) Inboxes() []Spool { return p.spools("in", p.Collect, p.CollectDirs) }
 
-func (p Plan) spools(kind string, clusters []string) []Spool {
+func (p Plan) spools(kind string, clusters []string, named []Spool) []Spool {
 	all := []Spool{}
 	for _, cluster := range clusters {
-		all = append(all, Spool{cluster, filepath.Join(p.Dir, kind, cluster)})
+		dirs := slices.DeleteFunc(slices.Clone(named), func(s Spool) bool { return s.Cluster != cluster })
+		if len(dirs) == 0 {
+			dirs = []Spool{{cluster, filepath.Join(p.Dir, kind, cluster)}}
+		}
+		all = append(all, dirs...)
 	}
 	return all
+}
+
+// defaultLocalAddress is where commands look for the node of their machine.
+const defaultLocalAddress = "127.0.0.1:10088"
+
+// LocalAddress returns the address at which commands on this machine reach the node.
+func (p Plan) LocalAddress() string {
+	host, port, err := net.SplitHostPort(p.HTTP)
+	switch {
+	case err != nil:
+		return defaultLocalAddress
+	case host == "" || net.ParseIP(host).IsUnspecified():
+		return "127.0.0.1:" + port
+	}
+	return p.HTTP
 }
 
 // secret returns the path and the content of the file with the token or the network key.
@@ -87,6 +109,10 @@ func (p Plan) configuration() string {
 		}
 		y.setting("  - spool", s.Path)
 		y.line("    nexthop: [ { match: '', cluster: " + scalar(s.Cluster) + " } ]")
+		if p.Archive != "" {
+			y.line("    after: { archive: " + scalar(p.Archive) + " }")
+		}
+		p.writeSubdirectories(&y)
 	}
 	for i, s := range p.Inboxes() {
 		if i == 0 {
@@ -95,8 +121,15 @@ func (p Plan) configuration() string {
 		y.setting("  - cluster", s.Cluster)
 		y.setting("    spool", s.Path)
 		y.setting("    address", p.collectorAddress())
+		p.writeSubdirectories(&y)
 	}
 	return y.String()
+}
+
+func (p Plan) writeSubdirectories(y *document) {
+	if p.Subdirectories {
+		y.line("    subdirectories: true")
+	}
 }
 
 func (p Plan) writeMember(y *document) {

@@ -184,3 +184,9 @@ func TestRenewReplacesOnlyTheToken(t *testing.T) {
 		t.Errorf("another site's invitation: got %v and %v", err, tree(t, dir))
 	}
 }
+
+func TestRootDirectoryIsNotShareable(t *testing.T) {
+	if CheckShareable(string(filepath.Separator)) == nil || CheckShareable(t.TempDir()) != nil {
+		t.Error("want an error for the root, and none for a new directory")
+	}
+}

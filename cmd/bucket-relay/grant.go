@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+)
+
+func newGrant() *cobra.Command {
+	return localCommand(&cobra.Command{
+		Use:   "grant USER DIRECTORY...",
+		Short: "Let a user add, read and remove files in an outbox or inbox",
+		Long: `Let USER add, read and remove files in each DIRECTORY, including its existing
+files and subdirectories. The directory's owner can use the files that USER
+creates. No other user gains access, and no owner or group is changed.
+
+Name the node's user, bucket-relay, to let the node use a directory of yours.
+Name yourself to use a directory that belongs to the node.
+
+The command adds entries to POSIX access control lists (ACLs) and prints each
+change. It takes effect at once, without a restart or a new login.`,
+		Example: `  sudo bucket-relay grant alice /srv/relay/in/orders
+  sudo bucket-relay grant bucket-relay /srv/scans`,
+		Args: cobra.MinimumNArgs(2),
+	}, func(_ context.Context, c *call) error {
+		user, err := setup.LookupUser(c.args[0])
+		if err != nil {
+			return usageError{err}
+		}
+		dirs := make([]string, len(c.args)-1)
+		for i, arg := range c.args[1:] {
+			if dirs[i], err = localDir(arg); err != nil {
+				return usageError{err}
+			}
+		}
+		grants, err := setup.Share(user, dirs...)
+		switch {
+		case errors.Is(err, fs.ErrPermission):
+			return fmt.Errorf("%w; nothing was changed\nRun the command with sudo", err)
+		case errors.Is(err, errors.ErrUnsupported):
+			return fmt.Errorf("%w; nothing was changed\nThe file system has no POSIX ACLs. Run the node as the user who works in the directory", err)
+		}
+		return show(c, granted{append([]setup.Grant{}, grants...)}, err, func(w io.Writer, g granted) {
+			printGrants(w, g.Grants)
+			if len(g.Grants) == 0 {
+				fmt.Fprintf(w, "%s already has access\n", user.Name)
+			}
+		})
+	})
+}
+
+// granted is the JSON output of grant.
+type granted struct {
+	Grants []setup.Grant `json:"grants"`
+}
+
+func printGrants(w io.Writer, grants []setup.Grant) {
+	for _, g := range grants {
+		fmt.Fprintf(w, "access   %s: %s %s\n", console.Printable(g.Path), g.User, g.Effect)
+	}
+}

@@ -1,0 +1,165 @@
+package setup
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// stageDir is where an inbox creates its files. They inherit their ACL there, and keep it when they are published.
+const stageDir = ".relay/stage"
+
+// ownerOf returns the user that owns a file.
+func ownerOf(info fs.FileInfo) *Owner { return ownerByID(int(info.Sys().(*syscall.Stat_t).Uid)) }
+
+// share lets a user and the owner of a directory use the directory and each other's files in it.
+func (in *installer) share(s sharing) error {
+	info, err := os.Stat(s.dir)
+	if err != nil {
+		return err
+	}
+	users := []*Owner{s.user}
+	if owner := ownerOf(info); owner.UID == s.user.UID {
+		return nil
+	} else if owner.UID != 0 {
+		users = append(users, owner)
+	}
+	for dir := s.dir; dir != filepath.Dir(dir); {
+		dir = filepath.Dir(dir)
+		if err := in.permit(dir, ".", users[:1], maySearch, "may pass through this directory"); err != nil {
+			return err
+		}
+	}
+	if err := in.permit(s.dir, ".", users, mayAll, "may list, add and remove files"); err != nil {
+		return err
+	}
+	if err := in.inherit(s.dir, ".", users, s.isInbox); err != nil {
+		return err
+	}
+	if err := in.inherit(s.dir, stageDir, users, true); err != nil {
+		return err
+	}
+	return walkVisible(s.dir, s.subdirectories, func(name string, isDir bool) error {
+		switch {
+		case isDir && s.subdirectories:
+			if err := in.permit(s.dir, name, users, mayAll, "may list, add and remove files"); err != nil {
+				return err
+			}
+			return in.inherit(s.dir, name, users, s.isInbox)
+		case !isDir && s.files:
+			return in.permit(s.dir, name, users, mayRead, "may read this file")
+		}
+		return nil
+	})
+}
+
+// permit gives users permissions for an existing file or directory, unless they have them.
+func (in *installer) permit(dir, name string, users []*Owner, p permission, effect string) error {
+	return in.changeACL(dir, name, accessACL, effect, func(a acl, info fs.FileInfo) (_ acl, gained []*Owner) {
+		stat := info.Sys().(*syscall.Stat_t)
+		if !info.IsDir() && stat.Nlink > 1 && !slices.ContainsFunc(users, func(u *Owner) bool { return u.UID == int(stat.Uid) }) {
+			return a, nil // a hard link may lead to a third user's private file
+		}
+		for _, u := range users {
+			if has := a.permissionsOf(u, stat.Gid); u.UID != int(stat.Uid) && has&p != p {
+				a, gained = a.with(u.UID, has|p), append(gained, u)
+			}
+		}
+		return a, gained
+	})
+}
+
+// inherit gives users access to the entries that will be created in a directory.
+//
+// A default ACL replaces the umask of every writer, so a new one gives nothing to other users. The
+// group keeps its permissions only where the administrator chooses it: with the setgid bit, or with
+// file_group in an inbox.
+func (in *installer) inherit(dir, name string, users []*Owner, keepGroup bool) error {
+	group := permission(0)
+	if err := withEntry(dir, name, func(f *os.File, info fs.FileInfo) error {
+		access, err := readAccessACL(f, info)
+		if keepGroup || info.Mode()&fs.ModeSetgid != 0 {
+			group = access.effective(owningGroup)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	return in.changeACL(dir, name, defaultACL, "may use the files that are created here", func(a acl, _ fs.FileInfo) (_ acl, gained []*Owner) {
+		if len(a) == 0 {
+			a = acl{owningUser: mayAll, owningGroup: group, others: 0}
+		}
+		for _, u := range users {
+			if a.effective(subject{tagUser, uint32(u.UID)}) != mayAll {
+				a, gained = a.with(u.UID, mayAll), append(gained, u)
+			}
+		}
+		return a, gained
+	})
+}
+
+// changeACL edits one ACL of an entry, and records the change and how to undo it.
+func (in *installer) changeACL(dir, name, attribute, effect string, edit func(acl, fs.FileInfo) (acl, []*Owner)) error {
+	return withEntry(dir, name, func(f *os.File, info fs.FileInfo) error {
+		old, err := readACL(f, attribute)
+		if attribute == accessACL {
+			old, err = readAccessACL(f, info)
+		}
+		if err != nil {
+			return err
+		}
+		changed, gained := edit(old, info)
+		if maps.Equal(changed, old) {
+			return nil
+		}
+		if err := changed.write(f, attribute); err != nil {
+			return err
+		}
+		in.undo = append(in.undo, func() error {
+			return withEntry(dir, name, func(f *os.File, now fs.FileInfo) error {
+				if !os.SameFile(info, now) {
+					return nil
+				}
+				return old.write(f, attribute)
+			})
+		})
+		for _, u := range gained {
+			in.result.Grants = append(in.result.Grants, Grant{Path: filepath.Join(dir, name), User: u.Name, Effect: effect})
+		}
+		return nil
+	})
+}
+
+func readAccessACL(f *os.File, info fs.FileInfo) (acl, error) {
+	a, err := readACL(f, accessACL)
+	if len(a) == 0 {
+		a = modeACL(info.Mode())
+	}
+	return a, err
+}
+
+// withEntry opens a file or directory below dir, and does nothing if it is missing. Another user
+// controls dir while root works in it, so a symbolic link must not lead outside.
+func withEntry(dir, name string, use func(*os.File, fs.FileInfo) error) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }() // only read
+	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // no content was written
+	info, err := f.Stat()
+	if err != nil || !info.IsDir() && !info.Mode().IsRegular() {
+		return err
+	}
+	return use(f, info)
+}

@@ -1,0 +1,66 @@
+package setup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// DropInFile is the part of the systemd unit that init and join write. It sorts before override.conf,
+// so the operator's `systemctl edit` takes precedence.
+const DropInFile = "/etc/systemd/system/bucket-relay.service.d/50-setup.conf"
+
+// The directories that the unit's ProtectHome and PrivateTmp hide.
+var (
+	homeDirs = []string{"/home", "/var/home", "/root", "/run/user"}
+	tempDirs = []string{"/tmp", "/var/tmp"}
+)
+
+// dropIn returns the settings that the packaged unit needs for this plan, or "" if it needs none.
+// A path begins with "-", so that a missing directory stops only its own outbox or inbox.
+func (p Plan) dropIn() string {
+	var lines []string
+	if p.Owner != nil && p.Owner.Name != ServiceUser {
+		lines = append(lines, fmt.Sprint("User=", p.Owner.UID), fmt.Sprint("Group=", p.Owner.GID))
+	}
+	if address := p.LocalAddress(); address != defaultLocalAddress {
+		lines = append(lines, "Environment="+unitWord("BUCKET_RELAY_ADDR="+address))
+	}
+	if p.DataDir != "" {
+		lines = append(lines, "Environment="+unitWord("BUCKET_RELAY_DATA_DIR="+p.DataDir))
+	}
+	dirs := p.SandboxPaths()
+	if slices.ContainsFunc(dirs, func(dir string) bool { return isBelow(dir, homeDirs...) }) {
+		lines = append(lines, "ProtectHome=tmpfs") // hides the home directories too, but permits BindPaths
+	}
+	for _, dir := range dirs {
+		setting := "ReadWritePaths="
+		if isBelow(dir, homeDirs...) || isBelow(dir, tempDirs...) {
+			setting = "BindPaths="
+		}
+		lines = append(lines, setting+unitWord("-"+dir))
+	}
+	if len(lines) == 0 {
+		return ""
+	}
+	return "# Written by bucket-relay init or join. Make your own changes with: systemctl edit bucket-relay\n[Service]\n" + strings.Join(lines, "\n") + "\n"
+}
+
+// SandboxPaths returns the node's directories to which the packaged unit alone cannot write.
+func (p Plan) SandboxPaths() []string {
+	dirs := []string{p.DataDir, p.Archive}
+	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		dirs = append(dirs, s.Path)
+	}
+	return slices.DeleteFunc(dirs, func(dir string) bool { return dir == "" || isBelow(dir, "/srv", "/var/lib/bucket-relay") })
+}
+
+// isBelow reports whether a path is one of the parents or inside one.
+func isBelow(path string, parents ...string) bool {
+	return slices.ContainsFunc(parents, func(parent string) bool { return strings.HasPrefix(path+"/", parent+"/") })
+}
+
+// unitWord quotes a word for a unit file. See systemd.syntax(7).
+func unitWord(word string) string {
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(word) + `"`
+}
