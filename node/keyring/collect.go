@@ -50,3 +50,13 @@ func CheckCollector(conn net.Conn, cluster string, recorded func(token string) [
 	}
 	return nil
 }
+
+// IsAdmin reports whether the identity is a client node whose certificate lists the scope admin.
+func (i *Identity) IsAdmin() bool {
+	own := i.state.Load().own
+	if own == nil || own.Leaf == nil {
+		return false
+	}
+	scopes, _ := strings.CutPrefix(strings.Join(own.Leaf.Subject.Organization, " "), collectPrefix)
+	return slices.Contains(strings.Fields(scopes), ScopeAdmin)
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -221,8 +222,13 @@ func (c *client) freeID(ctx context.Context, current config.Collector) (kept boo
 			return err
 		}
 		for _, one := range doc.Clusters[string(current.Cluster)].Collectors {
-			if one.ID != string(current.ID) || !one.External {
+			if one.ID != string(current.ID) || !one.External || one.Node == c.id.Get().NodeID {
 				continue
+			}
+			if !one.Alive && keyring.IsClient(c.id.Get().NodeID) && (c.guard == nil || !c.guard.IsAdmin()) {
+				// The server would permit the deletion only if an operator has just handed the collector to
+				// this node. Files would then bypass the collector until it has registered again.
+				return nil
 			}
 			if !one.Alive {
 				return server.DeleteCollector(ctx, string(current.Cluster), one.ID)

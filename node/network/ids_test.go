@@ -193,3 +193,29 @@ func TestClientRemovesAbsentHolderOfItsID(t *testing.T) {
 		mu.Unlock()
 	}
 }
+
+// An operator hands a collector to a wiped site while that site tries to free the id. The site must not
+// delete the collector, whether it sees the table from before or from after the handover.
+func TestClientNeverDeletesACollectorThatItWasJustGiven(t *testing.T) {
+	t.Parallel()
+	const oldSite, newSite = "2a6f09c1-b97a-831a-987e-5f357f665e0c", "2a6f09c1-b97a-831a-987e-5f357f665e0d"
+	for self, holder := range map[string]string{newSite: oldSite, "tokenless": "tokenless"} {
+		s := newFakeServer(t, "ours", 7)
+		s.handler = func(w http.ResponseWriter, r *http.Request) bool {
+			if r.Method == http.MethodDelete {
+				t.Errorf("%s has deleted the collector", self)
+			}
+			listed := fsm.Collector{ID: "a", Cluster: "c", Node: holder, Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
+			doc := httpapi.NewClusters(tableAt(7, listed), func(fsm.Collector) bool { return false })
+			doc.NetworkID = "ours"
+			return r.URL.Path == "/v1/clusters" && json.NewEncoder(w).Encode(doc) == nil
+		}
+		c := clientOf(t, s)
+		if err := c.id.Become(self); err != nil {
+			t.Fatal(err)
+		}
+		if kept, err := c.freeID(t.Context(), config.Collector{ID: "a", Cluster: "c", Port: 10100}); err != nil || kept {
+			t.Error(kept, err)
+		}
+	}
+}

@@ -58,6 +58,7 @@ func (c *chaos) checkSender(d httpapi.Delivery) {
 	isNamed := func(name string) bool {
 		return name == sender.name || slices.Contains(c.identities[sender], name) || c.replaced[sender] && strings.HasPrefix(name, sender.name+"~")
 	}
+	wasOpen := c.closed.IsZero() || d.Time.Before(c.closed)
 	isClaimed := len(d.ClaimedHops) == 1 && isNamed(d.ClaimedHops[0])
 	switch {
 	case err != nil:
@@ -65,7 +66,7 @@ func (c *chaos) checkSender(d httpapi.Delivery) {
 		return
 	case isClaimed && sender == c.source && d.Sender == "token "+c.sourceToken:
 		return
-	case isClaimed && d.Sender == "" && (c.closed.IsZero() || d.Time.Before(c.closed)):
+	case wasOpen && (isClaimed && d.Sender == "" || d.RecordedBy == c.site.name && isNamed(d.Sender)): // the site had no token
 		return
 	}
 	c.t.Fatalf("%s has sent this file: %+v", sender.name, d)
