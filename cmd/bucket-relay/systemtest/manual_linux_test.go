@@ -198,3 +198,18 @@ func TestManualLinksResolve(t *testing.T) {
 		}
 	}
 }
+
+// The index must link to every page of the manual, so that each is two clicks from the README.
+func TestManualIndexListsEveryPage(t *testing.T) {
+	t.Parallel()
+	pages, err := filepath.Glob(repoRoot + "/deploy/manual/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatal(pages, err)
+	}
+	index := manualPage(t, "README.md")
+	for _, page := range pages {
+		if name := filepath.Base(page); name != "README.md" && !strings.Contains(index, "]("+name) {
+			t.Errorf("the index has no link to %s", name)
+		}
+	}
+}
