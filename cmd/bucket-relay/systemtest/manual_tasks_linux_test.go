@@ -48,11 +48,10 @@ func startTaskHosts(t *testing.T, sites ...string) taskHosts {
 	return hosts
 }
 
-// addSite lets a site join with one cluster, for a page that assumes this.
-func (hosts taskHosts) addSite(name, cluster string) {
+// addSite lets a site join with one inbox, for a page that assumes this.
+func (hosts taskHosts) addSite(name, cluster, dir string) {
 	hosts["hub"].run("bucket-relay invite " + name + " --collect " + cluster + " > invitation")
-	hosts[name].run("bucket-relay join invitation")
-	hosts[name].run("systemctl start bucket-relay")
+	hosts[name].run("bucket-relay join invitation --collect " + cluster + "=" + dir + " --start")
 	hosts["hub"].await("bucket-relay collectors", "… "+cluster+" …")
 }
 
@@ -131,8 +130,12 @@ func (h *taskHost) run(line string) {
 		h.process = startProcess(h.w.t, filepath.Join(h.root, "node.log"), relayBinary(h.w.t), nil, "start", "--config", h.config)
 		h.awaitReady()
 	case strings.HasPrefix(line, "bucket-relay join"):
+		line, start := strings.CutSuffix(line, " --start")
 		h.mustRun(line + " --config /etc/bucket-relay/relay.yaml --dir /srv/relay --user $(id -un) --data-dir " + h.dataDir() +
 			" --http " + strings.TrimPrefix(h.admin, "http://"))
+		if start {
+			h.run("systemctl start bucket-relay")
+		}
 	case strings.Contains(line, "bucket-relay each"):
 		if h.each != nil {
 			h.each.stop()
@@ -175,8 +178,8 @@ func TestManualSendsToSites(t *testing.T) {
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop-1", "shop-2")
 	hosts.follow(t, "send-to-sites.md")
-	hosts["shop-1"].checkFiles("/srv/relay/in/shop-1")
-	hosts["shop-1"].checkFiles("/srv/relay/in/shops", "notice.txt", "prices.txt")
+	hosts["shop-1"].checkFiles("/srv/own")
+	hosts["shop-1"].checkFiles("/srv/common", "notice.txt", "prices.txt")
 
 	hub := hosts["hub"]
 	hub.run("echo typo > /srv/to-one/.new && mv /srv/to-one/.new /srv/to-one/shop2_rota.txt")
@@ -187,7 +190,7 @@ func TestManualSendsToSites(t *testing.T) {
 func TestManualReplacesAFile(t *testing.T) {
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop")
-	hosts.addSite("shop", "prices")
+	hosts.addSite("shop", "prices", "/srv/current")
 	hosts.follow(t, "replace-a-file.md")
 
 	// Versions that have waited for the site arrive in order and leave no dead letter.
@@ -198,8 +201,8 @@ func TestManualReplacesAFile(t *testing.T) {
 		hub.await("test ! -e /srv/prices/prices.txt", "")
 	}
 	shop.run("systemctl start bucket-relay")
-	shop.await("cat /srv/relay/in/prices/prices.txt", "three")
-	shop.checkFiles("/srv/relay/in/prices", "prices.txt")
+	shop.await("cat /srv/current/prices.txt", "three")
+	shop.checkFiles("/srv/current", "prices.txt")
 	out := &outbox{t: t, name: "prices", dir: hub.localize("/srv/prices")}
 	out.awaitEmpty(waitLimit)
 	if dead := out.dead(); len(dead) > 0 {
@@ -221,7 +224,7 @@ func TestManualEncryptsWithPGP(t *testing.T) {
 			_ = exec.Command("gpgconf", "--homedir", h.localize("/srv/gnupg"), "--kill", "all").Run()
 		})
 	}
-	hosts.addSite("bank", "bank")
+	hosts.addSite("bank", "bank", "/srv/relay/in/bank")
 	hosts.follow(t, "pgp.md")
 
 	// gpg prints most of a truncated file before it fails. None of that may be published.
