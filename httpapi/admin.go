@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"net"
@@ -60,6 +61,8 @@ type AdminConfig struct {
 	Resender Resender
 	// Page serves the web page at / and below /page/. Nil disables the page.
 	Page http.Handler
+	// PublicAddress is the host:port at which other machines reach the page, or "" if it is unknown.
+	PublicAddress string
 	// Tokens manages the network's tokens. Nil disables the token routes.
 	Tokens Tokens
 	// Gateway serves the tunnels of sites. It is nil unless the node is a member.
@@ -99,6 +102,7 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 		cfg.Registry = prometheus.NewRegistry()
 	}
 	a := &admin{cfg: cfg, isOwnHost: allowHosts(cfg.Hosts), origin: http.NewCrossOriginProtection()}
+	a.cookieName = cookiePrefix + rand.Text()[:8]
 	if cfg.Network != nil {
 		registerPolls(cfg.Registry, &a.polls)
 	}
@@ -121,13 +125,19 @@ type admin struct {
 	shared    sharedTable  // the response that those polls share
 	snapshots snapshots    // the tables that the polls of sites share
 
+	logins     logins
+	cookieName string // differs between nodes, because the ports of a host share their cookies
+
 	tokenWarned atomic.Int64 // time of the last warning about a rejected token, in Unix nanoseconds
 }
 
 // serve runs the handler of a route, or writes an error response. Server errors are logged with
 // the request ID that the client receives.
 func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
-	r, err := a.admit(w, r, rt.right)
+	r, err := a.resolveSession(r, rt)
+	if err == nil {
+		r, err = a.admit(w, r, rt.right)
+	}
 	if err != nil && a.redirectBrowser(w, r, rt.right) {
 		return
 	}

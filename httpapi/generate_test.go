@@ -48,7 +48,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, clusterBody{}, collectorBody{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
-		TokenList{}, TokenRequest{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
+		TokenList{}, TokenRequest{}, LoginLink{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -670,6 +670,17 @@ paths:
           description: The certificates in PEM format
           content: { application/x-pem-file: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/login-links:
+    post:
+      operationId: makeLoginLink
+      tags: [tokens]
+      x-right: read
+      summary: Create a link that opens the web page once, with the rights of the caller's token
+      responses:
+        '200':
+          description: The secret code of the link
+          content: { application/json: { schema: { $ref: '#/components/schemas/LoginLink' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/tokens:
     get:
       operationId: listTokens
@@ -1287,6 +1298,13 @@ components:
         refused_connections: { type: integer, format: int64, description: 'Counts the connections that the listener''s limits rejected.' }
         last_file: { type: string, format: date-time, description: 'When a file was last published or, if none was, when the inbox was created.' }
         unread: { $ref: '#/components/schemas/Unread' }
+    LoginLink:
+      description: 'The response to POST /v1/login-links.'
+      type: object
+      properties:
+        code: { type: string, description: 'Starts one session of the web page at https://NODE/login#CODE. It is absent if the request had no token, because such a caller can open the page without logging in.' }
+        valid_s: { type: number, description: 'how long the code can be used' }
+        address: { type: string, description: 'The host:port at which other machines reach the node. It is absent if the node listens only on loopback or advertises no address.' }
     Member:
       description: 'One node of the network as gossip sees it.'
       type: object

@@ -131,7 +131,7 @@ func TestThreatEachRouteChecksItsRight(t *testing.T) {
 	t.Parallel()
 	special := map[string]Right{
 		"GET /healthz": RightNone, "GET /readyz": RightNone, "GET /v1/ca": RightNone,
-		"GET /v1/tokens": RightOperate, "POST /v1/internal/tokens": RightMember,
+		"GET /v1/tokens": RightOperate, "POST /v1/login-links": RightRead, "POST /v1/internal/tokens": RightMember,
 		"GET /v1/clusters": RightFollow, "GET /v1/clusters/{name}": RightFollow, "GET /clusters": RightFollow,
 		"GET /v1/tunnel": RightFollow, "GET /v1/tunnel/{address}": RightFollow, "GET /v1/tunnels": RightRead, "GET /v1/reach/{address}": RightFollow,
 		"POST /v1/certificate": RightFollow, "POST /v1/watch": RightFollow, "POST /v1/sites/{site}/leave": RightFollow, "POST /v1/internal/sites": RightMember,

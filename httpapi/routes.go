@@ -96,6 +96,7 @@ func (a *admin) routes() []route {
 		{"GET", pathTokens, RightOperate, a.withTokens(listTokens)},
 		{"POST", pathTokens, RightOperate, a.withTokens(a.newToken)},
 		{"DELETE", pathTokens + "/{id}", RightOperate, a.withTokens(a.revokeToken)},
+		{"POST", pathLoginLinks, RightRead, a.newLoginLink},
 		{"POST", pathPutToken, RightMember, a.withTokens(a.putToken)},
 
 		{"GET", pathRegister + "?cluster&id&address&port", RightLegacy, a.withNetwork(a.register)},
@@ -104,9 +105,26 @@ func (a *admin) routes() []route {
 	}
 }
 
-// pages returns the routes of the web page, which are not part of the API. /{$} matches only /.
+const (
+	pathIndex    = "/{$}" // matches only /
+	pathPageFile = "/page/{file}"
+)
+
+// pages returns the routes of the web page, which are not part of the API. The routes without a right
+// are those that a login link needs.
 func (a *admin) pages() []route {
-	return []route{{"GET", "/{$}", RightRead, a.page}, {"GET", "/page/{file}", RightRead, a.page}}
+	return []route{
+		{"GET", pathIndex, RightRead, a.page},
+		{"GET", pathPageFile, RightRead, a.page},
+
+		{"GET", PathLogin, RightNone, a.page},
+		{"GET", "/page/login.js", RightNone, a.page},
+		{"GET", "/page/session.js", RightNone, a.page},
+		{"GET", "/page/base.css", RightNone, a.page},
+		{"GET", "/page/favicon.svg", RightNone, a.page},
+		{"POST", pathSession, RightNone, a.startSession},
+		{"DELETE", pathSession, RightNone, a.endSession},
+	}
 }
 
 // checkQuery rejects unknown parameters of a modifying request, because a typo would change its

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -124,12 +126,21 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
 		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
-		History: n.historian(), Resender: n.outboxes,
+		History: n.historian(), Resender: n.outboxes, PublicAddress: publicAddress(n.cfg.Advertise, ln.Addr().String()),
 		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
 		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
 	}), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
 	return nil
+}
+
+// publicAddress returns the host:port at which other machines reach a listener, or "" if there is none.
+func publicAddress(advertise, listening string) string {
+	at, err := netip.ParseAddrPort(listening)
+	if err != nil || advertise == "" || at.Addr().IsLoopback() {
+		return ""
+	}
+	return net.JoinHostPort(advertise, strconv.Itoa(int(at.Port())))
 }
 
 // remoteAdmin returns the admin API that a site offers to members through its tunnel.

@@ -46,7 +46,7 @@ type Config struct {
 	CacheTime time.Duration
 }
 
-// New returns the handler for / and /page/. The handler does not check that the viewer may read, so
+// New returns the handler for /, /login and /page/. The handler does not check that the viewer may read, so
 // the caller must do that.
 func New(cfg Config) http.Handler {
 	cfg.CacheTime = cmp.Or(cfg.CacheTime, defaultCacheTime)
@@ -62,8 +62,11 @@ type handler struct {
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := strings.TrimPrefix(r.URL.Path, "/page/")
-	if r.URL.Path == "/" {
+	switch r.URL.Path {
+	case "/":
 		name = "index.html"
+	case httpapi.PathLogin:
+		name = "login.html"
 	}
 	switch name {
 	case "network.json":

@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
 	cdp "github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/cdproto/security"
 	"github.com/chromedp/chromedp"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -144,6 +145,14 @@ func (b *Browser) Run(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	if err := chromedp.Do(b.ctx, steps...); err != nil {
 		b.t.Fatalf("browser: %v", err)
+	}
+}
+
+// AcceptCertificates makes the browser continue past certificate warnings, as a user would.
+func (b *Browser) AcceptCertificates() {
+	b.t.Helper()
+	if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
+		b.t.Fatal(err)
 	}
 }
 

@@ -1,10 +1,38 @@
 // Requests to the node.
 
+import { forgetSession, storedSession } from './session.js';
+
 const READ_TIMEOUT_MS = 60000; // a GET fails after this time, so that a hung connection does not stop the polling
+
+let sessionWorked = false; // whether the node has accepted a session since the page was loaded
+
+export const hasSession = () => sessionWorked;
 
 // request fetches a path relative to the page. It drops any token in the page's URL, because fetch rejects a URL
 // with credentials.
-export const request = (path, options) => fetch(new URL(path, location.origin + location.pathname), options);
+export async function request(path, options = {}) {
+  const url = new URL(path, location.origin + location.pathname), secret = storedSession();
+  if (!secret) return fetch(url, options);
+  const response = await fetch(url, { ...options, headers: { ...options.headers, Authorization: `Session ${secret}` } });
+  if (response.status !== 401) {
+    sessionWorked ||= response.ok;
+    return response;
+  }
+  forgetSession(secret);
+  if (!sessionWorked) return request(path, options); // the secret is left over, and the user has entered a token
+  location.replace('login');
+  return response;
+}
+
+export async function logOut() {
+  const secret = storedSession();
+  try {
+    await request('page/session', { method: 'DELETE' });
+  } finally {
+    forgetSession(secret); // even if the node is unreachable
+    location.replace('login');
+  }
+}
 
 // call sends a GET, or a POST if there is a body, and returns the decoded response. For an error response it throws
 // the message of the problem document.

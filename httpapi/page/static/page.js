@@ -1,6 +1,6 @@
 // The entry point of the page. It polls the node for the state of the whole network and draws it.
 
-import { call, poll } from './api.js';
+import { call, hasSession, logOut, poll } from './api.js';
 import { Chart } from './chart.js';
 import { deadList } from './dead.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
@@ -8,6 +8,7 @@ import { drawFlow } from './flow.js';
 import { count, duration, number, rate, relative, setNodeTime, size, timestamp } from './format.js';
 import { drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
+import { storedSession } from './session.js';
 import { siteList } from './sites.js';
 import { show, state } from './state.js';
 import { recentList } from './trace.js';
@@ -52,6 +53,7 @@ function draw(view) {
   document.body.classList.remove('loading');
   setText($('source'), `${view.node}, ${timestamp(view.time)}`);
   document.title = `${view.problems.total ? `(${view.problems.total}) ` : ''}Bucket-Relay, ${view.node}`;
+  $('logout').hidden = !hasSession();
   $('read-only').hidden = view.operate;
   drawProblems(view);
   drawSummary(view.summary);
@@ -116,8 +118,10 @@ for (const [name, list] of Object.entries(tabs)) {
 selectTab(tab);
 
 const refresh = poll(load, REFRESH_MS);
+addEventListener('storage', () => hasSession() && !storedSession() && location.replace('login')); // another tab has logged out
 setInterval(drawBanner, 2000);
 for (const input of document.querySelectorAll('input.names')) input.addEventListener('input', () => setFilter(input.value));
+$('logout').addEventListener('click', logOut);
 document.addEventListener('changed', refresh);
 document.addEventListener('show', async ({ detail }) => {
   selectTab(detail.tab);

@@ -1,7 +1,7 @@
 // The file search. It shows a file's history and current location, like `bucket-relay trace`.
 
-import { call } from './api.js';
-import { el, message, when } from './dom.js';
+import { call, hasSession, readResponse, request } from './api.js';
+import { el, message, notify, when } from './dom.js';
 import { count, localize, secondsSince, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
 
@@ -100,10 +100,26 @@ document.querySelector('#trace-close').addEventListener('click', () => {
   document.querySelector('#name').focus();
 });
 
+// downloadInSession fetches the target of a clicked link itself, because a link cannot send the session's header.
+async function downloadInSession(event) {
+  if (!hasSession()) return;
+  event.preventDefault();
+  const { href, download } = event.currentTarget;
+  try {
+    const response = await request(href);
+    if (!response.ok) await readResponse(response);
+    const url = URL.createObjectURL(await response.blob());
+    el('a', { href: url, download }).click();
+    URL.revokeObjectURL(url);
+  } catch (err) {
+    notify(`Cannot download the deliveries: ${err.message}`, true);
+  }
+}
+
 // recentList lists the latest events of all files. It queries all nodes, so it refreshes only on request.
 export function recentList() {
   const list = el('ol', { className: 'steps', id: 'last-steps' });
-  const download = el('a', { download: 'deliveries.csv' }, 'Download the deliveries of the last 24 hours (CSV)');
+  const download = el('a', { download: 'deliveries.csv', onclick: downloadInSession }, 'Download the deliveries of the last 24 hours (CSV)');
   async function refresh() {
     download.href = `v1/history?format=csv&since=${new Date(Date.now() - 86400e3).toISOString()}`;
     list.replaceChildren(el('li', {}, 'Loading …'));

@@ -1,0 +1,64 @@
+package httpapi
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+func TestLinksAndSessionsExpire(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var l logins
+		code, _ := l.newLink("token")
+		secret, cookie := l.newSession("token")
+		want := func(when string, link, session bool) {
+			t.Helper()
+			_, hasLink := l.find(linkSecret, code)
+			_, hasSession := l.find(sessionSecret, secret)
+			_, hasCookie := l.find(cookieSecret, cookie)
+			if hasLink != link || hasSession != session || hasCookie != session {
+				t.Errorf("%s: link %v, session %v, cookie %v", when, hasLink, hasSession, hasCookie)
+			}
+		}
+		time.Sleep(5*time.Minute - time.Second)
+		want("before 5 minutes", true, true)
+		time.Sleep(time.Second)
+		want("after 5 minutes", false, true)
+		time.Sleep(12*time.Hour - 5*time.Minute)
+		want("after 12 hours", false, false)
+	})
+}
+
+func TestLoginsAreLimited(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var l logins
+		for range maxLogins {
+			if _, ok := l.newLink("token"); !ok {
+				t.Fatal("a link below the limit was rejected")
+			}
+		}
+		if _, ok := l.newLink("token"); ok {
+			t.Error("a link above the limit was created")
+		}
+		time.Sleep(linkLifetime)
+		if _, ok := l.newLink("token"); !ok || len(l.secrets) != 1 {
+			t.Errorf("%d secrets remain after the others have expired", len(l.secrets))
+		}
+	})
+}
+
+func TestSessionRoutesExist(t *testing.T) {
+	t.Parallel()
+	routes := (&admin{cfg: AdminConfig{Node: newFakeNode(), Registry: prometheus.NewRegistry()}}).routes()
+	for _, name := range sessionRoutes {
+		if !slices.ContainsFunc(routes, func(r route) bool { return strings.HasPrefix(r.method+" "+r.path+"?", name+"?") }) {
+			t.Errorf("%s is not a route", name)
+		}
+	}
+}

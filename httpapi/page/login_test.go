@@ -1,0 +1,137 @@
+package page
+
+import (
+	"encoding/json"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+)
+
+// closedPage serves the page over TLS to the holder of the token "secret".
+type closedPage struct {
+	t          *testing.T
+	server     *httptest.Server
+	addr       string
+	revoked    atomic.Bool
+	downloaded atomic.Bool // a request for the history was authorized
+}
+
+func serveClosed(t *testing.T) *closedPage {
+	p, s := &closedPage{t: t}, newStuckNetwork()
+	authorize := func(r *http.Request, _ httpapi.Right, _ string) error {
+		if p.revoked.Load() || r.Header.Get("Authorization") != "Bearer secret" {
+			return httpapi.ErrNoToken
+		}
+		p.downloaded.CompareAndSwap(false, r.URL.Path == "/v1/history")
+		return nil
+	}
+	p.server = httptest.NewUnstartedServer(httpapi.NewAdmin(httpapi.AdminConfig{
+		Node: s, Network: s, Overview: s, Authorize: authorize, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond}),
+	}))
+	p.server.Config.ErrorLog = log.New(io.Discard, "", 0) // the browser aborts handshakes
+	p.server.StartTLS()
+	t.Cleanup(func() {
+		p.server.CloseClientConnections()
+		p.server.Close()
+	})
+	p.addr = p.server.URL + "/"
+	return p
+}
+
+func (p *closedPage) send(method, path, authorization, body string) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest(method, p.addr+path, strings.NewReader(body)), httptest.NewRecorder()
+	r.Header.Set("Authorization", authorization)
+	r.Header.Set("User-Agent", "test")
+	p.server.Config.Handler.ServeHTTP(w, r)
+	return w
+}
+
+// post returns a field of the response to a POST request.
+func (p *closedPage) post(path, authorization, body, field string) string {
+	var fields map[string]any
+	w := p.send(http.MethodPost, path, authorization, body)
+	err := json.Unmarshal(w.Body.Bytes(), &fields)
+	value, ok := fields[field].(string)
+	if err != nil || !ok || w.Code != http.StatusOK {
+		p.t.Fatalf("%s: %v", w.Body, err)
+	}
+	return value
+}
+
+func (p *closedPage) newCode() string { return p.post("v1/login-links", "Bearer secret", "", "code") }
+
+func (p *closedPage) newLink() string { return p.addr + "login#" + p.newCode() }
+
+func TestPageLoginLink(t *testing.T) {
+	b, p, other := pagetest.Open(t), serveClosed(t), serveClosed(t)
+	b.AcceptCertificates()
+	open := func(link string) { b.Run(pagetest.Eval(`location.assign('` + link + `')`)) } // Visit would fail at the redirect
+	link := p.newLink()
+	open(link)
+	b.Want("the page", drawn+` && location.href === '`+p.addr+`' && document.querySelector('#read-only').hidden`)
+	b.Want("no code in the tab's history", `navigation.entries().every((e) => e.url === '`+p.addr+`')`)
+	b.Visit(p.addr, 360, 800)
+	b.Want("the page after a reload", drawn+` && document.documentElement.scrollWidth <= innerWidth`)
+	b.WantClean(p.addr)
+
+	press(b, ".tabs", "Recent")
+	click(b, "#recent a[download]")
+	b.Want("the response to the download", text("#notice", "Cannot download")) // this server has no history
+	if !p.downloaded.Load() {
+		t.Error("the download was not authorized")
+	}
+
+	b.Visit(other.addr+"login", 1280, 800)
+	b.Want("no secret at another port", `localStorage.length === 0 && document.cookie === ''`)
+	open(other.newLink())
+	b.Want("a second node on the same host", drawn)
+	b.Visit(p.addr, 1280, 800)
+	b.Want("the first session beside the second", drawn)
+	b.Shot("logged-in")
+
+	click(b, "#logout")
+	b.Want("the logout", text("#state", "not logged in")+` && localStorage.length === 0`)
+	open(link)
+	b.Want("a used link", text("#state", "already used"))
+	b.Shot("login-failed")
+	open(p.newLink())
+	b.Want("a new link in the same tab", drawn)
+	p.revoked.Store(true)
+	b.Want("the end of the session", text("#state", "not logged in")+` && localStorage.length === 0`)
+}
+
+func TestSessionPermitsTheRequestsOfTheScripts(t *testing.T) {
+	t.Parallel()
+	p, checked := serveClosed(t), 0
+	session := "Session " + p.post("page/session", "", `{"code":"`+p.newCode()+`"}`, "session")
+	paths, variable := regexp.MustCompile("['`](v1/[^'`?]+)"), regexp.MustCompile(`\$\{[^}]+\}`)
+	for _, name := range assetNames(t) {
+		raw, err := static.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, found := range paths.FindAllStringSubmatch(string(raw), -1) {
+			path := variable.ReplaceAllString(found[1], "retry") + "?unknown" // a change rejects the parameter after its authorization
+			if !slices.ContainsFunc([]string{"POST", "PUT", "DELETE", "GET"}, func(method string) bool {
+				status := p.send(method, path, session, "").Code
+				return status != http.StatusForbidden && status != http.StatusUnauthorized
+			}) {
+				t.Errorf("%s requests %s, which a session does not permit", name, found[1])
+			}
+			checked++
+		}
+	}
+	if checked == 0 {
+		t.Error("no request was found in the scripts")
+	}
+}
