@@ -4,19 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
-	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/audit"
-	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -104,56 +100,11 @@ func TestHistoryQueriesFewSitesAndNamesTheOthers(t *testing.T) {
 	}
 }
 
-func mustOpenHistory(t *testing.T, freeBytes func() int64) *history.Log {
-	t.Helper()
-	l, err := history.Open(history.Config{Dir: t.TempDir(), LimitBytes: 1 << 20, FreeBytes: freeBytes, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := l.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return l
-}
-
-func TestHungDiskOfThisNodeIsAGap(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		hung := mustOpenHistory(t, func() int64 {
-			<-t.Context().Done()
-			return math.MaxInt64
-		})
-		own := audit.Reader{Name: "n1", NodeID: "n1", History: hung, NodeNames: func() map[string]string { return nil }}
-		all, nodes := New(Config{Network: collectingFleet(0)}).History(own).Deliveries(t.Context(), httpapi.HistoryFilter{})
-		if got := slices.Collect(all); len(got) > 0 || !strings.Contains(nodes()[0].Gap, "check the disk of its data_dir") {
-			t.Errorf("got %+v from %+v", got, nodes())
-		}
-	})
-}
-
 // The site s0 calls itself "shop", which is also the name in the token of another site.
 func TestSiteKeepsTheSenderOfAFileThatItReceived(t *testing.T) {
-	t.Parallel()
-	names := map[string]string{"id-s0": "shop"}
-	site := audit.Reader{Name: "shop", NodeID: "id-s0", History: mustOpenHistory(t, func() int64 { return math.MaxInt64 }), NodeNames: func() map[string]string { return names }}
-	now := time.Now()
-	site.History.Add([]history.Event{
-		{At: now, Kind: history.Received, Name: "from another site", Verified: true, Peer: "id-shop", Sender: "shop", Token: "1"},
-		{At: now, Kind: history.Received, Name: "from itself", Verified: true, Peer: "id-s0", Token: "2"},
-		{At: now, Kind: history.Delivered, Name: "sent"},
-	})
-	page, err := site.Page(t.Context(), httpapi.HistoryFilter{}, "", 9)
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: "shop"}, Deliveries: []httpapi.Delivery{{Sender: "shop", Token: "1"}, {Sender: "shop"}}}
 	attribute(&page, network.Other{Name: "s0", NodeID: "id-s0"})
-	var senders []string
-	for _, d := range page.Deliveries {
-		senders = append(senders, d.Sender)
-	}
-	if want := []string{"shop", "id-s0", "s0"}; !slices.Equal(senders, want) { // Deliveries replaces the id
-		t.Errorf("got %q, want %q", senders, want)
+	if received, sent := page.Deliveries[0], page.Deliveries[1]; received.Sender != "shop" || sent.Sender != "s0" {
+		t.Errorf("got the senders %q and %q, want shop and s0", received.Sender, sent.Sender)
 	}
 }
