@@ -73,10 +73,12 @@ two_machines() {
   on a 'mkdir -p "My files/old"'
   on b 'sudo install -d -o bob -g bob -m 0700 /data/B'
   run_section $page 'Keep copies, and send subdirectories'
-  on a 'cd "My files"; mkdir -p new/deep; echo 1 >old/one; echo 2 >new/deep/two'
+  on a 'umask 022; mkdir -p new/deep; echo 1 >"My files/old/one"; echo 2 >new/deep/two; cp -r new "My files/"'
   retry on b 'cat /data/B/old/one /data/B/new/deep/two'
   retry on a 'cat sent/old/one sent/new/deep/two'
   on b 'rm -r /data/B/{old,new}'
+  on a "echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"
+  on a 'sudo bucket-relay join a.invite --renew; [[ $(stat -c %U /etc/bucket-relay/token) == alice ]]' || fail "a renewal took the token from the node's user"
   on a 'sudo bucket-relay check --config /etc/bucket-relay/relay.yaml'
   on a '[[ $(sudo ls -A /proc/$(sudo systemctl show -p MainPID --value bucket-relay)/root/home/alice | xargs) == "My files sent" ]]' ||
     fail "the service sees more of the home directory than its two directories"

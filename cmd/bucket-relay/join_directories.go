@@ -231,8 +231,12 @@ func noteUnreadableFiles(w io.Writer, p setup.Plan) {
 		if info, err := os.Stat(s.Path); err == nil && info.Mode()&fs.ModeSticky != 0 {
 			fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", s.Path, shellWord(s.Path))
 		}
-		fmt.Fprintf(w, "note: a private file (mode 0600), or a directory that is moved in, waits in %s until you run: sudo bucket-relay grant %s %s\n",
-			s.Path, shellWord(p.Owner.Name), shellWord(s.Path))
+		what := "a private file (mode 0600)"
+		if p.Subdirectories {
+			what += ", or a directory that is copied or moved in,"
+		}
+		fmt.Fprintf(w, "note: %s waits in %s until you run: sudo bucket-relay grant %s %s\n",
+			what, s.Path, shellWord(p.Owner.Name), shellWord(s.Path))
 		if owner.UID != 0 {
 			fmt.Fprintf(w, "note: to avoid that, run the node as the directory's owner with --user %s --start\n", shellWord(owner.Name))
 		}

@@ -84,7 +84,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
 	completeFlag(cmd, "archive", directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
-	flags.StringVar(&m.user, "user", "", "user that runs the node (default: "+setup.ServiceUser+" if you are root and that user exists, otherwise you)")
+	flags.StringVar(&m.user, "user", "", "user that runs the node (default: "+setup.ServiceUser+" if you are root and that user exists, otherwise you; for a site that sends subdirectories, their owner)")
 	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
 	flags.StringVar(&m.choices.HTTP, "http", "", "host:port of the admin API (default: :10088 for a member, "+config.DefaultHTTP+" for a site)")
 	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
@@ -132,10 +132,7 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 		return p, usageError{fmt.Errorf("--user: %w", err)}
 	}
 	if p.ConfigFile == serviceConfig && p.Owner != nil {
-		m.useSystemd = m.start && hasServiceUnit(ctx)
-		if _, err := os.Stat("/etc/systemd/system"); err == nil && (m.useSystemd || p.Owner.Name == setup.ServiceUser) {
-			p.DropIn = setup.DropInFile
-		}
+		m.planService(ctx, &p)
 	}
 	if p.Advertise == "" && (inv.IsMember() || !tunnel && len(inv.Collect) > 0) {
 		if p.Advertise, err = os.Hostname(); err != nil {
@@ -143,6 +140,23 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 		}
 	}
 	return p, nil
+}
+
+// planService chooses the user of a node with the service's configuration, and whether the unit runs it.
+func (m *machine) planService(ctx context.Context, p *setup.Plan) {
+	hasUnit := hasServiceUnit(ctx)
+	if m.user == "" {
+		p.Owner = cmp.Or(p.PreviousOwner(), p.TreeOwner(), p.Owner)
+	}
+	m.useSystemd = m.start && hasUnit
+	if _, err := os.Stat("/etc/systemd/system"); err == nil && p.Owner.Name == setup.ServiceUser || hasUnit && (m.start || m.user == "" || hasDropIn()) {
+		p.DropIn = setup.DropInFile
+	}
+}
+
+func hasDropIn() bool {
+	_, err := os.Stat(setup.DropInFile)
+	return err == nil
 }
 
 // checkMachine rejects a machine that already has another configuration, or a node of another network.
@@ -231,6 +245,9 @@ func (m *machine) apply(ctx context.Context, c *call, p setup.Plan) error {
 	for _, w := range warnings {
 		fmt.Fprintf(c.stderr, "warning: %s\n", w)
 	}
+	if m.user == "" && p.Owner != nil && p.Owner.Name != setup.ServiceUser {
+		fmt.Fprintf(c.stderr, "note: the node runs as %s, who owns its directories; --user names another user\n", p.Owner.Name)
+	}
 	if p.Existing != setup.Renew {
 		noteUnreadableFiles(c.stderr, p)
 	}
@@ -257,7 +274,11 @@ func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Pr
 	if p.Owner != nil {
 		account, _ = cfg.ServiceAccount(ctx, p.Owner.Name) // on failure, test the caller's permissions
 	}
-	return append(warnings, node.ObstaclesFor(ctx, cfg, account)...)
+	obstacles := node.ObstaclesFor(ctx, cfg, account)
+	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user
+		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return strings.Contains(o.Message, "cannot read and write "+cfg.DataDir) })
+	}
+	return append(warnings, obstacles...)
 }
 
 // nextSteps returns the commands that remain. s is nil unless the node has been started.

@@ -75,15 +75,36 @@ func newOwner(u *user.User) *Owner {
 	return o
 }
 
+// PreviousOwner returns the user for whom an earlier run set up the node, or nil if there is none or it is root.
+func (p Plan) PreviousOwner() *Owner {
+	secret, _ := p.secret()
+	if owner := OwnerOf(secret); owner.UID != 0 {
+		return owner
+	}
+	return nil
+}
+
+// TreeOwner returns the user as whom a site with subdirectories should run, or nil for the default.
+//
+// cp -r, tar and mv create directories that only their owner can take files out of, whatever the ACL
+// of the outbox says. If all directories belong to one user, the site's token lets that user do
+// no more than the directories already do. That is not true of a member's network key.
+func (p Plan) TreeOwner() *Owner {
+	if p.IsMember() || !p.Subdirectories || len(p.SendDirs) == 0 {
+		return nil
+	}
+	owner := OwnerOf(p.SendDirs[0].Path)
+	if owner.UID == 0 || slices.ContainsFunc(slices.Concat(p.Outboxes(), p.Inboxes()), func(s Spool) bool { return OwnerOf(s.Path).UID != owner.UID }) {
+		return nil
+	}
+	return owner
+}
+
 // ForeignPaths returns the paths of an earlier setup that belong to a user other than the plan's. The
 // node cannot start until their owner is changed. It returns nothing for a new machine.
 func (p Plan) ForeignPaths() (paths []string) {
 	secret, _ := p.secret()
-	if p.Owner == nil || !exists(secret) {
-		return nil
-	}
-	previous := OwnerOf(secret).UID
-	if previous == p.Owner.UID || previous == 0 {
+	if previous := p.PreviousOwner(); p.Owner == nil || previous == nil || previous.UID == p.Owner.UID {
 		return nil
 	}
 	paths = []string{secret, p.ConfigFile, cmp.Or(p.DataDir, config.DefaultDataDir(os.Getenv, os.Geteuid()))}
