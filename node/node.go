@@ -42,6 +42,8 @@ type Node struct {
 	failed chan error   // capacity 1: a fatal error
 	close  func() error // runs closeAll once
 
+	historyErr error // why the history could not be opened, or nil
+
 	// The parts, in the order of their construction.
 	state    *report.State
 	lock     *os.File

@@ -66,11 +66,11 @@ func (n *Node) openParts() (err error) {
 	n.access.Attach(n.network)
 	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
 	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
-	if n.history, err = history.Open(history.Config{
+	if n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: spare,
 		FirstStart: n.id.Get().Generation == 1, Logger: n.log,
-	}); err != nil {
-		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", err)
+	}); n.historyErr != nil {
+		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.OnSuccession(n.history.Succeed)
 	if n.mounts, err = volume.OpenMounts(dir); err != nil {
@@ -96,7 +96,8 @@ func (n *Node) connectReporting() {
 	n.notifier = n.newNotifier()
 	n.reporter = report.New(report.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
-		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels, History: n.history, Logger: n.log,
+		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
+		History: n.history, HistoryErr: n.historyErr, Logger: n.log,
 	})
 	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools, Sites: n.network.Sites})
 	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })

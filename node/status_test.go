@@ -70,3 +70,15 @@ func TestFreeSpaceOfEveryDiskIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusWarnsOfAHistoryThatCannotBeOpened(t *testing.T) {
+	t.Parallel()
+	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(cfg.DataDir, "history"), "not a directory")
+	if warnings := mustOpen(t, cfg).Status().Warnings; !strings.Contains(strings.Join(warnings, "\n"), "cannot open the file history") {
+		t.Errorf("warnings: %q", warnings)
+	}
+}

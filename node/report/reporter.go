@@ -54,7 +54,7 @@ type Webhooks interface {
 	Issues() []health.Issue
 }
 
-// Config configures a Reporter. All fields but History and Webhooks are required.
+// Config configures a Reporter. All fields but History, HistoryErr and Webhooks are required.
 type Config struct {
 	Name, NodeID string
 	DataDir      string
@@ -68,6 +68,7 @@ type Config struct {
 	Tunnels      Tunnels
 	Webhooks     Webhooks
 	History      *history.Log
+	HistoryErr   error // why the history could not be opened
 	Logger       *slog.Logger
 }
 
@@ -239,6 +240,9 @@ func (r *Reporter) basicStatus() httpapi.Status {
 	r.cfg.State.fill(&st)
 	if warning := r.cfg.Access.InsecureWarning(); warning != "" {
 		st.Insecure, st.Warnings = true, append(st.Warnings, warning)
+	}
+	if err := r.cfg.HistoryErr; err != nil {
+		st.Warnings = append(st.Warnings, "cannot open the file history, so no events are recorded: "+err.Error()+"; repair that directory and restart the node")
 	}
 	if reason := r.cfg.History.Fault(); reason != "" {
 		st.Warnings = append(st.Warnings, "cannot write the file history, so `bucket-relay history` and `trace` will miss events: "+reason)
