@@ -259,15 +259,20 @@ func TestListingReadsOnlyTheSegmentsNearThePeriod(t *testing.T) {
 }
 
 func TestClockThatIsSetBackHidesNoEvent(t *testing.T) {
-	l, _ := mustOpen(t, t.TempDir(), 1<<20)
-	hours := []int{5, 90, 6, -40, 7, 3, 2, 1, 8}
+	l, _ := mustOpen(t, t.TempDir(), 16<<10) // about seven events per segment
+	var hours []int
+	for n := 100; n < 140; n++ {
+		if hours = append(hours, n); n%9 == 0 {
+			hours = append(hours, n-100)
+		}
+	}
 	var events []Event
 	for _, n := range hours {
 		events = append(events, received(n))
 	}
-	l.Record(events[:4])
-	for i := range events[4:] {
-		l.Record(events[4+i:][:1])
+	l.Record(events[:20])
+	for i := range events[20:] {
+		l.Record(events[20+i:][:1])
 	}
 	for _, n := range hours {
 		wantListed(t, l, n, n+1, fmt.Sprint(n), false)
