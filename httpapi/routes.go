@@ -110,8 +110,8 @@ const (
 	pathPageFile = "/page/{file}"
 )
 
-// pages returns the routes of the web page, which are not part of the API. The routes without a right
-// are those that a login link needs.
+// pages returns the routes of the web page, which are not part of the API. A login link needs the routes
+// without a right.
 func (a *admin) pages() []route {
 	return []route{
 		{"GET", pathIndex, RightRead, a.page},

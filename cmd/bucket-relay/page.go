@@ -84,7 +84,7 @@ authority, or give the node a certificate of your own with the setting https.`,
 // explainLink says how to use a link. valid is 0 if the page needs no login.
 func explainLink(w io.Writer, link *url.URL, valid time.Duration) {
 	if valid > 0 {
-		fmt.Fprintf(w, "\nOpen this link within %.0f minutes. It works once, and logs in whoever opens it.\n", valid.Minutes())
+		fmt.Fprintf(w, "\nOpen this link within %.0f minutes. It works once, and logs in anyone who opens it.\n", valid.Minutes())
 		fmt.Fprint(w, `The browser warns about the certificate unless it trusts the network's own
 authority. The connection is encrypted, but the browser cannot verify the node.
 Continue only on a network that you trust. To avoid the warning, import the output

@@ -15,7 +15,7 @@ import (
 // files stay in formerDir. The import is durable when OpenMoved returns, and may be repeated.
 //
 // If formerDir cannot be opened, the error is a [spool.RemedyError] that does not wrap the cause.
-// Other errors are those of Open.
+// Open documents the other errors.
 func OpenMoved(ctx context.Context, cfg Config, formerDir string) (*Inbox, error) {
 	here, err := os.Stat(cfg.Dir)
 	if there, formerErr := os.Stat(formerDir); err != nil || formerErr == nil && os.SameFile(here, there) {
