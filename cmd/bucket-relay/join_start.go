@@ -141,9 +141,9 @@ func (s *started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 	go func() { exited <- node.Wait() }() // ends with the node or with this process
 	return func() error {
 		select {
-		case <-exited:
+		case err := <-exited:
 			text, _ := os.ReadFile(s.Log) // the message names the file
-			return fmt.Errorf("the node has stopped; %s says:\n%s", s.Log, strings.TrimSpace(string(text[min(before.Size(), int64(len(text))):])))
+			return fmt.Errorf("the node has stopped (%v); %s says:\n%s", err, s.Log, strings.TrimSpace(string(text[min(before.Size(), int64(len(text))):])))
 		default:
 			return nil
 		}

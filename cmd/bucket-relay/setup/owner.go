@@ -16,7 +16,7 @@ import (
 // ServiceUser is the user that the package creates and the systemd unit runs as.
 const ServiceUser = "bucket-relay"
 
-// Owner is a user of this machine, usually the one that runs the node.
+// Owner is a user of this machine, such as the user that runs the node.
 type Owner struct {
 	Name     string
 	UID, GID int

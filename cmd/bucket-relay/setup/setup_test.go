@@ -18,7 +18,7 @@ import (
 )
 
 func newToken() string {
-	token := keyring.Token{Scopes: []string{"send:tracking"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+	token := keyring.Token{Scopes: []string{"send:*", "collect:*"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
 	return keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{})
 }
 
