@@ -54,6 +54,7 @@ quick_start() {
   listening=$(on a 'ss -Hltun' | awk '$5 !~ /^127\.|:22$/')
   [[ -z $listening ]] || fail "the sender has opened a port: $listening"
   on a 'sudo bucket-relay join a.invite --send files=/srv/A --start' | grep 'already configured' || fail "join cannot be repeated"
+  on b 'sudo bucket-relay init --collect files=/srv/B --start' | grep 'already configured' || fail "init cannot be repeated"
 
   # The manual's remedies for a private file.
   on a 'echo secret >$(mktemp -p .); mv tmp.* /srv/A/secret; sudo bucket-relay grant bucket-relay /srv/A'

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
@@ -73,6 +74,8 @@ func explain(err error) string {
 	case errors.Is(err, keyring.ErrOtherKey):
 		return err.Error() + "\nThe token was issued with a different network key. Run 'bucket-relay token new' on a node's machine to create a new token.\n" + tokenHint
 	case errors.Is(err, keyring.ErrPlain): // its message already includes the remedy
+	case errors.Is(err, datadir.ErrLocked):
+		return err.Error() + "\nStop that node. To run two nodes on one machine, give each its own --data-dir and --http."
 	case errors.Is(err, httpapi.ErrNoNode):
 		return err.Error() + "\nCheck that the node is running, or select another node with --addr or BUCKET_RELAY_ADDR."
 	}

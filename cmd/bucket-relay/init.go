@@ -28,7 +28,8 @@ unless you give --advertise.
 
 Nothing is changed if the machine already has a configuration or a network key.
 A configuration that has only comments, as the package installs it, is kept
-below the new settings.`,
+below the new settings. If you repeat the same command with --start, it keeps
+the network key and starts the node.`,
 		Example: `  sudo bucket-relay init --collect files=/srv/B --start
   sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
 		Args:              cobra.MaximumNArgs(1),
@@ -50,8 +51,12 @@ below the new settings.`,
 		if err != nil {
 			return err
 		}
+		if machine.start && !machine.force { // without --start, scripts may rely on a second run failing
+			plan = plan.WithExistingKey()
+		}
 		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
-			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. --force creates a new network key, which existing members and sites do not accept, and keeps backups", err)
+			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To change a setting, edit %s and run 'bucket-relay reload'.\n"+
+				"--force creates a new network key, which existing members and sites do not accept, and keeps backups", err, plan.ConfigFile)
 		}
 		if err := checkMachine(plan); err != nil {
 			return err

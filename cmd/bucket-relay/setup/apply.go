@@ -44,6 +44,19 @@ func (p Plan) IsConfigured() bool {
 	return err == nil && strings.HasPrefix(old, p.configuration())
 }
 
+// WithExistingKey returns the plan with the network key of an earlier run that wrote the same
+// configuration. If there was no such run, or the key is missing or unreadable, the plan is unchanged.
+func (p Plan) WithExistingKey() Plan {
+	if !p.IsMember() || !p.IsConfigured() {
+		return p
+	}
+	path, _ := p.secret()
+	if old, err := readRegular(path); err == nil && !hasOnlyComments(old) { // Check reports the error
+		p.Keys = old
+	}
+	return p
+}
+
 // Apply creates the directories and files, loads the resulting configuration, and gives the node's
 // user access to the named directories. It leaves files that already have the right content as they
 // are. After an error it has undone all changes.
