@@ -24,7 +24,7 @@ import (
 
 const (
 	tokenVar  = "BUCKET_RELAY_TOKEN_FILE"
-	tokenHint = "Run the command on a node's machine as root or as the node's user, or set " + tokenVar + " to a file that contains a token."
+	tokenHint = "Run the command on a node's machine with sudo or as the node's user, or set " + tokenVar + " to a file that contains a token."
 )
 
 // access returns a command's credentials for a network that has a network key: the token in the

@@ -25,7 +25,8 @@ Name the node's user, bucket-relay, to let the node use a directory of yours.
 Name yourself to use a directory that belongs to the node.
 
 The command adds entries to POSIX access control lists (ACLs) and prints each
-change. It takes effect at once, without a restart or a new login.`,
+change. It takes effect at once, without a restart or a new login. The node
+sends a file that was unreadable after its next scan, by default within 10 s.`,
 		Example: `  sudo bucket-relay grant alice /srv/relay/in/orders
   sudo bucket-relay grant bucket-relay /srv/scans`,
 		Args: cobra.MinimumNArgs(2),

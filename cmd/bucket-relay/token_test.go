@@ -53,7 +53,7 @@ func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
 	got.check(t, 1)
-	got.checkStderr(t, "the reason (no-token)", "as root or as the node's user", tokenVar)
+	got.checkStderr(t, "the reason (no-token)", "with sudo or as the node's user", tokenVar)
 }
 
 // With an https:// address and no token, the error names the missing token instead of blaming the

@@ -69,7 +69,7 @@ func Remedy(reason string, rejected bool) string {
 	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
 		return RemedyOpenFiles
 	case strings.HasPrefix(reason, Unreadable):
-		return "give the node's user read access to the files"
+		return "give the node's user read access to the files, for example with `sudo bucket-relay grant USER DIRECTORY`"
 	case strings.HasPrefix(reason, ClaimFailed):
 		return "give the node's user permission to move the files, and check the disk for errors and free space"
 	case reason == spool.ErrNameEncoding.Error():

@@ -25,6 +25,13 @@ func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 	}
 }
 
+func TestUnreadableFileGetsTheCommandThatGrantsAccess(t *testing.T) {
+	why := unreadable(os.ErrPermission)
+	if got := Remedy(why.text, why.rejected); !strings.Contains(got, "bucket-relay grant") {
+		t.Errorf("remedy %q does not name the command grant", got)
+	}
+}
+
 func TestEntriesInRelayHaveTheirOwnRemedies(t *testing.T) {
 	for why, want := range map[string]string{Orphaned: "rsync -aH", Foreign: "out of .relay"} {
 		if got := Remedy(why, true); !strings.Contains(got, want) {
