@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -191,6 +192,40 @@ func TestNewInboxAtAVacatedPathGetsItsOwnCollector(t *testing.T) {
 	awaitFile(t, m.Node, m.path("old", "a"), "text")
 	if got := mustIndex[string](t, m.path("data"), datadir.InboxesFile, "inboxes").Get(string(id)); got != m.path("new") {
 		t.Errorf("collector %s has the inbox %s", id, got)
+	}
+}
+
+// The directory that an inbox has left still has its ledger. That ledger must neither give the next
+// inbox there a new collector, nor make it acknowledge files that only the first inbox has published.
+func TestInboxMovesToTheFormerDirectoryOfAnother(t *testing.T) {
+	t.Parallel()
+	m := newMovingNode(t, false, "")
+	m.reload("old", "second")
+	all := m.awaitCollectors(2)
+	second := all[slices.IndexFunc(all, func(c fsm.Collector) bool { return c.Port == m.ports[1] })]
+	m.put(second, "first")
+	m.reload("new", "second")
+
+	done := m.reload("new", "old")
+	if text := strings.Join(done.Changed, "\n"); !strings.Contains(text, string(second.ID)+" moved") {
+		t.Fatalf("the reload reports %q", text)
+	}
+	if failed := strings.Join(done.Failed, "\n"); !strings.Contains(failed, ".relay/ledger*") {
+		t.Fatalf("the reload does not reject the other ledger: %q", failed)
+	}
+	ledger, _ := filepath.Glob(m.path("old", ".relay", "ledger*"))
+	for _, path := range ledger {
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustDrop(t, m.dir, "a", "text")
+	m.reload("new", "old")
+	awaitFile(t, m.Node, m.path("old", "a"), "text")
+	m.awaitCollectors(2)
+	status := m.put(second, "first") // as a sender that missed its receipt does
+	if again, _ := filepath.Glob(m.path("old", "first*")); status >= 300 || len(again) > 0 {
+		t.Errorf("the repeated upload got status %d and published %v", status, again)
 	}
 }
 

@@ -80,13 +80,22 @@ func findMoves(stored map[string]assignment, table fsm.Table, nodeID string, cha
 		return nil
 	}
 	var added []config.Collector
-	owners, named := map[string]fsm.CollectorID{}, map[fsm.CollectorID]bool{}
+	named, staying := map[fsm.CollectorID]bool{}, map[fsm.CollectorID]bool{}
 	for _, c := range change.After {
 		named[c.ID] = true
-		if stored[c.Spool].ID == "" {
+		if id := stored[c.Spool].ID; id != "" {
+			staying[id] = true
+		} else {
 			added = append(added, c)
-			owners[c.Spool] = cmp.Or(c.ID, change.OwnerAt(c.Spool))
 		}
+	}
+	owners := map[string]fsm.CollectorID{}
+	for _, c := range added {
+		owner := change.OwnerAt(c.Spool)
+		if staying[owner] { // an earlier move left this ledger behind, so it says nothing about this change
+			owner = ""
+		}
+		owners[c.Spool] = cmp.Or(c.ID, owner)
 	}
 	slices.SortFunc(added, func(a, b config.Collector) int { return strings.Compare(a.Spool, b.Spool) })
 	mayInherit := func(c config.Collector, id fsm.CollectorID) bool {

@@ -32,6 +32,7 @@ func TestFindMoves(t *testing.T) {
 		"the ledger before the order":           {[]string{"/a", "/b"}, inboxes{at("/x"), at("/y")}, "b", []Move{{"b", "/b", "/x"}, {"a", "/a", "/y"}}},
 		"a configured id before the ledger":     {[]string{"/a", "/b"}, inboxes{at("/x"), named("/y", "b")}, "b", []Move{{"b", "/b", "/y"}}},
 		"a table that lacks the collector":      {[]string{"/unlisted"}, inboxes{at("/x")}, "", []Move{{unlisted, "/unlisted", "/x"}}},
+		"a ledger that a move left behind":      {[]string{"/a", "/b"}, inboxes{at("/b"), at("/x")}, "b", []Move{{"a", "/a", "/x"}}},
 		"an additional inbox":                   {[]string{"/a", "/b"}, inboxes{at("/a"), at("/b"), at("/x")}, "", nil},
 		"another node's collector":              {[]string{"/theirs"}, inboxes{at("/a"), at("/b"), at("/x")}, "", nil},
 		"another cluster":                       {[]string{"/a", "/unlisted"}, inboxes{{Cluster: "d", Spool: "/x"}}, "", nil},
