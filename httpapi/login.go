@@ -55,9 +55,9 @@ func (a *admin) newLoginLink(w http.ResponseWriter, r *http.Request) error {
 	}
 	link, authorization := LoginLink{Address: a.cfg.PublicAddress}, r.Header.Get("Authorization")
 	if authorization != "" && a.cfg.Authorize != nil {
-		code, ok := a.logins.newLink(authorization)
+		code, ok := a.logins.newLink(authorization, a.tokenID(r))
 		if !ok {
-			return problemf(ErrConflict, "the node already has %d login links and sessions; wait until some expire, or log in with a token", maxLogins)
+			return problemf(ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
 		}
 		link.Code, link.ValidS = code, linkLifetime.Seconds()
 		a.cfg.Logger.Info("login link created", "token", a.tokenID(r), "peer", r.RemoteAddr)
@@ -84,7 +84,7 @@ func (a *admin) startSession(w http.ResponseWriter, r *http.Request) error {
 	if err := a.cfg.Authorize.Check(r, RightRead, ""); err != nil {
 		return problemf(ErrForbidden, "the token that created this link is no longer accepted (%v); %s", err, remedyLogin)
 	}
-	secret, cookie := a.logins.newSession(authorization)
+	secret, cookie := a.logins.newSession(authorization, a.tokenID(r))
 	a.setCookie(w, cookie, sessionLifetime)
 	a.cfg.Logger.Info("page session started", "token", a.tokenID(r), "peer", r.RemoteAddr)
 	return writeJSON(w, map[string]string{"session": secret})
@@ -107,7 +107,7 @@ func (a *admin) setCookie(w http.ResponseWriter, value string, lifetime time.Dur
 	})
 }
 
-// tokenID returns the id of the token of an authorized request, for the log.
+// tokenID returns the id of the token of an authorized request.
 func (a *admin) tokenID(r *http.Request) string {
 	if a.cfg.Identify == nil {
 		return ""

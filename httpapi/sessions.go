@@ -11,7 +11,7 @@ import (
 const (
 	linkLifetime    = 5 * time.Minute // long enough to read a certificate warning or open an SSH tunnel
 	sessionLifetime = 12 * time.Hour  // a working day
-	maxLogins       = 1000            // unused links and sessions together
+	maxLogins       = 1000            // unused links and sessions of one token, so that a reader cannot lock out an operator
 )
 
 // secretKind says what a secret of a login grants.
@@ -36,6 +36,7 @@ func idOf(kind secretKind, secret string) secretID {
 // login is an unused link, or the session that it started.
 type login struct {
 	authorization string // the Authorization header of the request that created the link
+	token         string // the id of the token in that header, which has many spellings
 	expires       time.Time
 }
 
@@ -46,28 +47,28 @@ type logins struct {
 	secrets map[secretID]*login // a session has two secrets
 }
 
-// newLink returns the code of a new link. ok is false if there are too many logins.
-func (l *logins) newLink(authorization string) (code string, ok bool) {
+// newLink returns the code of a new link. ok is false if the token has too many logins.
+func (l *logins) newLink(authorization, token string) (code string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, count := time.Now(), 0
 	maps.DeleteFunc(l.secrets, func(_ secretID, one *login) bool { return !now.Before(one.expires) })
-	for id := range l.secrets {
-		if id.kind != cookieSecret {
+	for id, one := range l.secrets {
+		if id.kind != cookieSecret && one.token == token {
 			count++
 		}
 	}
 	if count >= maxLogins {
 		return "", false
 	}
-	return l.addLocked(linkSecret, &login{authorization, now.Add(linkLifetime)}), true
+	return l.addLocked(linkSecret, &login{authorization, token, now.Add(linkLifetime)}), true
 }
 
 // newSession returns the two secrets of a new session.
-func (l *logins) newSession(authorization string) (secret, cookie string) {
+func (l *logins) newSession(authorization, token string) (secret, cookie string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	session := &login{authorization, time.Now().Add(sessionLifetime)}
+	session := &login{authorization, token, time.Now().Add(sessionLifetime)}
 	return l.addLocked(sessionSecret, session), l.addLocked(cookieSecret, session)
 }
 
