@@ -65,7 +65,7 @@ var allowedImports = map[string][]string{
 		"node/access", "node/config", "node/datadir", "node/deadletter", "node/health", "node/history", "node/keyring",
 		"node/network", "node/trace", "node/volume", "httpapi", "spool", "fsm",
 	},
-	"node/tunneling": {"node/access", "node/config", "node/keyring", "node/network", "httpapi", "=spool", "fsm"},
+	"node/tunneling": {"node/access", "node/config", "node/datadir", "node/keyring", "node/network", "httpapi", "=spool", "fsm"}, // only a test imports datadir
 	"node/report": {
 		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
 		"node/sending", "node/volume", "httpapi", "spool", "fsm",

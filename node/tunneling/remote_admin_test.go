@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -77,8 +78,12 @@ func (emptyNetwork) IsRevoked(string) bool               { return false }
 func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
 	t.Helper()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	id, err := datadir.OpenIdentity(dir, "site")
+	if err != nil {
+		t.Fatal(err)
+	}
 	control, err := access.Open(access.Config{
-		Name: "site", DataDir: dir, Settings: access.Settings{Security: config.Security{Keys: ring}}, Logger: log,
+		Name: "site", DataDir: dir, Identity: id, Settings: access.Settings{Security: config.Security{Keys: ring}}, Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
