@@ -20,6 +20,7 @@ var allowedImports = map[string][]string{
 	"membership": {},
 	"spool":      {},
 	"fsm":        {},
+	"retry":      {},
 
 	"cmd/bucket-relay/console":    {},
 	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "fsm"}, // simulated sites implement network.Host
@@ -121,6 +122,9 @@ func areaOf(file string) string {
 // badImport returns why an area may not import a package, or "" if it may.
 func badImport(area, imported string) string {
 	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
+		if ours == "retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
+			return ""
+		}
 		if within(ours, area) || slices.ContainsFunc(allowedImports[area], func(allowed string) bool {
 			only, exact := strings.CutPrefix(allowed, "=")
 			return ours == only || !exact && within(ours, allowed)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 )
 
 // tool is a column of a table.
@@ -26,16 +27,21 @@ type program struct {
 
 func selectTools(o options) []*tool {
 	relay := []program{{"bucket-relay", o.relay, "--version", `bucket-relay (\S+)`}}
+	baseline := []program{{"the baseline", o.baseline, "--version", `bucket-relay (\S+)`}}
 	rsync := []program{{"rsync", "rsync", "--version", `version (\S+)`}, {"OpenSSH", "ssh", "-V", `OpenSSH_(\S+)`}}
 	syncthing := []program{{"Syncthing", "syncthing", "--version", `v([\d.]+)`}}
 	all := []*tool{
 		{"relay", "**bucket-relay**", func(b *testbed) error { return startRelay(b, o.relay, false) }, relay},
 		{"relay-tunnel", "**the same, with a tunnel**", func(b *testbed) error { return startRelay(b, o.relay, true) }, relay},
+		{"baseline", "the baseline", func(b *testbed) error { return startRelay(b, o.baseline, false) }, baseline},
+		{"baseline-tunnel", "the baseline, with a tunnel", func(b *testbed) error { return startRelay(b, o.baseline, true) }, baseline},
 		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, rsync},
 		{"rsync-open", "the same, ssh kept open", func(b *testbed) error { return startRsync(b, keepSSHOpen) }, rsync},
 		{"syncthing", "Syncthing", startSyncthing, syncthing},
 	}
-	return slices.DeleteFunc(all, func(t *tool) bool { return !slices.Contains(o.tools, t.name) })
+	return slices.DeleteFunc(all, func(t *tool) bool {
+		return !slices.Contains(o.tools, t.name) || o.baseline == "" && strings.HasPrefix(t.name, "baseline")
+	})
 }
 
 // toolVersions returns the name and version of each program of the tools.
