@@ -89,7 +89,7 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 	if f.Progress, err = r.store.sent.load(f.Fingerprint); err != nil {
 		return f.Fingerprint, err
 	}
-	f.save = func(p Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
+	f.Saver = func(p Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
 	res.PublishedAs, err = r.deliverWithQuickTries(ctx, f)
 	return f.Fingerprint, err
 }

@@ -54,7 +54,8 @@ type File struct {
 	// Progress is the value that was last saved for this file, or zero.
 	Progress Progress
 
-	save func(Progress) error
+	// Saver durably stores a new Progress. The runner sets it, and a Destination calls Save.
+	Saver func(Progress) error
 }
 
 // Progress is what a Destination must remember about a delivery across a crash.
@@ -69,7 +70,7 @@ func (f *File) Save(p Progress) error {
 	if p == f.Progress {
 		return nil
 	}
-	if err := f.save(p); err != nil {
+	if err := f.Saver(p); err != nil {
 		return err
 	}
 	f.Progress = p
