@@ -14,7 +14,7 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/remote"},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
@@ -23,7 +23,7 @@ var allowedImports = map[string][]string{
 	"retry":      {},
 
 	"cmd/bucket-relay/console":    {},
-	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "fsm"}, // simulated sites implement network.Host
+	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/remote", "fsm"}, // simulated sites implement network.Host
 	"cmd/bucket-relay/bench":      {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
@@ -78,12 +78,12 @@ var allowedImports = map[string][]string{
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake"},
+	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "=spool/remote", "spool/remote/remotetest"},
 
-	"spool/each/remote":   {"=spool/each", "spool/disk"},
-	"spool/each/s3":       {"=spool/each", "spool/each/remote"},
-	"spool/each/sftp":     {"=spool/each", "spool/each/remote"},
-	"spool/each/desttest": {"spool/each", "node/nodetest"},
+	"spool/remote":            {"=spool", "spool/disk"},
+	"spool/remote/s3":         {"=spool", "=spool/remote"},
+	"spool/remote/sftp":       {"=spool", "=spool/remote"},
+	"spool/remote/remotetest": {"spool/remote", "node/nodetest"},
 
 	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
@@ -100,11 +100,11 @@ var reserved = map[string][]string{
 	"github.com/expr-lang/expr":        {"node/routing"},
 	"github.com/goccy/go-yaml":         {"node/config", "httpapi/wiretest"},
 	"github.com/golang-jwt/jwt":        {"node/keyring"},
-	"github.com/minio":                 {"spool/each/s3", "spool/each/desttest"},
-	"github.com/pkg/sftp":              {"spool/each/sftp", "spool/each/desttest"},
+	"github.com/minio":                 {"spool/remote/s3", "spool/remote/remotetest"},
+	"github.com/pkg/sftp":              {"spool/remote/sftp", "spool/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/bench"},
-	"net/http":                         {"httpapi", "node", "cmd", "spool/each"},
+	"net/http":                         {"httpapi", "node", "cmd", "spool/each", "spool/remote"},
 	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/bucket-relay/bucket-relay/spool/each/s3"
+	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
 )
 
 // s3Flags are the flags of `each` that apply only to --to s3://.

@@ -11,9 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/remote"
-	"github.com/bucket-relay/bucket-relay/spool/each/sftp"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
 )
 
 // sftpFlags are the flags of `each` that apply only to --to sftp://.
@@ -56,15 +55,15 @@ func (s *sftpFlags) open(url string, overwrite bool) (destination, error) {
 }
 
 // proxyFailure describes a failed connection to an SFTP server through a proxy.
-func proxyFailure(address string, err error) *each.Failure {
-	f := &each.Failure{Cause: each.Denied, Reason: fmt.Sprintf("cannot connect to %s: %s", address, dial.Cause(err))}
+func proxyFailure(address string, err error) *remote.Failure {
+	f := &remote.Failure{Cause: remote.Denied, Reason: fmt.Sprintf("cannot connect to %s: %s", address, dial.Cause(err))}
 	switch {
 	case errors.Is(err, proxy.ErrDenied):
 		f.Remedy = "correct --proxy, or ask the proxy's operator to allow CONNECT to this host and port"
 	case errors.Is(err, proxy.ErrSetting):
-		f.Cause, f.Remedy = each.Unsupported, "correct the variable and restart `each`"
+		f.Cause, f.Remedy = remote.Unsupported, "correct the variable and restart `each`"
 	default:
-		f.Cause, f.Remedy = each.Unreachable, "if this persists, check --proxy, the address in --to and the server"
+		f.Cause, f.Remedy = remote.Unreachable, "if this persists, check --proxy, the address in --to and the server"
 	}
 	return f
 }

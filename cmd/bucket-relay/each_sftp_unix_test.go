@@ -15,12 +15,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func TestEachToReplacesAFileThroughAProxy(t *testing.T) {
 	t.Parallel()
-	s := desttest.FakeSFTP(t, t.TempDir())
+	s := remotetest.FakeSFTP(t, t.TempDir())
 	var isAllowed atomic.Bool
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isAllowed.Load() || r.Method != http.MethodConnect || r.Host != s.Proxy.Address {

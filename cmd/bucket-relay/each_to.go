@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const eachToHelp = `With --to, each file is uploaded instead, and removed when the server has it. The
@@ -34,9 +34,9 @@ type destinationFlags struct {
 	s3Only, sftpOnly *pflag.FlagSet
 }
 
-// destination is an each.Destination that holds connections.
+// destination is an remote.Destination that holds connections.
 type destination interface {
-	each.Destination
+	remote.Destination
 	io.Closer
 }
 

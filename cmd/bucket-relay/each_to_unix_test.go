@@ -18,7 +18,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // runInBackground runs a command line until the test ends.
@@ -68,7 +68,7 @@ func TestEachToShowsTheCauseAndTheRemedy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the node's periodic check")
 	}
-	s := desttest.FakeS3(t, t.TempDir())
+	s := remotetest.FakeS3(t, t.TempDir())
 	address, inbox := startOrdersNode(t, "")
 	if err := os.Remove(s.Root); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestBlockedEachReachesAWebhook(t *testing.T) {
 		_, _ = io.Copy(&received, r.Body) // the test fails without the body
 	}))
 	t.Cleanup(hook.Close)
-	s := desttest.FakeS3(t, t.TempDir())
+	s := remotetest.FakeS3(t, t.TempDir())
 	_, inbox := startOrdersNode(t, fmt.Sprintf("notify: [ { url: %s/hook } ]", hook.URL))
 	if err := os.Remove(s.Root); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestReceivingBySFTP(t *testing.T) {
 	if out, err := exec.Command("sh", "-ec", block("sh")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	s, local := desttest.OpenSSHWith(t, t.TempDir(), block("sshconfig")), t.TempDir()
+	s, local := remotetest.OpenSSHWith(t, t.TempDir(), block("sshconfig")), t.TempDir()
 	address, inbox := startOrdersNode(t, block("yaml"))
 	content := strings.Repeat("order\n", 200_000)
 	if err := os.WriteFile(filepath.Join(local, "orders.csv"), []byte(content), 0o644); err != nil {

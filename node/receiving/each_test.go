@@ -8,11 +8,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	old, down := now.Add(-eachStuckAfter), each.Blocker{Reason: "down", Cause: each.Unreachable}
+	old, down := now.Add(-eachStuckAfter), each.Blocker{Reason: "down", Cause: remote.Unreachable}
 	blocked := func(since time.Time, taken int) EachStatus {
 		return EachStatus{Counts: each.Counts{Blocker: down, Taken: taken}, blockedSince: since}
 	}

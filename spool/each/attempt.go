@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 // Outcome is the state of a file after one attempt.
@@ -38,14 +40,14 @@ type Result struct {
 	// uses up no attempt. That can happen every 16 s for as long as the server rejects all files.
 	IsRepeat bool `json:"-"`
 
-	failure      *Failure // why an upload or a check has failed, or nil
-	isUndecided  bool     // the decision was isUndecided
-	isCheck      bool     // the result of Destination.Check, not of an attempt
-	droppedEmpty bool     // the input and the output were empty, and nothing was published
-	timedOut     bool     // an upload has exceeded Config.Timeout
-	isSettling   bool     // counted in runner.settling
-	blockErr     error    // a cause that blocks all files, or nil
-	blocker      Blocker  // describes blockErr without the command's output
+	failure      *remote.Failure // why an upload or a check has failed, or nil
+	isUndecided  bool            // the decision was isUndecided
+	isCheck      bool            // the result of Destination.Check, not of an attempt
+	droppedEmpty bool            // the input and the output were empty, and nothing was published
+	timedOut     bool            // an upload has exceeded Config.Timeout
+	isSettling   bool            // counted in runner.settling
+	blockErr     error           // a cause that blocks all files, or nil
+	blocker      Blocker         // describes blockErr without the command's output
 }
 
 // slowCommandTime is how long a command may run before the runner reports it.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 // Exit codes with a special meaning, as defined by sysexits.h and by shells.
@@ -36,7 +37,7 @@ type commandResult struct {
 	outputFailed bool  // its output could not be written
 	err          error // the cause of a failure; nil for exit code 0
 	timeout      bool
-	cause        Cause // of the failure of a Destination
+	cause        remote.Cause // of the failure of a Destination
 
 	startFailed bool // the program could not be executed
 }

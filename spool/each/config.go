@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 // Defaults of the command-line flags.
@@ -37,7 +38,7 @@ type Config struct {
 	// there is no {}, the file is the standard input.
 	Command []string
 	// To is the alternative to Command. It receives each file.
-	To Destination
+	To remote.Destination
 	// Ordered starts a file only after the earlier files with its ordering key are done. The inbox
 	// must be numbered. $RELAY_NAME and the output have the name without its number.
 	Ordered bool

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const (
@@ -38,36 +39,36 @@ func (r *runner) send(t *input, res *Result) (v decision, e commandResult, finge
 	}
 	acceptsOthers := r.failed.acceptedSinceRejection(ctx, t.path, r.cfg.To)
 	fingerprint, err := r.deliverFile(ctx, t, res)
-	e = commandResult{err: err, cause: CauseOf(err)}
-	res.failure, _ = errors.AsType[*Failure](err)
+	e = commandResult{err: err, cause: remote.CauseOf(err)}
+	res.failure, _ = errors.AsType[*remote.Failure](err)
 	switch {
 	case err == nil:
 		return isDone, e, fingerprint
-	case e.cause == Rejected || e.cause == InDoubt: // even after a timeout, a file in doubt must not be repeated
+	case e.cause == remote.Rejected || e.cause == remote.InDoubt: // even after a timeout, a file in doubt must not be repeated
 		return isRejected, e, fingerprint
 	case ctx.Err() != nil && r.kill.Err() == nil:
 		res.timedOut = true
-		res.failure = &Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
+		res.failure = &remote.Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
 		return hasFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint
 	case mayConcernFile(err) && acceptsOthers && res.failure.MayBeDelivered:
-		e.cause = InDoubt
+		e.cause = remote.InDoubt
 		return isRejected, e, fingerprint
 	case mayConcernFile(err) && acceptsOthers:
-		e.cause = Rejected
+		e.cause = remote.Rejected
 		return hasFailed, e, fingerprint
 	case mayConcernFile(err):
 		res.isUndecided = true
 		return isUndecided, e, fingerprint
-	case e.cause == Busy:
+	case e.cause == remote.Busy:
 		return isTempFailure, e, fingerprint
-	case e.cause == Conflict || e.cause == Damaged || e.cause == unreadable:
+	case e.cause == remote.Conflict || e.cause == remote.Damaged || e.cause == unreadable:
 		return hasFailed, e, fingerprint
 	}
 	return isBlocked, e, fingerprint
 }
 
 // unreadable is the cause for an input that cannot be read. It uses up an attempt.
-const unreadable Cause = "unreadable"
+const unreadable remote.Cause = "unreadable"
 
 func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (fingerprint string, err error) {
 	// The claim must be durable before the input is removed. An upload cannot crash the machine, so it
@@ -76,39 +77,39 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 	go func() { claimed <- t.dir.Sync() }()
 	defer func() { err = cmp.Or(err, <-claimed) }()
 	in, err := t.dir.Open(t.name)
-	var f *File
+	var f *remote.File
 	if err == nil {
 		defer func() { _ = in.Close() }() // opened for reading
 		f, err = describe(ctx, t.path, in)
 	}
 	if err != nil {
-		return "", &Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
+		return "", &remote.Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
 	}
 	f.Name = publicName(t.path, r.cfg.Ordered)
 	r.store.sent.lock(f.Fingerprint)
 	if f.Progress, err = r.store.sent.load(f.Fingerprint); err != nil {
 		return f.Fingerprint, err
 	}
-	f.Saver = func(p Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
+	f.Saver = func(p remote.Progress) error { return r.store.sent.save(f.Fingerprint, t.path, p) }
 	res.PublishedAs, err = r.deliverWithQuickTries(ctx, f)
 	return f.Fingerprint, err
 }
 
 // deliverWithQuickTries calls the destination up to quickTries times. A silent server takes minutes to
 // fail each call, so the node sees the first failure already.
-func (r *runner) deliverWithQuickTries(ctx context.Context, f *File) (as string, err error) {
+func (r *runner) deliverWithQuickTries(ctx context.Context, f *remote.File) (as string, err error) {
 	var blocker Blocker
 	defer r.status.set(&blocker, Blocker{})
 	for try := 1; ; try++ {
-		began, resumes := time.Now(), f.Progress != Progress{}
+		began, resumes := time.Now(), f.Progress != remote.Progress{}
 		if as, err = r.cfg.To.Deliver(ctx, f); err == nil && !resumes { // a resumed delivery may have written nothing
 			r.failed.recordAccepted(began)
 		}
-		cause := CauseOf(err)
+		cause := remote.CauseOf(err)
 		if !cause.IsTransient() || mayConcernFile(err) || try == quickTries || ctx.Err() != nil || r.ctx.Err() != nil {
 			return as, err
 		}
-		if cause != Busy {
+		if cause != remote.Busy {
 			r.status.set(&blocker, failureBlocker(err))
 		}
 		sleep(ctx, time.Duration(try-1)*r.cfg.seams.firstPause/2)
@@ -118,12 +119,12 @@ func (r *runner) deliverWithQuickTries(ctx context.Context, f *File) (as string,
 // finishSending removes the record of a file that needs it no longer, and unlocks its fingerprint.
 // The record of a dead letter stays, so that `dead retry` does not duplicate the file. A file in doubt
 // is the exception, because the operator retries it in order to send it again.
-func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome, cause Cause) {
+func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome, cause remote.Cause) {
 	if fingerprint == "" {
 		return
 	}
 	defer r.store.sent.unlock(fingerprint)
-	if settled && (outcome == Done || outcome == DeadLettered && cause == InDoubt) {
+	if settled && (outcome == Done || outcome == DeadLettered && cause == remote.InDoubt) {
 		r.retryUntilDone(func() error { return r.store.sent.remove(fingerprint) })
 	}
 }
@@ -131,9 +132,9 @@ func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome
 var hashBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}
 
 // describe reads a file once to compute its digests and its fingerprint.
-func describe(ctx context.Context, path string, in disk.File) (*File, error) {
+func describe(ctx context.Context, path string, in disk.File) (*remote.File, error) {
 	st := in.Opened()
-	f := &File{Size: st.Size, Content: in, PartBytes: minPartBytes}
+	f := &remote.File{Size: st.Size, Content: in, PartBytes: minPartBytes}
 	for f.PartBytes*maxParts < f.Size {
 		f.PartBytes *= 2
 	}
@@ -182,7 +183,7 @@ func (r *runner) checkDestination(first bool) Result {
 		err = r.removeOrphanedRecords()
 	}
 	if err != nil {
-		failure, _ := errors.AsType[*Failure](err)
+		failure, _ := errors.AsType[*remote.Failure](err)
 		return Result{isCheck: true, blockErr: err, blocker: failureBlocker(err), failure: failure}
 	}
 	return Result{isCheck: true}
@@ -209,13 +210,13 @@ func (r *runner) recordCheck(res Result) {
 }
 
 func mayConcernFile(err error) bool {
-	f, ok := errors.AsType[*Failure](err)
+	f, ok := errors.AsType[*remote.Failure](err)
 	return ok && f.MayConcernFile
 }
 
 // failureBlocker describes an error of a destination.
 func failureBlocker(err error) Blocker {
-	if f, ok := errors.AsType[*Failure](err); ok {
+	if f, ok := errors.AsType[*remote.Failure](err); ok {
 		return Blocker{Reason: f.Reason, Remedy: f.Remedy, Cause: f.Cause}
 	}
 	return diskBlocker(err)

@@ -6,13 +6,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func TestDestinationHoldsFilesWhileItsDiskIsFull(t *testing.T) {
 	onSmallDisk := func(start startServer) startServer {
-		return func(t testing.TB, root string) *desttest.Server {
+		return func(t testing.TB, root string) *remotetest.Server {
 			if os.Geteuid() != 0 || os.Getenv("BUCKET_RELAY_SSHD") == "" {
 				t.Skip("needs root and the real servers; run .ci/destinations")
 			}
@@ -21,13 +21,13 @@ func TestDestinationHoldsFilesWhileItsDiskIsFull(t *testing.T) {
 			return start(t, root)
 		}
 	}
-	onServers(t, func(t *testing.T, s *desttest.Server) {
-		holdsAllFiles(t, s, each.Full, "free up space", func() func() {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
+		holdsAllFiles(t, s, remote.Full, "free up space", func() func() {
 			filler := filepath.Join(filepath.Dir(s.Root), "filler")
 			if os.WriteFile(filler, make([]byte, 3<<20), 0o600) == nil {
 				t.Fatal("the disk is not full")
 			}
 			return func() { must(t, os.Remove(filler)) }
 		})
-	}, map[string]startServer{"versitygw": onSmallDisk(desttest.VersityWithoutXattrs), "OpenSSH": onSmallDisk(desttest.OpenSSH)})
+	}, map[string]startServer{"versitygw": onSmallDisk(remotetest.VersityWithoutXattrs), "OpenSSH": onSmallDisk(remotetest.OpenSSH)})
 }

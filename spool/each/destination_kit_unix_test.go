@@ -17,18 +17,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
-type startServer func(t testing.TB, root string) *desttest.Server
+type startServer func(t testing.TB, root string) *remotetest.Server
 
 var (
-	s3Servers   = map[string]startServer{"fake S3": desttest.FakeS3, "versitygw": desttest.Versity}
-	sftpServers = map[string]startServer{"fake SFTP": desttest.FakeSFTP, "OpenSSH": desttest.OpenSSH, "ProFTPD": desttest.ProFTPD}
+	s3Servers   = map[string]startServer{"fake S3": remotetest.FakeS3, "versitygw": remotetest.Versity}
+	sftpServers = map[string]startServer{"fake SFTP": remotetest.FakeSFTP, "OpenSSH": remotetest.OpenSSH, "ProFTPD": remotetest.ProFTPD}
 )
 
 // onServers runs a test against each server, in parallel.
-func onServers(t *testing.T, test func(*testing.T, *desttest.Server), kinds ...map[string]startServer) {
+func onServers(t *testing.T, test func(*testing.T, *remotetest.Server), kinds ...map[string]startServer) {
 	t.Parallel()
 	for _, kind := range kinds {
 		for name, start := range kind {
@@ -54,8 +55,8 @@ var large = strings.Repeat("0123456789abcde\n", 8<<20/16) + "end"
 // delivery is an inbox whose files go to a server.
 type delivery struct {
 	t      *testing.T
-	server *desttest.Server
-	target desttest.Target
+	server *remotetest.Server
+	target remotetest.Target
 	cfg    each.Config
 	log    nodetest.Log // the results and errors
 
@@ -63,7 +64,7 @@ type delivery struct {
 	done []string // the names on the server, in order
 }
 
-func newDelivery(t *testing.T, s *desttest.Server) *delivery {
+func newDelivery(t *testing.T, s *remotetest.Server) *delivery {
 	d := &delivery{t: t, server: s, target: s.Target}
 	d.cfg = each.Config{Inbox: filepath.Join(disktest.MemDir(t), "in"), Parallel: 1, Tries: 3, Subdirectories: true}
 	d.cfg.OnError = func(err error) { _, _ = fmt.Fprintln(&d.log, err) }
@@ -156,7 +157,7 @@ func (d *delivery) counts() each.Counts {
 	return c
 }
 
-func (d *delivery) awaitBlocker(cause each.Cause, part string) {
+func (d *delivery) awaitBlocker(cause remote.Cause, part string) {
 	d.t.Helper()
 	nodetest.Eventually(d.t, "the cause "+string(cause), func() (bool, string) {
 		b := d.counts().Blocker
@@ -164,7 +165,7 @@ func (d *delivery) awaitBlocker(cause each.Cause, part string) {
 	})
 }
 
-func (d *delivery) awaitDead(code each.Cause) {
+func (d *delivery) awaitDead(code remote.Cause) {
 	d.t.Helper()
 	nodetest.Eventually(d.t, "a dead letter", func() (bool, string) { return d.counts().Dead == 1, fmt.Sprint(d.counts()) })
 	must(d.t, each.DeadLetters{Inbox: d.cfg.Inbox}.Each(d.t.Context(), func(dead each.Dead) error {

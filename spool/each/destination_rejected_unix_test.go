@@ -22,21 +22,22 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // rejectingServers reject every name that contains ".exe".
 var rejectingServers = map[string]startServer{
 	"fake S3 with 403": rejectingS3(http.StatusForbidden), "fake S3 with 413": rejectingS3(http.StatusRequestEntityTooLarge),
-	"fake SFTP": desttest.RejectingSFTP, "ProFTPD": desttest.RejectingProFTPD,
+	"fake SFTP": remotetest.RejectingSFTP, "ProFTPD": remotetest.RejectingProFTPD,
 }
 
 func rejectingS3(status int) startServer {
-	return func(t testing.TB, root string) *desttest.Server {
-		return desttest.FakeS3With(t, root, func(w http.ResponseWriter, r *http.Request) bool {
+	return func(t testing.TB, root string) *remotetest.Server {
+		return remotetest.FakeS3With(t, root, func(w http.ResponseWriter, r *http.Request) bool {
 			rejects := strings.Contains(r.URL.Path, ".exe")
 			if rejects {
-				desttest.S3Error(w, status, "SomeCode")
+				remotetest.S3Error(w, status, "SomeCode")
 			}
 			return rejects
 		})
@@ -44,7 +45,7 @@ func rejectingS3(status int) startServer {
 }
 
 func TestDestinationRejectsOneFile(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, others := range []map[string]string{{}, {"b": "2", "c": "3"}} {
 			d := newDelivery(t, s)
 			d.put("a.exe", "1")
@@ -52,7 +53,7 @@ func TestDestinationRejectsOneFile(t *testing.T) {
 				d.put(name, content)
 			}
 			stop := d.start()
-			d.awaitDead(each.Rejected)
+			d.awaitDead(remote.Rejected)
 			d.awaitDone(len(others))
 			if stop(); d.log.Has("all files wait") {
 				t.Error("all files were paused")
@@ -64,7 +65,7 @@ func TestDestinationRejectsOneFile(t *testing.T) {
 
 func TestUndecidedRejectionIsMarkedWhenItRepeats(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, fakeSFTPFailing(desttest.SFTPDenied, "Put")(t, t.TempDir()))
+	d := newDelivery(t, fakeSFTPFailing(remotetest.SFTPDenied, "Put")(t, t.TempDir()))
 	var results, news atomic.Int32
 	d.cfg.Report = func(r each.Result) {
 		if r.Outcome == each.Retry && !r.IsRepeat {
@@ -80,8 +81,8 @@ func TestUndecidedRejectionIsMarkedWhenItRepeats(t *testing.T) {
 }
 
 // takingS3 moves each complete object to the directory Dir + ".taken" before the client gets the response.
-func takingS3(t testing.TB, root string) *desttest.Server {
-	s := desttest.FakeS3(t, root)
+func takingS3(t testing.TB, root string) *remotetest.Server {
+	s := remotetest.FakeS3(t, root)
 	must(t, os.MkdirAll(s.Dir+".taken", 0o755))
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Address})
 	proxy.ModifyResponse = func(*http.Response) error {
@@ -95,10 +96,10 @@ func takingS3(t testing.TB, root string) *desttest.Server {
 }
 
 func TestDestinationSendsOneCopyToAServerThatTakesFilesAtClose(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		wantTaken := func(want ...string) {
 			t.Helper()
-			got := slices.Sorted(maps.Values((&desttest.Server{Dir: s.Dir + ".taken"}).Files(t)))
+			got := slices.Sorted(maps.Values((&remotetest.Server{Dir: s.Dir + ".taken"}).Files(t)))
 			if !slices.Equal(got, want) {
 				t.Errorf("the partner has %.20q, want %.20q", got, want)
 			}
@@ -113,7 +114,7 @@ func TestDestinationSendsOneCopyToAServerThatTakesFilesAtClose(t *testing.T) {
 			return
 		}
 		stop := d.start()
-		d.awaitDead(each.InDoubt)
+		d.awaitDead(remote.InDoubt)
 		stop()
 		must(t, each.DeadLetters{Inbox: d.cfg.Inbox}.Remove(t.Context(), func(dead each.Dead) bool {
 			if !strings.Contains(dead.Reason, "--in-place") {
@@ -126,13 +127,13 @@ func TestDestinationSendsOneCopyToAServerThatTakesFilesAtClose(t *testing.T) {
 		d.put("a", "2")
 		d.finish()
 		wantTaken("1", "2")
-	}, map[string]startServer{"fake S3": takingS3, "fake SFTP": desttest.TakingSFTP})
+	}, map[string]startServer{"fake S3": takingS3, "fake SFTP": remotetest.TakingSFTP})
 }
 
 // webConsole responds with a web page to every request, or to every request that is not about the probe.
 func webConsole(passesProbe bool) startServer {
-	return func(t testing.TB, root string) *desttest.Server {
-		return desttest.FakeS3With(t, root, func(w http.ResponseWriter, r *http.Request) bool {
+	return func(t testing.TB, root string) *remotetest.Server {
+		return remotetest.FakeS3With(t, root, func(w http.ResponseWriter, r *http.Request) bool {
 			if passesProbe && strings.Contains(r.URL.Path, "probe") {
 				return false
 			}
@@ -144,7 +145,7 @@ func webConsole(passesProbe bool) startServer {
 }
 
 func TestDestinationKeepsAFileIfTheResponseProvesNothing(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, relaxed := range []bool{false, true} {
 			d := newDelivery(t, s)
 			d.target.S3.Overwrite, d.target.SFTP.Overwrite = relaxed, relaxed
@@ -159,7 +160,7 @@ func TestDestinationKeepsAFileIfTheResponseProvesNothing(t *testing.T) {
 				t.Errorf("with overwrite %t: done is %t, and the inbox has %v", relaxed, done.Load(), d.left())
 			}
 		}
-	}, map[string]startServer{"fake console": webConsole(false), "fake console after the probe": webConsole(true), "fake SFTP": desttest.ForgetfulSFTP})
+	}, map[string]startServer{"fake console": webConsole(false), "fake console after the probe": webConsole(true), "fake SFTP": remotetest.ForgetfulSFTP})
 }
 
 // BenchmarkRejectedFiles compares the time for 480 good files with and without 20 rejected ones among
@@ -185,7 +186,7 @@ func BenchmarkRejectedFiles(b *testing.B) {
 }
 
 // timeGoodFiles returns the time until the last good file has arrived.
-func timeGoodFiles(b *testing.B, s *desttest.Server, parallel int, withRejected bool) (took time.Duration) {
+func timeGoodFiles(b *testing.B, s *remotetest.Server, parallel int, withRejected bool) (took time.Duration) {
 	inbox, prefix, left := b.TempDir(), rand.Text(), 0
 	for i := range 500 {
 		name := fmt.Sprint(prefix, i, ".exe")

@@ -20,8 +20,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // s3Step names the step of an upload that a request is.
@@ -51,7 +51,7 @@ type s3Script struct {
 // newS3Script calls intercept with each request's step and its number, from 1. The file has one attempt.
 func newS3Script(t *testing.T, intercept func(w http.ResponseWriter, r *http.Request, step string, n int) bool) *s3Script {
 	s := &s3Script{steps: map[string]int{}}
-	s.delivery = newDelivery(t, desttest.FakeS3With(t, disktest.MemDir(t), func(w http.ResponseWriter, r *http.Request) bool {
+	s.delivery = newDelivery(t, remotetest.FakeS3With(t, disktest.MemDir(t), func(w http.ResponseWriter, r *http.Request) bool {
 		s.mu.Lock()
 		s.steps[s3Step(r)]++
 		n := s.steps[s3Step(r)]
@@ -87,7 +87,7 @@ func (s *s3Script) wantSteps(want map[string]int) {
 }
 
 // firstFailure returns the first error of Deliver for a file.
-func (d *delivery) firstFailure(content string) *each.Failure {
+func (d *delivery) firstFailure(content string) *remote.Failure {
 	d.t.Helper()
 	to := firstResult{d.target.Open(d.t), make(chan error, 1)}
 	d.cfg.To = to
@@ -96,7 +96,7 @@ func (d *delivery) firstFailure(content string) *each.Failure {
 	err := <-to.result
 	stop()
 	d.cfg.To = nil
-	f, ok := errors.AsType[*each.Failure](err)
+	f, ok := errors.AsType[*remote.Failure](err)
 	if !ok {
 		d.t.Fatalf("got %v, want a failure", err)
 	}
@@ -105,13 +105,13 @@ func (d *delivery) firstFailure(content string) *each.Failure {
 
 // firstResult passes its checks and delivers once. Later deliveries wait for the end of the runner.
 type firstResult struct {
-	each.Destination
+	remote.Destination
 	result chan error
 }
 
 func (firstResult) Check(context.Context) error { return nil }
 
-func (d firstResult) Deliver(ctx context.Context, f *each.File) (string, error) {
+func (d firstResult) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	_, err := d.Destination.Deliver(ctx, f)
 	d.result <- err
 	<-ctx.Done()
@@ -121,7 +121,7 @@ func (d firstResult) Deliver(ctx context.Context, f *each.File) (string, error) 
 // s3Fail reads the request and responds with an error.
 func s3Fail(w http.ResponseWriter, r *http.Request, status int, code string) bool {
 	_, _ = io.Copy(io.Discard, r.Body) // the client reports a broken connection
-	desttest.S3Error(w, status, code)
+	remotetest.S3Error(w, status, code)
 	return true
 }
 
@@ -139,7 +139,7 @@ func TestS3NeedsEvidenceAtEveryStep(t *testing.T) {
 				_, _ = io.WriteString(w, "<html><body>Sign in</body></html>")
 				return true
 			})
-			if f := s.firstFailure(c.content); f.Cause != each.Unsupported || f.MayConcernFile || !strings.Contains(f.Reason, "not an S3 store") {
+			if f := s.firstFailure(c.content); f.Cause != remote.Unsupported || f.MayConcernFile || !strings.Contains(f.Reason, "not an S3 store") {
 				t.Errorf("got %+v", f)
 			}
 		})
@@ -184,21 +184,21 @@ func TestS3AcceptsOtherEvidence(t *testing.T) {
 				return
 			}
 			s.start()
-			s.awaitBlocker(each.Unsupported, "s3:GetObject")
+			s.awaitBlocker(remote.Unsupported, "s3:GetObject")
 		})
 	}
 }
 
 func TestS3DoesNotTakeADamagedObjectForTheFile(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, desttest.FakeS3(t, t.TempDir()))
+	d := newDelivery(t, remotetest.FakeS3(t, t.TempDir()))
 	d.changeResponses(func(r *http.Response) error {
 		if strings.HasSuffix(r.Request.URL.Path, "/a") {
 			r.Header.Set("X-Amz-Checksum-Sha256", "other")
 		}
 		return nil
 	})
-	if f := d.firstFailure("1"); f.Cause != each.Damaged {
+	if f := d.firstFailure("1"); f.Cause != remote.Damaged {
 		t.Errorf("got %+v", f)
 	}
 	d.finish()
@@ -236,7 +236,7 @@ func TestS3ProbeNamePassesANameFilter(t *testing.T) {
 		return !strings.HasSuffix(r.URL.Path, ".csv") && s3Fail(w, r, http.StatusForbidden, "AccessDenied")
 	})
 	stop := s.start()
-	s.awaitBlocker(each.Denied, "--probe-name")
+	s.awaitBlocker(remote.Denied, "--probe-name")
 	stop()
 	s.target.S3.ProbeName = "bucket-relay-probe.csv"
 	s.mustDeliver(map[string]string{"a.csv": "1"})
@@ -345,18 +345,18 @@ func TestS3MarksRejectionsThatMayConcernOneFile(t *testing.T) {
 		step         string
 		status       int
 		code, remedy string
-		cause        each.Cause
+		cause        remote.Cause
 		mayBeTheFile bool
 	}{
-		{"PUT", 403, "AccessDenied", "--sse", each.Denied, true},
-		{"PUT", 403, "", "firewall", each.Denied, true},
-		{"PUT", 413, "", "size limit", each.Unsupported, true},
-		{"PUT", 400, "InvalidArgument", "--header", each.Unsupported, true},
-		{"part 1", 403, "AccessDenied", "kms:Decrypt", each.Denied, true},
-		{"complete", 501, "NotImplemented", "--overwrite", each.Unsupported, true},
-		{"PUT", 403, "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID", each.Credentials, false},
-		{"PUT", 503, "SlowDown", "persists", each.ServerError, false},
-		{"PUT", 409, "ObjectParentIsFile", "in the way", each.Conflict, false},
+		{"PUT", 403, "AccessDenied", "--sse", remote.Denied, true},
+		{"PUT", 403, "", "firewall", remote.Denied, true},
+		{"PUT", 413, "", "size limit", remote.Unsupported, true},
+		{"PUT", 400, "InvalidArgument", "--header", remote.Unsupported, true},
+		{"part 1", 403, "AccessDenied", "kms:Decrypt", remote.Denied, true},
+		{"complete", 501, "NotImplemented", "--overwrite", remote.Unsupported, true},
+		{"PUT", 403, "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID", remote.Credentials, false},
+		{"PUT", 503, "SlowDown", "persists", remote.ServerError, false},
+		{"PUT", 409, "ObjectParentIsFile", "in the way", remote.Conflict, false},
 	} {
 		t.Run(fmt.Sprint(c.step, c.status, c.code), func(t *testing.T) {
 			t.Parallel()
@@ -405,7 +405,7 @@ func TestS3RejectsOnlyLargeFilesWithoutAKMSPermission(t *testing.T) {
 	})
 	s.put("large", large)
 	stop := s.start()
-	s.awaitDead(each.Rejected) // only the probe can show that the store works
+	s.awaitDead(remote.Rejected) // only the probe can show that the store works
 	s.put("small", "1")
 	s.awaitDone(1)
 	stop()

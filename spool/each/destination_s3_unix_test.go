@@ -18,20 +18,20 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func TestS3RejectsAStoreThatIgnoresTheCondition(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, desttest.FakeS3With(t, t.TempDir(), func(_ http.ResponseWriter, r *http.Request) bool {
+	d := newDelivery(t, remotetest.FakeS3With(t, t.TempDir(), func(_ http.ResponseWriter, r *http.Request) bool {
 		r.Header.Del("If-None-Match")
 		return false
 	}))
 	d.putOnServer("a", "theirs")
 	d.put("a", "ours")
 	stop := d.start()
-	d.awaitBlocker(each.Unsupported, "--overwrite")
+	d.awaitBlocker(remote.Unsupported, "--overwrite")
 	stop()
 	d.wantOnServer(map[string]string{"a": "theirs"})
 	d.target.S3.Overwrite = true
@@ -40,14 +40,14 @@ func TestS3RejectsAStoreThatIgnoresTheCondition(t *testing.T) {
 }
 
 func TestS3ErrorsHoldAllFiles(t *testing.T) {
-	for cause, status := range map[each.Cause]int{each.Full: 507, each.ServerError: 503, each.Denied: 403, each.Unsupported: 400} {
+	for cause, status := range map[remote.Cause]int{remote.Full: 507, remote.ServerError: 503, remote.Denied: 403, remote.Unsupported: 400} {
 		t.Run(string(cause), func(t *testing.T) {
 			t.Parallel()
 			var failing atomic.Bool
-			s := desttest.FakeS3With(t, t.TempDir(), func(w http.ResponseWriter, _ *http.Request) bool {
+			s := remotetest.FakeS3With(t, t.TempDir(), func(w http.ResponseWriter, _ *http.Request) bool {
 				fails := failing.Load()
 				if fails {
-					desttest.S3Error(w, status, "SomeCode")
+					remotetest.S3Error(w, status, "SomeCode")
 				}
 				return fails
 			})
@@ -61,11 +61,11 @@ func TestS3ErrorsHoldAllFiles(t *testing.T) {
 
 // changed lets a test change a file before its delivery.
 type changed struct {
-	each.Destination
-	change func(*each.File)
+	remote.Destination
+	change func(*remote.File)
 }
 
-func (d changed) Deliver(ctx context.Context, f *each.File) (string, error) {
+func (d changed) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	d.change(f)
 	return d.Destination.Deliver(ctx, f)
 }
@@ -82,23 +82,23 @@ func (r onRead) ReadAt(p []byte, at int64) (int, error) {
 }
 
 func TestS3VerifiesTheContent(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, content := range []string{"small", large} {
 			d := newDelivery(t, s)
-			d.cfg.Tries, d.cfg.To = 1, changed{s.Open(t), func(f *each.File) { f.Content = strings.NewReader("X" + content[1:]) }}
+			d.cfg.Tries, d.cfg.To = 1, changed{s.Open(t), func(f *remote.File) { f.Content = strings.NewReader("X" + content[1:]) }}
 			d.put("a", content)
 			d.start()
-			d.awaitDead(each.Damaged)
+			d.awaitDead(remote.Damaged)
 			d.wantOnServer(nil)
 		}
 	}, s3Servers)
 }
 
 func TestS3MultipartUploadLosesARaceForTheName(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		var raced atomic.Bool
-		d.cfg.To = changed{s.Open(t), func(f *each.File) {
+		d.cfg.To = changed{s.Open(t), func(f *remote.File) {
 			f.Content = onRead{strings.NewReader(large), func() {
 				if !raced.Swap(true) {
 					d.putOnServer("a", "theirs")
@@ -112,7 +112,7 @@ func TestS3MultipartUploadLosesARaceForTheName(t *testing.T) {
 }
 
 func TestS3AbortsTheUploadOfARemovedFile(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.put("a", large)
 		if !d.killAt(5) || s.Uploads() != 1 { // the first part
@@ -126,18 +126,18 @@ func TestS3AbortsTheUploadOfARemovedFile(t *testing.T) {
 
 func TestS3NameThatIsTooLongBecomesADeadLetter(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, desttest.FakeS3(t, t.TempDir()))
+	d := newDelivery(t, remotetest.FakeS3(t, t.TempDir()))
 	d.target.S3.URL += strings.Repeat(strings.Repeat("p", 200)+"/", 4)
 	d.put(strings.Repeat("n", 250), "")
 	d.put("b", "")
 	d.start()
-	d.awaitDead(each.Rejected)
+	d.awaitDead(remote.Rejected)
 	d.awaitDone(1)
 }
 
 // withoutKeys starts a store and removes the keys from the environment.
 func withoutKeys(t *testing.T) (*delivery, string) {
-	d, dir := newDelivery(t, desttest.FakeS3(t, t.TempDir())), t.TempDir()
+	d, dir := newDelivery(t, remotetest.FakeS3(t, t.TempDir())), t.TempDir()
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	d.put("a", "1")
@@ -149,15 +149,15 @@ func TestS3ReadsTheAWSFiles(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(dir, "credentials"))
 	t.Setenv("AWS_PROFILE", "partner")
 	d.start()
-	d.awaitBlocker(each.Credentials, "cannot get S3 credentials")
+	d.awaitBlocker(remote.Credentials, "cannot get S3 credentials")
 	write := func(text string) {
 		nodetest.MustWrite(t, filepath.Join(dir, "new"), text)
 		must(t, os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "credentials")))
 	}
-	write("[partner]\n" + desttest.SecretKey + "\n")
-	d.awaitBlocker(each.Credentials, "not a valid INI file")
-	write(fmt.Sprintf("[partner]\naws_access_key_id = %s\naws_secret_access_key = %s\n", desttest.AccessKey, desttest.SecretKey))
-	if d.awaitDone(1); d.log.Has(desttest.SecretKey) {
+	write("[partner]\n" + remotetest.SecretKey + "\n")
+	d.awaitBlocker(remote.Credentials, "not a valid INI file")
+	write(fmt.Sprintf("[partner]\naws_access_key_id = %s\naws_secret_access_key = %s\n", remotetest.AccessKey, remotetest.SecretKey))
+	if d.awaitDone(1); d.log.Has(remotetest.SecretKey) {
 		t.Error("the log has the secret")
 	}
 }
@@ -171,12 +171,12 @@ func TestS3AsksTheMetadataServiceOnlyOnRequest(t *testing.T) {
 			return
 		}
 		_, _ = fmt.Fprintf(w, `{"Code":"Success","AccessKeyId":%q,"SecretAccessKey":%q,"Token":"t","Expiration":%q}`,
-			desttest.AccessKey, desttest.SecretKey, time.Now().Add(time.Hour).Format(time.RFC3339))
+			remotetest.AccessKey, remotetest.SecretKey, time.Now().Add(time.Hour).Format(time.RFC3339))
 	}))
 	defer metadata.Close()
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.URL)
 	stop := d.start()
-	d.awaitBlocker(each.Credentials, "--instance-role")
+	d.awaitBlocker(remote.Credentials, "--instance-role")
 	if stop(); requests.Load() > 0 {
 		t.Error("the metadata service was queried")
 	}
@@ -186,13 +186,13 @@ func TestS3AsksTheMetadataServiceOnlyOnRequest(t *testing.T) {
 }
 
 func TestS3VerifiesTheCertificate(t *testing.T) {
-	d := newDelivery(t, desttest.FakeS3(t, t.TempDir()))
+	d := newDelivery(t, remotetest.FakeS3(t, t.TempDir()))
 	front := httptest.NewTLSServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: d.server.Address}))
 	defer front.Close()
 	d.target.S3.Endpoint = front.URL
 	d.put("a", "1")
 	stop := d.start()
-	d.awaitBlocker(each.Untrusted, "AWS_CA_BUNDLE")
+	d.awaitBlocker(remote.Untrusted, "AWS_CA_BUNDLE")
 	stop()
 	bundle := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600))

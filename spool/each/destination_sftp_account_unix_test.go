@@ -17,11 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func openSSHWith(lines string) startServer {
-	return func(t testing.TB, root string) *desttest.Server { return desttest.OpenSSHWith(t, root, lines) }
+	return func(t testing.TB, root string) *remotetest.Server { return remotetest.OpenSSHWith(t, root, lines) }
 }
 
 func openSSHDenying(requests string) startServer {
@@ -29,47 +30,47 @@ func openSSHDenying(requests string) startServer {
 }
 
 func proFTPDWith(lines string) startServer {
-	return func(t testing.TB, root string) *desttest.Server { return desttest.ProFTPDWith(t, root, lines) }
+	return func(t testing.TB, root string) *remotetest.Server { return remotetest.ProFTPDWith(t, root, lines) }
 }
 
 func proFTPDDenying(commands string) startServer {
 	return proFTPDWith("<Limit " + commands + ">\nDenyAll\n</Limit>")
 }
 
-func fakeSFTPWith(options desttest.SFTPOptions) startServer {
-	return func(t testing.TB, root string) *desttest.Server { return desttest.FakeSFTPWith(t, root, options) }
+func fakeSFTPWith(options remotetest.SFTPOptions) startServer {
+	return func(t testing.TB, root string) *remotetest.Server { return remotetest.FakeSFTPWith(t, root, options) }
 }
 
-// failing returns a desttest.SFTPOptions.Request that fails some methods. It also follows the protocol,
+// failing returns a remotetest.SFTPOptions.Request that fails some methods. It also follows the protocol,
 // which forbids a rename to replace a file.
-func failing(status error, methods ...string) func(*desttest.SFTPRequest) error {
-	return func(r *desttest.SFTPRequest) error {
+func failing(status error, methods ...string) func(*remotetest.SFTPRequest) error {
+	return func(r *remotetest.SFTPRequest) error {
 		if slices.Contains(methods, r.Method) {
 			return status
 		}
 		if _, err := os.Stat(r.Target); r.Method == "Rename" && err == nil {
-			return desttest.SFTPFailure
+			return remotetest.SFTPFailure
 		}
 		return nil
 	}
 }
 
 func fakeSFTPFailing(status error, methods ...string) startServer {
-	return fakeSFTPWith(desttest.SFTPOptions{Request: failing(status, methods...)})
+	return fakeSFTPWith(remotetest.SFTPOptions{Request: failing(status, methods...)})
 }
 
-// withoutOverwrite is a desttest.SFTPOptions.Request that denies writing to an existing file.
-func withoutOverwrite(r *desttest.SFTPRequest) error {
+// withoutOverwrite is a remotetest.SFTPOptions.Request that denies writing to an existing file.
+func withoutOverwrite(r *remotetest.SFTPRequest) error {
 	if _, err := os.Stat(r.Filepath); r.Method == "Put" && err == nil {
-		return desttest.SFTPDenied
+		return remotetest.SFTPDenied
 	}
-	return failing(desttest.SFTPDenied, "PosixRename")(r)
+	return failing(remotetest.SFTPDenied, "PosixRename")(r)
 }
 
 // deliverBesideOldPart delivers a file whose interrupted upload has left a part, and returns the part's name.
-func deliverBesideOldPart(t *testing.T, s *desttest.Server) (d *delivery, part string) {
+func deliverBesideOldPart(t *testing.T, s *remotetest.Server) (d *delivery, part string) {
 	d = newDelivery(t, s)
-	d.cfg.To = changed{s.Open(t), func(f *each.File) {
+	d.cfg.To = changed{s.Open(t), func(f *remote.File) {
 		part = ".a." + f.Fingerprint[:32] + ".part"
 		d.putOnServer(part, "ou")
 	}}
@@ -79,19 +80,19 @@ func deliverBesideOldPart(t *testing.T, s *desttest.Server) (d *delivery, part s
 }
 
 func TestSFTPRemovesAPartThatItMayNotOverwrite(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d, _ := deliverBesideOldPart(t, s)
 		d.wantOnServer(map[string]string{"a": "ours"})
-	}, map[string]startServer{"ProFTPD": desttest.ProFTPD, "fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: withoutOverwrite})})
+	}, map[string]startServer{"ProFTPD": remotetest.ProFTPD, "fake SFTP": fakeSFTPWith(remotetest.SFTPOptions{Request: withoutOverwrite})})
 }
 
 func TestSFTPAvoidsAPartThatItMayNotRemove(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d, part := deliverBesideOldPart(t, s)
 		d.wantOnServer(map[string]string{"a": "ours", part: "ou"})
-	}, map[string]startServer{"ProFTPD": proFTPDDenying("DELE"), "fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+	}, map[string]startServer{"ProFTPD": proFTPDDenying("DELE"), "fake SFTP": fakeSFTPWith(remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
 		if r.Method == "Remove" || r.Method == "Rmdir" {
-			return desttest.SFTPDenied
+			return remotetest.SFTPDenied
 		}
 		return withoutOverwrite(r)
 	}})})
@@ -100,13 +101,13 @@ func TestSFTPAvoidsAPartThatItMayNotRemove(t *testing.T) {
 var writeOnlyServers = map[string]startServer{
 	"OpenSSH":              openSSHDenying("stat,lstat,fstat,read,opendir,readdir,realpath,statvfs"),
 	"ProFTPD":              proFTPDDenying("STAT LSTAT FSTAT READ OPENDIR READDIR"),
-	"fake SFTP denying":    fakeSFTPFailing(desttest.SFTPDenied, "Stat", "Lstat", "Get"),
-	"fake SFTP failing":    fakeSFTPFailing(desttest.SFTPFailure, "Stat", "Lstat", "Get"),
-	"fake SFTP that hides": fakeSFTPFailing(desttest.SFTPNoSuchFile, "Stat", "Lstat", "Get"),
+	"fake SFTP denying":    fakeSFTPFailing(remotetest.SFTPDenied, "Stat", "Lstat", "Get"),
+	"fake SFTP failing":    fakeSFTPFailing(remotetest.SFTPFailure, "Stat", "Lstat", "Get"),
+	"fake SFTP that hides": fakeSFTPFailing(remotetest.SFTPNoSuchFile, "Stat", "Lstat", "Get"),
 }
 
 func TestSFTPWriteOnlyAccountReplacesNothing(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, inPlace := range []bool{false, true} {
 			d := newDelivery(t, s)
 			d.target.SFTP.InPlace = inPlace
@@ -123,30 +124,30 @@ func TestSFTPWriteOnlyAccountReplacesNothing(t *testing.T) {
 }
 
 func TestSFTPWriteOnlyAccountDoesNotRepeatAfterALostResponse(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.loseResponse()
 		d.start()
-		d.awaitDead(each.InDoubt)
+		d.awaitDead(remote.InDoubt)
 		d.wantOnServer(map[string]string{"a": "1"})
 	}, writeOnlyServers)
 }
 
 func TestSFTPWriteOnlyAccountNamesAMissingDirectory(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		must(t, os.Remove(s.Dir))
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.start()
-		d.awaitBlocker(each.Missing, "correct --to")
+		d.awaitBlocker(remote.Missing, "correct --to")
 	}, writeOnlyServers)
 }
 
 // breakOnce breaks the connection at the n-th step of the first upload.
 func (d *delivery) breakOnce(n int) (reached *atomic.Bool) {
 	var armed, broken atomic.Bool
-	d.cfg.To = changed{d.target.Open(d.t), func(*each.File) {
+	d.cfg.To = changed{d.target.Open(d.t), func(*remote.File) {
 		if !armed.Swap(true) {
 			d.server.Proxy.BreakAt(n, func() { broken.Store(true) })
 		}
@@ -154,15 +155,15 @@ func (d *delivery) breakOnce(n int) (reached *atomic.Bool) {
 	return &broken
 }
 
-// copiesAtPartner counts the files that a desttest.TakingSFTP has stored or taken.
-func copiesAtPartner(t *testing.T, s *desttest.Server) int {
-	return len(s.Files(t)) + len((&desttest.Server{Dir: s.Dir + ".taken"}).Files(t))
+// copiesAtPartner counts the files that a remotetest.TakingSFTP has stored or taken.
+func copiesAtPartner(t *testing.T, s *remotetest.Server) int {
+	return len(s.Files(t)) + len((&remotetest.Server{Dir: s.Dir + ".taken"}).Files(t))
 }
 
 func TestSFTPPartnerThatTakesFilesGetsOneCopyDespiteABrokenConnection(t *testing.T) {
 	t.Parallel()
 	for n, reached := 1, true; reached; n++ {
-		d := newDelivery(t, desttest.TakingSFTP(t, disktest.MemDir(t)))
+		d := newDelivery(t, remotetest.TakingSFTP(t, disktest.MemDir(t)))
 		broken := d.breakOnce(n)
 		d.put("a", "1")
 		stop := d.start()
@@ -180,11 +181,11 @@ func TestSFTPWriteOnlyPartnerThatTakesFilesGetsOneCopy(t *testing.T) {
 	t.Parallel()
 	for _, denied := range [][]string{{"Stat", "Lstat"}, {"Stat", "Lstat", "Rename"}} {
 		root := disktest.MemDir(t)
-		s := desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{Request: failing(desttest.SFTPDenied, denied...), Closed: desttest.Take(t, root)})
+		s := remotetest.FakeSFTPWith(t, root, remotetest.SFTPOptions{Request: failing(remotetest.SFTPDenied, denied...), Closed: remotetest.Take(t, root)})
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.start()
-		if d.awaitDead(each.InDoubt); copiesAtPartner(t, s) != 1 {
+		if d.awaitDead(remote.InDoubt); copiesAtPartner(t, s) != 1 {
 			t.Errorf("without %v: the partner has %d copies", denied, copiesAtPartner(t, s))
 		}
 	}
@@ -203,7 +204,7 @@ func (d *delivery) awaitRetries(n int) {
 }
 
 func TestSFTPAccountThatMayOnlyCreateFilesKeepsTheBacklog(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Tries = 1
 		for i := range 5 {
@@ -211,7 +212,7 @@ func TestSFTPAccountThatMayOnlyCreateFilesKeepsTheBacklog(t *testing.T) {
 		}
 		stop := d.start()
 		d.awaitRetries(5)
-		d.awaitBlocker(each.Unsupported, "--in-place")
+		d.awaitBlocker(remote.Unsupported, "--in-place")
 		stop()
 		uploads := 0
 		for name := range s.Files(t) {
@@ -225,11 +226,11 @@ func TestSFTPAccountThatMayOnlyCreateFilesKeepsTheBacklog(t *testing.T) {
 		d.target.SFTP.InPlace = true
 		d.start()
 		d.awaitDone(4)
-		d.awaitDead(each.InDoubt) // the partner may have taken the temporary file
+		d.awaitDead(remote.InDoubt) // the partner may have taken the temporary file
 	}, map[string]startServer{
 		"OpenSSH":   openSSHWith("ForceCommand internal-sftp -p open,write,close"),
 		"ProFTPD":   proFTPDDenying("STAT LSTAT READ RNFR RNTO DELE"),
-		"fake SFTP": fakeSFTPFailing(desttest.SFTPDenied, createOnly...),
+		"fake SFTP": fakeSFTPFailing(remotetest.SFTPDenied, createOnly...),
 	})
 }
 
@@ -237,14 +238,14 @@ func TestSFTPWriteOnlyAccountRenamesItsPartWhenItMay(t *testing.T) {
 	t.Parallel()
 	var mayRename atomic.Bool
 	var uploads atomic.Int32
-	d := newDelivery(t, desttest.FakeSFTPWith(t, disktest.MemDir(t), desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+	d := newDelivery(t, remotetest.FakeSFTPWith(t, disktest.MemDir(t), remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
 		if r.Method == "Put" && !strings.Contains(r.Filepath, "bucket-relay-probe") {
 			uploads.Add(1)
 		}
 		if r.Method == "Rename" && mayRename.Load() {
 			return nil
 		}
-		return failing(desttest.SFTPDenied, createOnly...)(r)
+		return failing(remotetest.SFTPDenied, createOnly...)(r)
 	}}))
 	d.put("a", "1")
 	d.put("b", "2")
@@ -263,29 +264,29 @@ func TestSFTPWriteOnlyAccountRenamesItsPartWhenItMay(t *testing.T) {
 
 func TestSFTPPartThatAloneCannotBeRenamedOrRemovedIsInDoubt(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+	d := newDelivery(t, fakeSFTPWith(remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
 		if r.Method == "Rename" && !strings.HasSuffix(r.Target, ".exe") {
 			return nil
 		}
-		return failing(desttest.SFTPDenied, createOnly...)(r)
+		return failing(remotetest.SFTPDenied, createOnly...)(r)
 	}})(t, disktest.MemDir(t)))
 	d.put("a.exe", "1")
 	d.start()
-	d.awaitDead(each.InDoubt)
+	d.awaitDead(remote.InDoubt)
 	d.put("b", "2")
 	d.awaitDone(1)
 }
 
 // The rename reports a missing directory in the same way as a part that has vanished.
 func TestSFTPWriteOnlyAccountWithATemporaryDirectorySurvivesAMissingDirectory(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		must(t, errors.Join(os.Remove(s.Dir), os.Mkdir(filepath.Join(s.Dir, "..", "tmp"), 0o777)))
 		d := newDelivery(t, s)
 		d.target.SFTP.TempName, d.cfg.Tries = "../tmp/{name}.{id}", 1
 		d.put("a", "1")
 		d.start()
 		d.awaitRetries(1)
-		d.awaitBlocker(each.Missing, "correct --to")
+		d.awaitBlocker(remote.Missing, "correct --to")
 		must(t, os.Mkdir(s.Dir, 0o777))
 		d.awaitDone(1)
 		d.wantOnServer(map[string]string{"a": "1"})
@@ -294,22 +295,22 @@ func TestSFTPWriteOnlyAccountWithATemporaryDirectorySurvivesAMissingDirectory(t 
 
 var csvOnlyServers = map[string]startServer{
 	"ProFTPD": proFTPDWith(`PathAllowFilter \.csv$`),
-	"fake SFTP": fakeSFTPWith(desttest.SFTPOptions{Request: func(r *desttest.SFTPRequest) error {
+	"fake SFTP": fakeSFTPWith(remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
 		if r.Method == "Put" && !strings.HasSuffix(r.Filepath, ".csv") {
-			return desttest.SFTPDenied
+			return remotetest.SFTPDenied
 		}
 		return nil
 	}}),
 }
 
 func TestSFTPServerThatRejectsTheTemporaryName(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Tries = 1
 		d.put("a.csv", "1")
 		stop := d.start()
-		d.awaitBlocker(each.Denied, "create the temporary file "+s.Dir+"/.a.csv.")
-		d.awaitBlocker(each.Denied, "--temp-name")
+		d.awaitBlocker(remote.Denied, "create the temporary file "+s.Dir+"/.a.csv.")
+		d.awaitBlocker(remote.Denied, "--temp-name")
 		stop()
 		d.target.SFTP.TempName = "tmp-{id}-{name}"
 		d.finish()
@@ -318,7 +319,7 @@ func TestSFTPServerThatRejectsTheTemporaryName(t *testing.T) {
 }
 
 func TestSFTPProbeNameLetsALoneRejectedFileBecomeADeadLetter(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, temp := range []string{"tmp-{id}-{name}", "tmp-{name}", ""} {
 			d := newDelivery(t, s)
 			d.target.SFTP.TempName, d.target.SFTP.InPlace = temp, temp == ""
@@ -326,12 +327,12 @@ func TestSFTPProbeNameLetsALoneRejectedFileBecomeADeadLetter(t *testing.T) {
 			stop := d.start()
 			d.awaitRetries(1)
 			if d.target.SFTP.InPlace {
-				d.awaitBlocker(each.Denied, "--probe-name")
+				d.awaitBlocker(remote.Denied, "--probe-name")
 			}
 			stop()
 			d.target.SFTP.ProbeName = "bucket-relay-probe.csv"
 			stop = d.start()
-			d.awaitDead(each.Rejected)
+			d.awaitDead(remote.Rejected)
 			stop()
 			d.wantOnServer(nil)
 		}
@@ -342,7 +343,7 @@ func TestSFTPUploadsUnderTheChosenTemporaryName(t *testing.T) {
 	t.Parallel()
 	for pattern, want := range map[string]string{"{name}.filepart": "drop/sub/a.csv.filepart", "../tmp/{name}": "tmp/a.csv"} {
 		root, closed := t.TempDir(), make(chan string, 1)
-		d := newDelivery(t, desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{Closed: func(path string) { closed <- path }}))
+		d := newDelivery(t, remotetest.FakeSFTPWith(t, root, remotetest.SFTPOptions{Closed: func(path string) { closed <- path }}))
 		d.target.SFTP.TempName = pattern
 		d.put("sub/a.csv", "1")
 		d.finish()
@@ -356,20 +357,20 @@ func TestSFTPUploadsUnderTheChosenTemporaryName(t *testing.T) {
 // A temporary name without an ID can belong to another upload by the time of the repeat.
 func TestSFTPDoesNotRenameAnotherFilesPart(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, desttest.FakeSFTP(t, t.TempDir()))
+	d := newDelivery(t, remotetest.FakeSFTP(t, t.TempDir()))
 	d.target.SFTP.TempName = "{name}.tmp"
 	d.put("a", "ours")
 	d.loseResponse()
 	d.clearServer()
 	d.putOnServer("a.tmp", "them")
 	d.start()
-	d.awaitDead(each.InDoubt)
+	d.awaitDead(remote.InDoubt)
 	d.wantOnServer(map[string]string{"a.tmp": "them"})
 }
 
 func TestSFTPUploadsThatShareAPartTakeTurns(t *testing.T) {
 	t.Parallel()
-	d, want := newDelivery(t, desttest.FakeSFTP(t, t.TempDir())), map[string]string{}
+	d, want := newDelivery(t, remotetest.FakeSFTP(t, t.TempDir())), map[string]string{}
 	d.target.SFTP.TempName, d.cfg.Parallel = "../tmp/{name}", 8
 	for i := range 16 {
 		name := fmt.Sprintf("%d/a", i)
@@ -381,7 +382,7 @@ func TestSFTPUploadsThatShareAPartTakeTurns(t *testing.T) {
 }
 
 func TestSFTPOverwriteReplacesTheFile(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, inPlace := range []bool{false, true} {
 			d := newDelivery(t, s)
 			d.target.SFTP.Overwrite, d.target.SFTP.InPlace = true, inPlace
@@ -394,13 +395,13 @@ func TestSFTPOverwriteReplacesTheFile(t *testing.T) {
 		}
 	}, sftpServers, map[string]startServer{
 		"OpenSSH without posix-rename": openSSHDenying("posix-rename,stat,lstat"),
-		"fake SFTP without overwrite":  fakeSFTPWith(desttest.SFTPOptions{Request: withoutOverwrite}),
+		"fake SFTP without overwrite":  fakeSFTPWith(remotetest.SFTPOptions{Request: withoutOverwrite}),
 	})
 }
 
 func TestSFTPOverwriteSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 	t.Parallel()
-	s := desttest.FakeSFTPWith(t, disktest.MemDir(t), desttest.SFTPOptions{Request: withoutOverwrite})
+	s := remotetest.FakeSFTPWith(t, disktest.MemDir(t), remotetest.SFTPOptions{Request: withoutOverwrite})
 	s.SFTP.Overwrite = true
 	for n, reached := 1, true; reached; n++ {
 		d := newDelivery(t, s)
@@ -416,37 +417,37 @@ func TestSFTPOverwriteSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 }
 
 func TestSFTPOverwriteKeepsTheOldFileIfRenamesAreForbidden(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.target.SFTP.Overwrite = true
 		d.putOnServer("a", "old")
 		d.put("a", "new")
 		d.start()
-		d.awaitBlocker(each.Unsupported, "--in-place")
+		d.awaitBlocker(remote.Unsupported, "--in-place")
 		if got := s.Files(t); got["a"] != "old" {
 			t.Errorf("the server has %q", got)
 		}
-	}, map[string]startServer{"ProFTPD": proFTPDDenying("RNFR RNTO"), "fake SFTP": fakeSFTPFailing(desttest.SFTPDenied, "Rename", "PosixRename")})
+	}, map[string]startServer{"ProFTPD": proFTPDDenying("RNFR RNTO"), "fake SFTP": fakeSFTPFailing(remotetest.SFTPDenied, "Rename", "PosixRename")})
 }
 
 // An unreadable file of the right size may be the one that was to be replaced.
 func TestSFTPOverwriteDoesNotTakeTheOldFileForTheNewOne(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, fakeSFTPFailing(desttest.SFTPDenied, "Get")(t, t.TempDir()))
+	d := newDelivery(t, fakeSFTPFailing(remotetest.SFTPDenied, "Get")(t, t.TempDir()))
 	d.target.SFTP.Overwrite = true
 	d.put("a", "new")
 	d.loseResponse()
 	d.putOnServer("a", "old")
 	d.start()
-	d.awaitDead(each.InDoubt)
+	d.awaitDead(remote.InDoubt)
 }
 
 func TestSFTPSessionThatEndsDuringAnUploadIsNotANetworkProblem(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.start()
-		d.awaitBlocker(each.ServerError, "has ended the SFTP session")
+		d.awaitBlocker(remote.ServerError, "has ended the SFTP session")
 	}, map[string]startServer{"OpenSSH": openSSHLimitedTo(0)})
 }
 
@@ -457,12 +458,12 @@ func openSSHLimitedTo(blocks int) startServer {
 
 // The probe is the only evidence that the server accepts other files.
 func TestSFTPFileAboveTheSizeLimitBecomesADeadLetter(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Tries = 1
 		d.put("a", strings.Repeat("x", 100<<10))
 		d.start()
-		d.awaitDead(each.Rejected)
+		d.awaitDead(remote.Rejected)
 		if _, has := s.Files(t)["a"]; has {
 			t.Error("a part of the file has its final name")
 		}
@@ -475,14 +476,14 @@ func TestSFTPFileAboveTheSizeLimitBecomesADeadLetter(t *testing.T) {
 func TestSFTPProbeNeedsAWriteAndARename(t *testing.T) {
 	t.Parallel()
 	for denied, works := range map[string]bool{"": true, "Stat": true, "Put": false, "Rename": false} {
-		s := fakeSFTPFailing(desttest.SFTPDenied, denied)(t, t.TempDir())
-		if err := s.Open(t).(each.Prober).Probe(t.Context()); (err == nil) != works || len(s.Files(t)) > 0 {
+		s := fakeSFTPFailing(remotetest.SFTPDenied, denied)(t, t.TempDir())
+		if err := s.Open(t).(remote.Prober).Probe(t.Context()); (err == nil) != works || len(s.Files(t)) > 0 {
 			t.Errorf("without %q: got %v and the files %q", denied, err, s.Files(t))
 		}
 	}
-	s := desttest.TakingSFTP(t, t.TempDir())
+	s := remotetest.TakingSFTP(t, t.TempDir())
 	s.SFTP.InPlace = true
-	err := s.Open(t).(each.Prober).Probe(t.Context())
+	err := s.Open(t).(remote.Prober).Probe(t.Context())
 	if taken, _ := os.ReadDir(s.Dir + ".taken"); err == nil || len(taken) > 0 {
 		t.Errorf("in place: got %v, and the partner has taken %v", err, taken)
 	}

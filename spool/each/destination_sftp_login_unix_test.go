@@ -18,29 +18,29 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // wantCheck fails unless the check of a server fails with the cause and the text.
-func wantCheck(t *testing.T, s *desttest.Server, cause each.Cause, text string) each.Failure {
+func wantCheck(t *testing.T, s *remotetest.Server, cause remote.Cause, text string) remote.Failure {
 	t.Helper()
 	err := s.Open(t).Check(t.Context())
-	f, ok := errors.AsType[*each.Failure](err)
+	f, ok := errors.AsType[*remote.Failure](err)
 	if !ok || f.Cause != cause || !strings.Contains(err.Error(), text) {
-		t.Fatalf("got %q: %v\nwant %q: %s", each.CauseOf(err), err, cause, text)
+		t.Fatalf("got %q: %v\nwant %q: %s", remote.CauseOf(err), err, cause, text)
 	}
 	return *f
 }
 
 // usePassword makes the client log in with a password and without a key.
-func usePassword(t *testing.T, s *desttest.Server, password string) {
+func usePassword(t *testing.T, s *remotetest.Server, password string) {
 	s.SFTP.Identity, s.SFTP.PasswordFile = "", filepath.Join(t.TempDir(), "password")
 	nodetest.MustWrite(t, s.SFTP.PasswordFile, password)
 }
 
-func fakeSSH(t *testing.T, change func(*ssh.ServerConfig)) *desttest.Server {
-	return desttest.FakeSFTPWith(t, t.TempDir(), desttest.SFTPOptions{SSH: change})
+func fakeSSH(t *testing.T, change func(*ssh.ServerConfig)) *remotetest.Server {
+	return remotetest.FakeSFTPWith(t, t.TempDir(), remotetest.SFTPOptions{SSH: change})
 }
 
 func TestSFTPOffersEverySecureKeyExchange(t *testing.T) {
@@ -57,15 +57,15 @@ func TestSFTPNamesAllAlgorithmsOfTheServer(t *testing.T) {
 	t.Parallel()
 	weak := []string{ssh.InsecureKeyExchangeDH1SHA1, ssh.InsecureKeyExchangeDHGEXSHA1}
 	s := fakeSSH(t, func(c *ssh.ServerConfig) { c.KeyExchanges = weak })
-	wantCheck(t, s, each.Unsupported, "key exchange, only "+strings.Join(weak, ", ")+"; ask")
+	wantCheck(t, s, remote.Unsupported, "key exchange, only "+strings.Join(weak, ", ")+"; ask")
 	weak = ssh.InsecureAlgorithms().Ciphers
 	s = fakeSSH(t, func(c *ssh.ServerConfig) { c.Ciphers = weak })
-	wantCheck(t, s, each.Unsupported, "cipher, only "+strings.Join(weak, ", ")+"; ask")
+	wantCheck(t, s, remote.Unsupported, "cipher, only "+strings.Join(weak, ", ")+"; ask")
 }
 
 func TestSFTPUsesAnEncryptedKeyTogetherWithAPassword(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
-		wantCheck(t, s, each.Credentials, "also requires password")
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
+		wantCheck(t, s, remote.Credentials, "also requires password")
 		if testing.Short() && isFake(t) {
 			return // the key derivation is slow on purpose
 		}
@@ -76,14 +76,14 @@ func TestSFTPUsesAnEncryptedKeyTogetherWithAPassword(t *testing.T) {
 		must(t, err)
 		block, err := ssh.MarshalPrivateKeyWithPassphrase(*key.(*ed25519.PrivateKey), "", []byte("phrase"))
 		must(t, err)
-		usePassword(t, s, desttest.Password)
+		usePassword(t, s, remotetest.Password)
 		s.SFTP.Identity, s.SFTP.PassphraseFile = identity, identity+".passphrase"
 		nodetest.MustWrite(t, identity, string(pem.EncodeToMemory(block)))
 		nodetest.MustWrite(t, s.SFTP.PassphraseFile, "phrase\n")
 		must(t, s.Open(t).Check(t.Context()))
 	}, map[string]startServer{
 		"ProFTPD": proFTPDWith("SFTPAuthMethods publickey+password"),
-		"fake SFTP": fakeSFTPWith(desttest.SFTPOptions{SSH: func(c *ssh.ServerConfig) {
+		"fake SFTP": fakeSFTPWith(remotetest.SFTPOptions{SSH: func(c *ssh.ServerConfig) {
 			next := &ssh.PartialSuccessError{Next: ssh.ServerAuthCallbacks{PasswordCallback: c.PasswordCallback}}
 			c.PasswordCallback = nil
 			c.PublicKeyCallback = func(ssh.ConnMetadata, ssh.PublicKey) (*ssh.Permissions, error) { return nil, next }
@@ -93,10 +93,10 @@ func TestSFTPUsesAnEncryptedKeyTogetherWithAPassword(t *testing.T) {
 
 func TestSFTPUsesTheCertificateBesideTheKey(t *testing.T) {
 	authority := filepath.Join(t.TempDir(), "authority")
-	nodetest.MustWrite(t, authority+".pub", string(ssh.MarshalAuthorizedKey(desttest.NewKey(t, authority).PublicKey())))
-	onServers(t, func(t *testing.T, s *desttest.Server) {
-		nodetest.MustWrite(t, s.SFTP.Identity+".pub", string(ssh.MarshalAuthorizedKey(desttest.NewKey(t, s.SFTP.Identity).PublicKey())))
-		rejection := wantCheck(t, s, each.Credentials, "rejects the login")
+	nodetest.MustWrite(t, authority+".pub", string(ssh.MarshalAuthorizedKey(remotetest.NewKey(t, authority).PublicKey())))
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
+		nodetest.MustWrite(t, s.SFTP.Identity+".pub", string(ssh.MarshalAuthorizedKey(remotetest.NewKey(t, s.SFTP.Identity).PublicKey())))
+		rejection := wantCheck(t, s, remote.Credentials, "rejects the login")
 		user, _, _ := strings.Cut(strings.TrimPrefix(s.SFTP.URL, "sftp://"), "@")
 		must(t, exec.Command("ssh-keygen", "-s", authority, "-I", "test", "-n", user, s.SFTP.Identity+".pub").Run())
 		if !rejection.CredentialsChanged() {
@@ -121,8 +121,8 @@ func TestSFTPParallelUploadsShareARejectedLogin(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			_, err := to.Deliver(t.Context(), &each.File{})
-			if f, ok := errors.AsType[*each.Failure](err); !ok || f.CredentialsChanged == nil || f.CredentialsChanged() {
+			_, err := to.Deliver(t.Context(), &remote.File{})
+			if f, ok := errors.AsType[*remote.Failure](err); !ok || f.CredentialsChanged == nil || f.CredentialsChanged() {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -130,24 +130,24 @@ func TestSFTPParallelUploadsShareARejectedLogin(t *testing.T) {
 	if wg.Wait(); logins.Load() != 1 {
 		t.Errorf("the password was tried %d times", logins.Load())
 	}
-	nodetest.MustWrite(t, s.SFTP.PasswordFile, desttest.Password)
-	must(t, to.(each.Prober).Probe(t.Context()))
+	nodetest.MustWrite(t, s.SFTP.PasswordFile, remotetest.Password)
+	must(t, to.(remote.Prober).Probe(t.Context()))
 }
 
 // Servers reject a password with a message, with a disconnect, or by closing the connection.
 func TestSFTPWaitsAfterEveryKindOfRejectedPassword(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		usePassword(t, s, "wrong")
-		if f := wantCheck(t, s, each.Credentials, "rejects the login"); f.CredentialsChanged == nil {
+		if f := wantCheck(t, s, remote.Credentials, "rejects the login"); f.CredentialsChanged == nil {
 			t.Error("the login would be repeated soon")
 		}
 	}, map[string]startServer{
-		"ProFTPD":                    desttest.ProFTPD,
+		"ProFTPD":                    remotetest.ProFTPD,
 		"ProFTPD with one attempt":   proFTPDWith("MaxLoginAttempts 1"),
-		"fake SFTP with one attempt": fakeSFTPWith(desttest.SFTPOptions{SSH: func(c *ssh.ServerConfig) { c.MaxAuthTries = 1 }}),
-		"fake SFTP that hangs up": func(t testing.TB, root string) (s *desttest.Server) {
-			var proxy atomic.Pointer[desttest.Proxy]
-			s = desttest.FakeSFTPWith(t, root, desttest.SFTPOptions{SSH: func(c *ssh.ServerConfig) {
+		"fake SFTP with one attempt": fakeSFTPWith(remotetest.SFTPOptions{SSH: func(c *ssh.ServerConfig) { c.MaxAuthTries = 1 }}),
+		"fake SFTP that hangs up": func(t testing.TB, root string) (s *remotetest.Server) {
+			var proxy atomic.Pointer[remotetest.Proxy]
+			s = remotetest.FakeSFTPWith(t, root, remotetest.SFTPOptions{SSH: func(c *ssh.ServerConfig) {
 				c.AuthLogCallback = func(_ ssh.ConnMetadata, method string, _ error) { proxy.Load().Down.Store(method == "password") }
 			}})
 			proxy.Store(s.Proxy)
@@ -168,8 +168,8 @@ func TestSFTPNeverAnswersARequestForANewPassword(t *testing.T) {
 			return nil, errors.New("rejected")
 		}
 	})
-	usePassword(t, s, desttest.Password)
-	if f := wantCheck(t, s, each.Account, "has expired"); f.CredentialsChanged == nil {
+	usePassword(t, s, remotetest.Password)
+	if f := wantCheck(t, s, remote.Account, "has expired"); f.CredentialsChanged == nil {
 		t.Error("the login would be repeated soon")
 	}
 }
@@ -178,12 +178,12 @@ func TestSFTPRepeatsTheMessageOfADisconnect(t *testing.T) {
 	t.Parallel()
 	s := fakeSSH(t, func(c *ssh.ServerConfig) { c.MaxAuthTries = 1 })
 	usePassword(t, s, "wrong")
-	wantCheck(t, s, each.Credentials, `"too many authentication failures"`)
+	wantCheck(t, s, remote.Credentials, `"too many authentication failures"`)
 }
 
 // printing is an account that prints text instead of starting SFTP.
 func printing(stdout, stderr string) startServer {
-	return fakeSFTPWith(desttest.SFTPOptions{Session: func(c ssh.Channel) {
+	return fakeSFTPWith(remotetest.SFTPOptions{Session: func(c ssh.Channel) {
 		_, _ = io.WriteString(c.Stderr(), stderr) // the client checks the result
 		_, _ = io.WriteString(c, stdout)
 	}})
@@ -208,7 +208,7 @@ func TestSFTPNamesAFailureAfterTheLogin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			wantCheck(t, c.start(t, t.TempDir()), each.Account, c.want)
+			wantCheck(t, c.start(t, t.TempDir()), remote.Account, c.want)
 		})
 	}
 }

@@ -16,15 +16,16 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func TestSFTPHoldsFilesUnlessTheHostKeyIsKnown(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for state, host := range map[string]string{"has changed": s.Proxy.Address, "is unknown": "other"} {
-			holdsAllFiles(t, s, each.Untrusted, state+": the server presents", func() func() {
+			holdsAllFiles(t, s, remote.Untrusted, state+": the server presents", func() func() {
 				other := filepath.Join(t.TempDir(), "other")
-				nodetest.MustWrite(t, other, knownhosts.Line([]string{host}, desttest.NewKey(t, other).PublicKey()))
+				nodetest.MustWrite(t, other, knownhosts.Line([]string{host}, remotetest.NewKey(t, other).PublicKey()))
 				return replaceFile(t, s.SFTP.KnownHosts, other)
 			})
 			newDelivery(t, s).clearServer()
@@ -34,14 +35,14 @@ func TestSFTPHoldsFilesUnlessTheHostKeyIsKnown(t *testing.T) {
 
 func TestSFTPReadsSecretsFromFiles(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, desttest.FakeSFTP(t, t.TempDir()))
+	d := newDelivery(t, remotetest.FakeSFTP(t, t.TempDir()))
 	identity := d.target.SFTP.Identity
 	d.target.SFTP.Identity, d.target.SFTP.PasswordFile = "", filepath.Join(t.TempDir(), "password")
 	nodetest.MustWrite(t, d.target.SFTP.PasswordFile, "wrong\n")
 	d.put("a", "1")
 	stop := d.start()
-	d.awaitBlocker(each.Credentials, "rejects the login of user acme")
-	nodetest.MustWrite(t, d.target.SFTP.PasswordFile, desttest.Password+"\n")
+	d.awaitBlocker(remote.Credentials, "rejects the login of user acme")
+	nodetest.MustWrite(t, d.target.SFTP.PasswordFile, remotetest.Password+"\n")
 	d.awaitDone(1)
 	stop()
 
@@ -64,10 +65,10 @@ func TestSFTPReadsSecretsFromFiles(t *testing.T) {
 }
 
 func TestSFTPShowsOnlyAHiddenNameDuringTheUpload(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		seen := map[string]string{}
-		d.cfg.To = changed{s.Open(t), func(f *each.File) {
+		d.cfg.To = changed{s.Open(t), func(f *remote.File) {
 			f.Content = onRead{strings.NewReader("1"), func() { seen = s.Files(t) }}
 		}}
 		d.put("a.csv", "1")
@@ -80,7 +81,7 @@ func TestSFTPShowsOnlyAHiddenNameDuringTheUpload(t *testing.T) {
 
 // The response to the rename is lost, and the partner takes the file. Another file may get its name.
 func TestSFTPNeverRepeatsAFileInDoubt(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for _, replaced := range []bool{false, true} {
 			d, others, as := newDelivery(t, s), map[string]string{}, "a"
 			d.put("a", "ours")
@@ -90,7 +91,7 @@ func TestSFTPNeverRepeatsAFileInDoubt(t *testing.T) {
 				others["a"], as = "them", "a~2"
 			}
 			stop := d.start()
-			d.awaitDead(each.InDoubt)
+			d.awaitDead(remote.InDoubt)
 			stop()
 			d.wantOnServer(others)
 			must(t, each.DeadLetters{Inbox: d.cfg.Inbox}.Retry(t.Context(), func(each.Dead) bool { return true }))
@@ -103,7 +104,7 @@ func TestSFTPNeverRepeatsAFileInDoubt(t *testing.T) {
 }
 
 func TestSFTPInPlaceRewritesOnlyItsOwnFile(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		for found, want := range map[string]map[string]string{"ou": {"a": "ours"}, "th": {"a": "th", "a~2": "ours"}} {
 			d := newDelivery(t, s)
 			d.target.SFTP.InPlace = true
@@ -118,25 +119,25 @@ func TestSFTPInPlaceRewritesOnlyItsOwnFile(t *testing.T) {
 }
 
 func TestSFTPServerThatForbidsRenames(t *testing.T) {
-	onServers(t, func(t *testing.T, s *desttest.Server) {
+	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		stop := d.start()
-		d.awaitBlocker(each.Unsupported, "--in-place")
+		d.awaitBlocker(remote.Unsupported, "--in-place")
 		stop()
 		d.clearServer() // each may have been stopped during another upload
 		must(t, os.RemoveAll(filepath.Join(d.cfg.Inbox, ".relay", "each", "sent")))
 		d.target.SFTP.InPlace = true
 		d.finish()
 		d.wantOnServer(map[string]string{"a": "1"})
-	}, map[string]startServer{"OpenSSH": func(t testing.TB, root string) *desttest.Server {
-		return desttest.OpenSSHWith(t, root, "ForceCommand internal-sftp -P rename,posix-rename,fsync")
+	}, map[string]startServer{"OpenSSH": func(t testing.TB, root string) *remotetest.Server {
+		return remotetest.OpenSSHWith(t, root, "ForceCommand internal-sftp -P rename,posix-rename,fsync")
 	}})
 }
 
 func TestSFTPSharesConnectionsIfTheServerLimitsThem(t *testing.T) {
 	t.Parallel()
-	s := desttest.FakeSFTP(t, t.TempDir())
+	s := remotetest.FakeSFTP(t, t.TempDir())
 	d, want := newDelivery(t, s), map[string]string{}
 	d.cfg.Parallel = 8
 	for i := range 30 {
@@ -144,7 +145,7 @@ func TestSFTPSharesConnectionsIfTheServerLimitsThem(t *testing.T) {
 		d.put(fmt.Sprint(i), "x")
 	}
 	// The first connection stays open, and no other can log in.
-	d.cfg.To = afterCheck{s.Open(t), func() { desttest.NewKey(t, s.SFTP.Identity) }}
+	d.cfg.To = afterCheck{s.Open(t), func() { remotetest.NewKey(t, s.SFTP.Identity) }}
 	d.start()
 	d.awaitDone(len(want))
 	if d.wantOnServer(want); d.log.Has("rejects") {

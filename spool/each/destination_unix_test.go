@@ -23,15 +23,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
-func onAllServers(t *testing.T, test func(*testing.T, *desttest.Server)) {
+func onAllServers(t *testing.T, test func(*testing.T, *remotetest.Server)) {
 	onServers(t, test, s3Servers, sftpServers)
 }
 
 func TestDestinationStoresFilesWhole(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Parallel = 4
 		want := map[string]string{"empty": "", "large.bin": large, "sub/dir/a.json": "{}", "sub/b": "b", "ü +%2F?#&'$(x).txt": "odd", strings.Repeat("n", 255): "long"}
@@ -44,7 +45,7 @@ func TestDestinationStoresFilesWhole(t *testing.T) {
 }
 
 func TestDestinationReplacesNothing(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		want := map[string]string{"a.json": "theirs", "large": "theirs", "large~2": large}
 		d.putOnServer("a.json", "theirs")
@@ -66,7 +67,7 @@ func TestDestinationReplacesNothing(t *testing.T) {
 }
 
 func TestDestinationKeepsTheOrder(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Ordered, d.cfg.Subdirectories, d.cfg.Parallel = true, false, 4
 		d.put(".relay/"+spool.NumberedMarker, "")
@@ -84,20 +85,20 @@ func TestDestinationKeepsTheOrder(t *testing.T) {
 
 // failFirst fails its first delivery.
 type failFirst struct {
-	each.Destination
+	remote.Destination
 	failed atomic.Bool
 }
 
-func (d *failFirst) Deliver(ctx context.Context, f *each.File) (string, error) {
+func (d *failFirst) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	if !d.failed.Swap(true) {
-		return "", &each.Failure{Cause: each.Conflict}
+		return "", &remote.Failure{Cause: remote.Conflict}
 	}
 	return d.Destination.Deliver(ctx, f)
 }
 
 // holdsAllFiles verifies that a fault blocks all files without using up an attempt, and that the node
 // sees its cause. The fault begins while each is running, and also lasts through a restart.
-func holdsAllFiles(t *testing.T, s *desttest.Server, cause each.Cause, text string, begin func() (end func())) {
+func holdsAllFiles(t *testing.T, s *remotetest.Server, cause remote.Cause, text string, begin func() (end func())) {
 	d := newDelivery(t, s)
 	d.cfg.Tries, d.cfg.Parallel = 1, 2
 	stop := d.start()
@@ -107,14 +108,14 @@ func holdsAllFiles(t *testing.T, s *desttest.Server, cause each.Cause, text stri
 	s.Proxy.BreakAt(1, func() {}) // an open SSH connection would outlive a change of keys
 	d.put("b", "2")
 	d.put("c", "3")
-	if cause != each.Credentials && cause != each.Untrusted {
+	if cause != remote.Credentials && cause != remote.Untrusted {
 		d.awaitBlocker(cause, text)
 	}
 	stop()
 	d.put("d", "4")
 	d.start()
 	d.awaitBlocker(cause, text)
-	if d.log.Has(desttest.SecretKey) {
+	if d.log.Has(remotetest.SecretKey) {
 		t.Error("the log has a secret")
 	}
 	end()
@@ -124,8 +125,8 @@ func holdsAllFiles(t *testing.T, s *desttest.Server, cause each.Cause, text stri
 }
 
 func TestDestinationHoldsFilesWhileUnreachable(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
-		holdsAllFiles(t, s, each.Unreachable, s.Proxy.Address+" is unreachable", func() func() {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
+		holdsAllFiles(t, s, remote.Unreachable, s.Proxy.Address+" is unreachable", func() func() {
 			s.Proxy.Down.Store(true)
 			return func() { s.Proxy.Down.Store(false) }
 		})
@@ -133,8 +134,8 @@ func TestDestinationHoldsFilesWhileUnreachable(t *testing.T) {
 }
 
 func TestDestinationHoldsFilesWhileMissing(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
-		holdsAllFiles(t, s, each.Missing, "correct --to", func() func() {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
+		holdsAllFiles(t, s, remote.Missing, "correct --to", func() func() {
 			must(t, os.Rename(s.Root, s.Root+"-gone"))
 			return func() { must(t, os.Rename(s.Root+"-gone", s.Root)) }
 		})
@@ -145,18 +146,18 @@ func TestDestinationHoldsFilesWhileMissing(t *testing.T) {
 func TestDestinationHoldsFilesWithWrongCredentials(t *testing.T) {
 	for name, start := range s3Servers {
 		t.Run(name, func(t *testing.T) {
-			holdsAllFiles(t, start(t, serverRoot(t)), each.Credentials, "AWS_ACCESS_KEY_ID", func() func() {
+			holdsAllFiles(t, start(t, serverRoot(t)), remote.Credentials, "AWS_ACCESS_KEY_ID", func() func() {
 				t.Setenv("AWS_ACCESS_KEY_ID", "wrong")
-				return func() { t.Setenv("AWS_ACCESS_KEY_ID", desttest.AccessKey) }
+				return func() { t.Setenv("AWS_ACCESS_KEY_ID", remotetest.AccessKey) }
 			})
 		})
 	}
 	for name, start := range sftpServers {
 		t.Run(name, func(t *testing.T) {
 			s := start(t, serverRoot(t))
-			holdsAllFiles(t, s, each.Credentials, "rejects the login", func() func() {
+			holdsAllFiles(t, s, remote.Credentials, "rejects the login", func() func() {
 				other := filepath.Join(t.TempDir(), "other")
-				desttest.NewKey(t, other)
+				remotetest.NewKey(t, other)
 				return replaceFile(t, s.SFTP.Identity, other)
 			})
 		})
@@ -171,7 +172,7 @@ func replaceFile(t *testing.T, path, with string) (undo func()) {
 }
 
 func TestDestinationTimeoutUsesUpAnAttempt(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.cfg.Tries, d.cfg.Timeout = 1, 100*time.Millisecond
 		checked, hang := make(chan struct{}), make(chan struct{})
@@ -187,7 +188,7 @@ func TestDestinationTimeoutUsesUpAnAttempt(t *testing.T) {
 // With a short --timeout, an upload ends before its connection shows that the server is unreachable.
 func TestSilentDestinationHoldsFilesAfterATimeout(t *testing.T) {
 	t.Parallel()
-	d := newDelivery(t, &desttest.Server{})
+	d := newDelivery(t, &remotetest.Server{})
 	to := &silentDestination{}
 	d.cfg.To, d.cfg.Tries, d.cfg.Timeout = to, 1, time.Millisecond
 	d.put("a", "1")
@@ -195,7 +196,7 @@ func TestSilentDestinationHoldsFilesAfterATimeout(t *testing.T) {
 	d.start()
 	nodetest.Eventually(t, "the end of the attempts", func() (bool, string) {
 		c := d.counts()
-		return c.Blocker.Cause == each.Unreachable || c.Dead == 2, fmt.Sprint(c)
+		return c.Blocker.Cause == remote.Unreachable || c.Dead == 2, fmt.Sprint(c)
 	})
 	if c := d.counts(); c.Dead != 1 {
 		t.Errorf("got %+v, want only the first file to use up an attempt", c)
@@ -204,25 +205,25 @@ func TestSilentDestinationHoldsFilesAfterATimeout(t *testing.T) {
 
 // silentDestination stops responding after its first check.
 type silentDestination struct {
-	each.Destination
+	remote.Destination
 	checked atomic.Bool
 }
 
 func (d *silentDestination) Check(context.Context) error {
 	if d.checked.Swap(true) {
-		return &each.Failure{Cause: each.Unreachable, Reason: "no response"}
+		return &remote.Failure{Cause: remote.Unreachable, Reason: "no response"}
 	}
 	return nil
 }
 
-func (*silentDestination) Deliver(ctx context.Context, _ *each.File) (string, error) {
+func (*silentDestination) Deliver(ctx context.Context, _ *remote.File) (string, error) {
 	<-ctx.Done()
 	return "", ctx.Err()
 }
 
 // afterCheck calls a function after each successful check.
 type afterCheck struct {
-	each.Destination
+	remote.Destination
 	then func()
 }
 
@@ -242,7 +243,7 @@ type scenario struct {
 
 // scenariosFor returns the scenarios that take different steps on a server. With SFTP, a name that is
 // taken only adds a step.
-func scenariosFor(s *desttest.Server, multipart bool) []scenario {
+func scenariosFor(s *remotetest.Server, multipart bool) []scenario {
 	all := []scenario{{"name taken", "ours", true}}
 	if s.S3.URL != "" {
 		all = append(all, scenario{"small", "ours", false})
@@ -257,7 +258,7 @@ func isFake(t *testing.T) bool { return strings.Contains(t.Name(), "fake") }
 
 // atEveryStep runs each scenario with a fault at step 1, 2 and so on, until interrupt reports that the
 // delivery ended before the fault. After each fault, the file must arrive once and whole.
-func atEveryStep(t *testing.T, s *desttest.Server, multipart bool, interrupt func(d *delivery, n int) (reached bool)) {
+func atEveryStep(t *testing.T, s *remotetest.Server, multipart bool, interrupt func(d *delivery, n int) (reached bool)) {
 	for _, c := range scenariosFor(s, multipart) {
 		steps := 0
 		for reached := true; reached; steps++ {
@@ -281,7 +282,7 @@ func atEveryStep(t *testing.T, s *desttest.Server, multipart bool, interrupt fun
 }
 
 func TestDestinationSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		atEveryStep(t, s, !isFake(t) || !testing.Short(), func(d *delivery, n int) bool {
 			var armed, broken atomic.Bool
 			d.cfg.To = afterCheck{s.Open(t), func() {
@@ -297,7 +298,7 @@ func TestDestinationSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 }
 
 func TestDestinationSurvivesAPowerCutAtEveryStep(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		to := checkedOnce{s.Open(t)}
 		atEveryStep(t, s, false, func(d *delivery, n int) bool {
 			disk := disktest.New(t)
@@ -319,7 +320,7 @@ func TestDestinationSurvivesAPowerCutAtEveryStep(t *testing.T) {
 }
 
 // checkedOnce skips the checks, which would log in again for each step.
-type checkedOnce struct{ each.Destination }
+type checkedOnce struct{ remote.Destination }
 
 func (checkedOnce) Check(context.Context) error { return nil }
 
@@ -327,7 +328,7 @@ const childVariable = "EACH_TEST_DESTINATION"
 
 type childConfig struct {
 	Inbox  string
-	Target desttest.Target
+	Target remotetest.Target
 }
 
 // TestDestinationChild is the process that the next test kills. It prints a line after its check and waits
@@ -368,7 +369,7 @@ func (d *delivery) killAt(n int) (reached bool) {
 }
 
 func TestDestinationSurvivesAKillAtEveryStep(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		if testing.Short() && isFake(t) {
 			t.Skip("starts many processes")
 		}
@@ -378,7 +379,7 @@ func TestDestinationSurvivesAKillAtEveryStep(t *testing.T) {
 
 // A consumer frees the first name while the sender is down. The repeat must not use it.
 func TestDestinationDoesNotRepeatUnderAFreedName(t *testing.T) {
-	onAllServers(t, func(t *testing.T, s *desttest.Server) {
+	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		d := newDelivery(t, s)
 		d.putOnServer("a", "them")
 		d.put("a", "ours")
@@ -400,11 +401,11 @@ func (d *delivery) loseResponse() {
 }
 
 type lostResponse struct {
-	each.Destination
+	remote.Destination
 	delivered atomic.Bool
 }
 
-func (d *lostResponse) Deliver(ctx context.Context, f *each.File) (string, error) {
+func (d *lostResponse) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	if _, err := d.Destination.Deliver(ctx, f); err != nil {
 		return "", err
 	}

@@ -10,9 +10,9 @@
 // after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
 // and blocked.go reports the ones that wait.
 //
-// A [Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
+// A [remote.Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
 // failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
-// The subpackages s3 and sftp implement it, and remote opens their connections.
+// The packages remote/s3 and remote/sftp implement it.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
 //

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const (
@@ -52,7 +53,7 @@ func newFailedUploads() *failedUploads { return &failedUploads{files: map[string
 type failedUpload struct {
 	path       string
 	since      time.Time
-	failure    *Failure
+	failure    *remote.Failure
 	rejectedAt time.Time // zero unless failure.MayConcernFile
 }
 
@@ -78,9 +79,9 @@ func (u *failedUploads) recordAccepted(began time.Time) {
 // acceptedSinceRejection reports whether the server has rejected the file and has accepted another one
 // since. If no other file has been accepted, it probes the server. The caller must ask before the upload:
 // a server that recovers just after a rejection would otherwise put the blame on the file.
-func (u *failedUploads) acceptedSinceRejection(ctx context.Context, path string, to Destination) bool {
+func (u *failedUploads) acceptedSinceRejection(ctx context.Context, path string, to remote.Destination) bool {
 	wasRejected, hasEvidence := u.evidence(path)
-	prober, canProbe := to.(Prober)
+	prober, canProbe := to.(remote.Prober)
 	if !wasRejected || hasEvidence || !canProbe {
 		return hasEvidence
 	}
@@ -188,7 +189,7 @@ func (u *failedUploads) add(path string) {
 }
 
 // failedBeforeStart stands for the failure of a file that an earlier process has put in backoff.
-var failedBeforeStart = &Failure{
+var failedBeforeStart = &remote.Failure{
 	Reason: "its upload was interrupted or failed before `each` was restarted",
 	Remedy: "wait for the next attempt; `bucket-relay trace NAME` shows when it is due",
 }
@@ -229,7 +230,7 @@ func (r *runner) recordUpload(res Result) suspicion {
 }
 
 // suspectServer acts on a rejection for which either the file or the server may be at fault.
-func (r *runner) suspectServer(s suspicion, f *Failure) {
+func (r *runner) suspectServer(s suspicion, f *remote.Failure) {
 	switch s {
 	case rejectedOnce:
 	case rejectedAgain:

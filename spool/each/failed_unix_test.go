@@ -17,12 +17,13 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
-	"github.com/bucket-relay/bucket-relay/spool/each/desttest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // scripted is a destination whose responses come from functions. A nil function succeeds.
 type scripted struct {
-	each.Destination
+	remote.Destination
 	check   func() error
 	deliver func(ctx context.Context, name string) error
 }
@@ -34,22 +35,22 @@ func (s scripted) Check(context.Context) error {
 	return s.check()
 }
 
-func (s scripted) Deliver(ctx context.Context, f *each.File) (string, error) {
+func (s scripted) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	if s.deliver == nil {
 		return f.Name, nil
 	}
 	return f.Name, s.deliver(ctx, f.Name)
 }
 
-// probed is a destination that implements each.Prober.
+// probed is a destination that implements remote.Prober.
 type probed struct {
-	each.Destination
+	remote.Destination
 	probe func() error
 }
 
 func (p probed) Probe(context.Context) error { return p.probe() }
 
-var errDenied = &each.Failure{Cause: each.Denied, Reason: "permission denied", Remedy: "ask", MayConcernFile: true}
+var errDenied = &remote.Failure{Cause: remote.Denied, Reason: "permission denied", Remedy: "ask", MayConcernFile: true}
 
 func rejectPrograms(_ context.Context, name string) error {
 	if strings.HasSuffix(name, ".exe") {
@@ -59,9 +60,9 @@ func rejectPrograms(_ context.Context, name string) error {
 }
 
 // newScripted returns a delivery in which the first counted attempt makes a dead letter.
-func newScripted(t *testing.T, to each.Destination) *delivery {
+func newScripted(t *testing.T, to remote.Destination) *delivery {
 	t.Parallel()
-	d := newDelivery(t, &desttest.Server{})
+	d := newDelivery(t, &remotetest.Server{})
 	d.cfg.To, d.cfg.Tries = to, 1
 	return d
 }
@@ -79,12 +80,12 @@ func TestRejectedFileUsesAnAttemptOnlyAfterAnotherIsAccepted(t *testing.T) {
 	each.SetBackoff(&d.cfg, time.Second)
 	d.put("a.exe", "")
 	d.start()
-	d.awaitBlocker(each.Denied, "permission denied")
+	d.awaitBlocker(remote.Denied, "permission denied")
 	if c := d.counts(); c.Dead != 0 {
 		t.Fatalf("without evidence: %+v", c)
 	}
 	d.put("b", "")
-	d.awaitDead(each.Rejected)
+	d.awaitDead(remote.Rejected)
 	d.await("an end of the other conditions", func(c each.Counts) bool { return c == each.Counts{Dead: 1} })
 }
 
@@ -92,7 +93,7 @@ func TestProbeDecidesAboutALoneRejectedFile(t *testing.T) {
 	d := newScripted(t, probed{scripted{deliver: rejectPrograms}, func() error { return nil }})
 	d.put("a.exe", "")
 	d.start()
-	d.awaitDead(each.Rejected)
+	d.awaitDead(remote.Rejected)
 }
 
 func TestRejectedFilesPauseNothingAndStayVisible(t *testing.T) {
@@ -139,7 +140,7 @@ func TestServerThatRejectsEverythingMakesNoDeadLetters(t *testing.T) {
 	d.putNumbered(200, "%d")
 	d.start()
 	nodetest.Eventually(t, "several pauses", func() (bool, string) { return checks.Load() > 4, fmt.Sprint(calls.Load()) })
-	d.awaitBlocker(each.Denied, "permission denied")
+	d.awaitBlocker(remote.Denied, "permission denied")
 	if n := callsAtSecondCheck.Load(); n > 100 || !d.log.Has("rejected 32 files in a row") {
 		t.Errorf("the first pause began after %d uploads", n)
 	}
@@ -169,7 +170,7 @@ func TestUploadThatBeganBeforeARejectionIsNoEvidence(t *testing.T) {
 	d.start()
 	<-began
 	d.put("a", "")
-	d.awaitBlocker(each.Denied, "")
+	d.awaitBlocker(remote.Denied, "")
 	close(finish)
 	d.awaitDone(1)
 	seen := rejections.Load()
@@ -183,14 +184,14 @@ func TestUploadThatBeganBeforeARejectionIsNoEvidence(t *testing.T) {
 func TestFileThatKeepsBlockingStaysVisible(t *testing.T) {
 	d := newScripted(t, scripted{deliver: func(_ context.Context, name string) error {
 		if name == "a" {
-			return &each.Failure{Cause: each.Unreachable, Reason: "reset"}
+			return &remote.Failure{Cause: remote.Unreachable, Reason: "reset"}
 		}
 		return nil
 	}})
 	each.SetBackoff(&d.cfg, 25*time.Second)
 	d.put("a", "")
 	d.start()
-	d.awaitBlocker(each.Unreachable, "reset")
+	d.awaitBlocker(remote.Unreachable, "reset")
 	d.put("b", "")
 	d.awaitDone(1)
 	d.await("the failing file", func(c each.Counts) bool { return c.Retries.Oldest == "a" && c.Retries.Reason == "reset" })
@@ -200,7 +201,7 @@ func TestBusyFileUsesNoAttemptAndBlocksNothing(t *testing.T) {
 	var calls atomic.Int32
 	d := newScripted(t, scripted{deliver: func(context.Context, string) error {
 		if calls.Add(1) < 10 {
-			return &each.Failure{Cause: each.Busy}
+			return &remote.Failure{Cause: remote.Busy}
 		}
 		return nil
 	}})
@@ -214,13 +215,13 @@ func TestBusyFileUsesNoAttemptAndBlocksNothing(t *testing.T) {
 func TestFileInDoubtIsNotRepeatedAfterATimeout(t *testing.T) {
 	d := newScripted(t, scripted{deliver: func(ctx context.Context, _ string) error {
 		<-ctx.Done()
-		return &each.Failure{Cause: each.InDoubt}
+		return &remote.Failure{Cause: remote.InDoubt}
 	}})
 	d.cfg.Timeout = 200 * time.Millisecond
 	d.put("a", "")
 	d.cfg.Tries = 100 // the timeout may also end an attempt before its upload
 	d.start()
-	d.awaitDead(each.InDoubt)
+	d.awaitDead(remote.InDoubt)
 }
 
 func TestRejectedLoginWaitsForAChangeOfTheCredentials(t *testing.T) {
@@ -230,12 +231,12 @@ func TestRejectedLoginWaitsForAChangeOfTheCredentials(t *testing.T) {
 			nodetest.MustWrite(t, path, "wrong")
 			var rejected, polls atomic.Int32
 			login := func() error {
-				changed := each.WatchFiles(path, "")
+				changed := remote.WatchFiles(path, "")
 				if text, err := os.ReadFile(path); err != nil || string(text) == "right" {
 					return err
 				}
 				rejected.Add(1)
-				return &each.Failure{Cause: each.Credentials, Reason: "rejected", CredentialsChanged: func() bool { polls.Add(1); return changed() }}
+				return &remote.Failure{Cause: remote.Credentials, Reason: "rejected", CredentialsChanged: func() bool { polls.Add(1); return changed() }}
 			}
 			to := scripted{check: login}
 			if step == "upload" {
@@ -245,7 +246,7 @@ func TestRejectedLoginWaitsForAChangeOfTheCredentials(t *testing.T) {
 			each.SetFirstPause(&d.cfg, 100*time.Millisecond) // the wait is then 90 s
 			d.putNumbered(3, "%d")
 			d.start()
-			d.awaitBlocker(each.Credentials, "until a credential file is changed")
+			d.awaitBlocker(remote.Credentials, "until a credential file is changed")
 			nodetest.Eventually(t, "several ordinary pauses", func() (bool, string) { return polls.Load() > 5, "" })
 			nodetest.MustWrite(t, path+".new", "right")
 			must(t, os.Rename(path+".new", path))
@@ -263,7 +264,7 @@ func TestRejectedLoginIsRepeatedAfterTheWait(t *testing.T) {
 		if tried.Swap(true) {
 			return nil
 		}
-		return &each.Failure{Cause: each.Credentials, CredentialsChanged: each.WatchFiles()}
+		return &remote.Failure{Cause: remote.Credentials, CredentialsChanged: remote.WatchFiles()}
 	}})
 	d.put("a", "")
 	d.start()
@@ -280,7 +281,7 @@ func TestWatchFilesSeesEveryKindOfChange(t *testing.T) {
 		},
 		func() error { return os.Remove(path) },
 	} {
-		changed := each.WatchFiles(path)
+		changed := remote.WatchFiles(path)
 		before := changed()
 		if must(t, change()); before || !changed() {
 			t.Errorf("change %d: got %t before it and %t after it", i, before, changed())

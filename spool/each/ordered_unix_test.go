@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 // newOrderedFixture returns a fixture with a numbered inbox. The key of a file is its first letter.
@@ -329,14 +330,14 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 }
 
 // acceptAll is a Destination that only succeeds.
-type acceptAll struct{ Destination }
+type acceptAll struct{ remote.Destination }
 
-func (acceptAll) Check(context.Context) error                    { return nil }
-func (acceptAll) Deliver(context.Context, *File) (string, error) { return "", nil }
+func (acceptAll) Check(context.Context) error                           { return nil }
+func (acceptAll) Deliver(context.Context, *remote.File) (string, error) { return "", nil }
 
 // A file that returned after a power cut would run after its successor, or be uploaded again.
 func TestRemovalOfADoneFileIsSynced(t *testing.T) {
-	for _, to := range []Destination{nil, acceptAll{}} {
+	for _, to := range []remote.Destination{nil, acceptAll{}} {
 		w, d := newOrderedFixture(t, ""), disktest.New(t)
 		if w.cfg.seams.open = d.Open; to != nil {
 			w.cfg.To, w.cfg.Command, w.cfg.Ordered, w.cfg.Key = to, nil, false, ""

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const (
@@ -215,7 +216,7 @@ func (r *runner) record(res Result) {
 	if res.isSettling {
 		r.settling.Add(-1)
 	}
-	if w, ok := r.cfg.To.(Warner); ok && w.Warning() != "" {
+	if w, ok := r.cfg.To.(remote.Warner); ok && w.Warning() != "" {
 		r.reportOnce(w.Warning(), "warning")
 	}
 	if res.isCheck {

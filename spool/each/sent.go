@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 // sentRecords stores the Progress of deliveries and locks their fingerprints. It is safe for concurrent use.
@@ -69,7 +70,7 @@ func (r *runner) removeIfOrphaned(rec sentRecord) error {
 func (r *runner) deadInputs() (map[string]bool, error) {
 	paths := map[string]bool{}
 	return paths, DeadLetters{r.cfg.Inbox}.Each(r.ctx, func(d Dead) error {
-		paths[d.Name] = paths[d.Name] || d.Code != string(InDoubt)
+		paths[d.Name] = paths[d.Name] || d.Code != string(remote.InDoubt)
 		return nil
 	})
 }

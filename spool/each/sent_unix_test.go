@@ -14,9 +14,10 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
-var renaming = Progress{Name: "a", Step: "rename"}
+var renaming = remote.Progress{Name: "a", Step: "rename"}
 
 // withSentLog calls a function with the log in a directory, as one process would.
 func withSentLog(sim *disktest.Disk, path string, do func(*sentLog) error) error {
@@ -31,9 +32,9 @@ func withSentLog(sim *disktest.Disk, path string, do func(*sentLog) error) error
 	return errors.Join(err, l.close())
 }
 
-func wantRecord(t *testing.T, sim *disktest.Disk, path, fingerprint string, want Progress) {
+func wantRecord(t *testing.T, sim *disktest.Disk, path, fingerprint string, want remote.Progress) {
 	t.Helper()
-	var got Progress
+	var got remote.Progress
 	if err := withSentLog(sim, path, func(l *sentLog) (err error) { got, err = l.load(fingerprint); return err }); err != nil || got != want {
 		t.Fatalf("record %s is %+v (%v), want %+v", fingerprint, got, err, want)
 	}
@@ -98,7 +99,7 @@ func TestSavedRecordsSurviveAFaultAtEveryStep(t *testing.T) {
 			steps := len(sim.Ops())
 			cutPower(sim, path)
 			for fingerprint, p := range durable.Range {
-				wantRecord(t, sim, path, fingerprint.(string), p.(Progress))
+				wantRecord(t, sim, path, fingerprint.(string), p.(remote.Progress))
 			}
 			return steps
 		})
@@ -119,7 +120,7 @@ func TestSentLogStaysSmall(t *testing.T) {
 		t.Fatalf("%d lines: %v, %v", lines, err, readErr)
 	}
 	wantRecord(t, sim, path, "kept", renaming)
-	wantRecord(t, sim, path, fmt.Sprint(maxObsoleteLines/2+9), Progress{})
+	wantRecord(t, sim, path, fmt.Sprint(maxObsoleteLines/2+9), remote.Progress{})
 }
 
 func TestSentLogSkipsTornLinesAndRejectsOtherVersions(t *testing.T) {

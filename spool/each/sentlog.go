@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const (
@@ -29,7 +30,7 @@ type sentRecord struct {
 	Version     int    `json:"version"`
 	Fingerprint string `json:"fingerprint"`
 	Input       string `json:"input,omitempty"` // the path in the inbox
-	Progress
+	remote.Progress
 }
 
 // sentLog stores the Progress of deliveries in an append-only file, so that parallel deliveries share
@@ -92,7 +93,7 @@ func (l *sentLog) all() []sentRecord {
 }
 
 // load returns the durable Progress, or zero.
-func (l *sentLog) load(fingerprint string) (Progress, error) {
+func (l *sentLog) load(fingerprint string) (remote.Progress, error) {
 	err := l.repair()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,7 +101,7 @@ func (l *sentLog) load(fingerprint string) (Progress, error) {
 }
 
 // save durably writes a record, or removes it if p is zero.
-func (l *sentLog) save(fingerprint, input string, p Progress) error {
+func (l *sentLog) save(fingerprint, input string, p remote.Progress) error {
 	l.append(sentRecord{recordVersion, fingerprint, input, p})
 	return l.group.Sync(l.flush)
 }
@@ -124,7 +125,7 @@ func (l *sentLog) append(rec sentRecord) {
 }
 
 func (l *sentLog) applyLocked(rec sentRecord) {
-	if rec.Progress == (Progress{}) {
+	if rec.Progress == (remote.Progress{}) {
 		delete(l.records, rec.Fingerprint)
 	} else {
 		l.records[rec.Fingerprint] = rec

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 const (
@@ -26,7 +27,7 @@ const (
 type Blocker struct {
 	Reason string
 	Remedy string
-	Cause  Cause // empty unless a Destination has failed
+	Cause  remote.Cause // empty unless a Destination has failed
 }
 
 // diskBlocker describes a failed operation on the inbox, the journal or the outbox.
@@ -160,5 +161,5 @@ func readBlocker(each disk.Dir) (Blocker, error) {
 		return Blocker{}, err
 	}
 	remedy, cause, _ := strings.Cut(remedy, "\n")
-	return Blocker{reason, remedy, Cause(cause)}, nil
+	return Blocker{reason, remedy, remote.Cause(cause)}, nil
 }

@@ -1,9 +1,0 @@
-// Package desttest starts servers on loopback for the tests of the destinations of `bucket-relay each`.
-//
-// [FakeS3] and [FakeSFTP] need only Go. [Versity], [OpenSSH] and [ProFTPD] start the real programs, and skip the
-// test unless .ci/destinations has named them in the environment. Every [Server] keeps its files in a
-// local directory, and is reached through a [Proxy] that can break its connections.
-//
-// Starting an S3 server replaces the AWS variables of the process, so that no test can use the
-// credentials or the endpoint of the person who runs it.
-package desttest

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package desttest
-
-// isOpenUpload counts every directory of versitygw as an upload that has not ended.
-func isOpenUpload(string) bool { return true }

@@ -1,0 +1,27 @@
+// Package s3 is the [remote.Destination] for Amazon S3 and compatible stores. Each file becomes one
+// whole, verified object and replaces none. [New] returns a [Bucket].
+//
+// A delivery has these steps:
+//
+//	1 write the object with If-None-Match: *, its checksum, and its fingerprint as metadata
+//	2 if the write succeeds, look for evidence that an S3 store has the object
+//	3 if the name is taken, read that object's fingerprint: the same one means done
+//	4 otherwise save the next name as the file's [remote.Progress], and repeat
+//
+// After a crash, step 1 is repeated and ends in step 3. A file with several parts uses a multipart
+// upload. After an outage, the same process continues that upload. Its ID is saved so that another
+// process can abort it.
+//
+// The files of the package are:
+//
+//	bucket.go, probe.go         the steps of a delivery, and the test of the store
+//	object.go, multipart.go     the two ways to write an object, with their evidence and checksums
+//	client.go, headers.go       signed requests, and the headers that the operator adds
+//	endpoint.go                 the host and the region of a request
+//	settings.go, profile.go     the AWS variables and files
+//	amazon.go                   the checks before Amazon S3 is used by default
+//	credentials.go              the sources of credentials
+//	errors.go                   the cause and the remedy of each error
+//
+// DESIGN.md explains the decisions.
+package s3
