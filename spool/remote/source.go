@@ -1,0 +1,103 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+)
+
+// Source is a directory on a server from which files are fetched. Its methods may be called
+// concurrently, and return soon after ctx ends. Only Remove and Move change the server.
+//
+// An error is one of these:
+//
+//   - ErrGone or ErrChanged. The next listing shows the file's new state.
+//   - A *Failure for which ConcernsFile is true. Other files can continue.
+//   - Any other *Failure. The server is blocked, and all files must wait.
+//   - An error of the caller's function, reader or writer, unchanged.
+type Source interface {
+	// List calls page with the entries of the directory, in no particular order and up to about 1,000 at
+	// a time. It sends no request per file. The slice is valid only during the call, which must not use
+	// the Source. A name can appear twice if the directory changes meanwhile.
+	//
+	// List descends into each subdirectory for which enter returns true, and into none if enter is nil.
+	// It never follows a link. Only a nil error means that the listing is complete; see also ErrPartial.
+	//
+	// A List that follows a blocking Failure reads the credentials again and may log in. After a Failure
+	// with CredentialsChanged, the caller must therefore wait before it calls List.
+	List(ctx context.Context, enter func(dir string) bool, page func([]Entry) error) error
+	// Stat returns the current version of a regular file, or ErrGone.
+	Stat(ctx context.Context, name string) (Version, error)
+	// Read writes the content of v to w, in order. It omits the start of the file that an earlier call has
+	// written, which the caller passes as have; nil means nothing. It reads have only to compute a checksum.
+	//
+	// A nil error means that have and the written bytes are the whole of v, that v was still the current
+	// version, and that the content matches the store's checksum if there is one. After ErrChanged or a
+	// Failure with the cause Damaged, the caller must discard the content. After any other error it may resume.
+	Read(ctx context.Context, v Version, have *io.SectionReader, w io.Writer) error
+	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
+	// On a server without conditional requests, a change between the comparison and the request is missed.
+	Remove(ctx context.Context, v Version) error
+	// Move is like Remove, but keeps the file under its name below dir, which it creates if necessary. dir is
+	// relative to the Source's directory, or starts with a slash for the root of the server or bucket.
+	// Move replaces nothing: if the name is taken, it adds a suffix. It may be repeated after any error.
+	Move(ctx context.Context, v Version, dir string) error
+	// Close closes the connections. No other call may be running.
+	Close() error
+}
+
+// The errors of a Source that are no Failure.
+var (
+	// ErrGone is returned when no file has the name any more.
+	ErrGone = errors.New("the remote file no longer exists")
+	// ErrChanged is returned when the name has another version than the requested one.
+	ErrChanged = errors.New("the remote file has changed")
+	// ErrPartial is returned by List when it has listed everything except the entries of kind Unlisted.
+	ErrPartial = errors.New("a subdirectory could not be listed")
+)
+
+// Version identifies the content of a remote file.
+type Version struct {
+	// Name is the path below the Source's directory, with slashes. It is the server's text, so the caller
+	// must validate it before it uses it as a local path or prints it.
+	Name string
+	Size int64
+	// ModTime is in UTC, in whole seconds, and from the server's clock or the partner's.
+	ModTime time.Time
+	// ETag is an S3 object's entity tag without quotes. It is empty for SFTP.
+	ETag string
+}
+
+// Same reports whether two versions have the same name and size, and the same ETag. Without ETags, it
+// compares the modification times.
+func (v Version) Same(other Version) bool {
+	return v.Name == other.Name && v.Size == other.Size && v.ETag == other.ETag && (v.ETag != "" || v.ModTime.Equal(other.ModTime))
+}
+
+// Entry is an element of a listing. Directories that can be listed have no Entry.
+type Entry struct {
+	Version // only Name is set unless Kind is Regular
+	Kind    Kind
+	// Problem says why the entry cannot be fetched. It is nil if Kind is Regular.
+	Problem *Failure
+}
+
+// Kind says whether an Entry can be fetched.
+type Kind int
+
+// The kinds of entries.
+const (
+	Regular   Kind = iota // a file
+	Irregular             // a link, a special file, or a name that is no relative path
+	Unlisted              // a subdirectory that could not be listed; the files below it may still exist
+)
+
+// ConcernsFile reports whether a failure of a Source concerns only the file of the request.
+func (f *Failure) ConcernsFile() bool {
+	switch f.Cause {
+	case Busy, Conflict, Damaged, Rejected, InDoubt:
+		return true
+	}
+	return f.MayConcernFile
+}
