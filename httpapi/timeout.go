@@ -43,7 +43,7 @@ func (c *Client) WithLANTimeout(ctx context.Context, timeout time.Duration) (con
 	ctx, cancel := context.WithCancelCause(ctx)
 	start := sync.OnceFunc(func() {
 		timer := time.AfterFunc(timeout, func() {
-			if path := dial.Measured(c.hostPort); path.Near || path.RoundTrip == 0 {
+			if !dial.Measured(c.hostPort).Distant() {
 				cancel(context.DeadlineExceeded)
 			}
 		})

@@ -66,7 +66,7 @@ func TestEveryRequestHasItsOwnTokenAndTheTLSState(t *testing.T) {
 	address := serve(t, func(ln net.Listener) net.Listener { return withLimit(1)(tls.NewListener(ln, certificates.TLS)) })
 	config := certificates.Client().Transport.(*http.Transport).TLSClientConfig.Clone()
 	config.ServerName = "example.com"
-	conn := NewPeer(Always, discard).Wrap(tls.Client(mustDial(t, address), config), false)
+	conn := NewPeer(Always, near, discard).Wrap(tls.Client(mustDial(t, address), config))
 	for _, token := range []string{"one", "one", "two", ""} {
 		if got, err := roundTrip(conn, "PUT", token); err != nil || got != "PUT tls=true "+token+" body" {
 			t.Errorf("with the token %q: got %q, %v", token, got, err)
@@ -90,7 +90,7 @@ func TestListenerAcceptsBothKindsOfConnection(t *testing.T) {
 	address := serve(t, func(ln net.Listener) net.Listener { return withLimit(2)(bytewiseListener{ln}) })
 	for _, mode := range []Mode{Always, Never} {
 		for _, method := range []string{"PUT", "RELAY-WHO"} { // the second starts like the preface
-			got, err := roundTrip(NewPeer(mode, discard).Wrap(mustDial(t, address), false), method, "t")
+			got, err := roundTrip(NewPeer(mode, near, discard).Wrap(mustDial(t, address)), method, "t")
 			if err != nil || got != method+" tls=false t body" {
 				t.Errorf("mode %s: got %q, %v", mode, got, err)
 			}
@@ -99,8 +99,8 @@ func TestListenerAcceptsBothKindsOfConnection(t *testing.T) {
 }
 
 func TestOrdinaryServerDeclines(t *testing.T) {
-	address, p := serve(t, func(ln net.Listener) net.Listener { return ln }), NewPeer(Always, discard)
-	conn := p.Wrap(mustDial(t, address), false)
+	address, p := serve(t, func(ln net.Listener) net.Listener { return ln }), NewPeer(Always, near, discard)
+	conn := p.Wrap(mustDial(t, address))
 	var err error
 	for err == nil { // a client that keeps writing learns the reason too
 		_, err = conn.Write(randomBytes(maxFrame))
@@ -116,7 +116,7 @@ func TestLostReplyIsNotADecline(t *testing.T) {
 		_, _ = server.Read(make([]byte, 1000))
 		_ = server.Close()
 	}()
-	if _, err := roundTrip(NewPeer(Always, discard).Wrap(client, false), "PUT", "t"); err == nil || errors.Is(err, ErrDeclined) {
+	if _, err := roundTrip(NewPeer(Always, near, discard).Wrap(client), "PUT", "t"); err == nil || errors.Is(err, ErrDeclined) {
 		t.Errorf("got %v, but the server may have processed the request", err)
 	}
 }
@@ -124,18 +124,18 @@ func TestLostReplyIsNotADecline(t *testing.T) {
 func TestListenerLimitsCompressedConnections(t *testing.T) {
 	address := serve(t, withLimit(1))
 	connect := func(p *Peer) (net.Conn, error) {
-		conn := p.Wrap(mustDial(t, address), false)
+		conn := p.Wrap(mustDial(t, address))
 		got, err := roundTrip(conn, "PUT", "t")
 		if err == nil && !strings.HasSuffix(got, "body") {
 			t.Errorf("got %q", got)
 		}
 		return conn, err
 	}
-	first, err := connect(NewPeer(Always, discard))
+	first, err := connect(NewPeer(Always, near, discard))
 	if err != nil {
 		t.Fatal(err)
 	}
-	second := NewPeer(Always, discard)
+	second := NewPeer(Always, near, discard)
 	if _, err := connect(second); !errors.Is(err, ErrDeclined) {
 		t.Fatalf("second connection: got %v, want ErrDeclined", err)
 	}
@@ -144,7 +144,7 @@ func TestListenerLimitsCompressedConnections(t *testing.T) {
 	}
 	_ = first.Close()
 	nodetest.Eventually(t, "a free slot", func() (bool, string) {
-		_, err := connect(NewPeer(Always, discard))
+		_, err := connect(NewPeer(Always, near, discard))
 		return err == nil, fmt.Sprint(err)
 	})
 }

@@ -13,9 +13,6 @@ const (
 	SlowRate = 2 << 20
 	// slowFor is how long a link counts as slow after the last measurement.
 	slowFor = time.Hour
-	// nearFor is how long a short round trip outweighs later long ones. A busy LAN delays some
-	// handshakes, whereas a distant link never has a short round trip.
-	nearFor = 10 * time.Minute
 )
 
 // After a failed negotiation, a Peer opens ordinary connections for a while. The pause is multiplied
@@ -30,33 +27,26 @@ const (
 // Peer decides whether the connections to one address are compressed. In mode Auto they are if the
 // link is distant or slow. It is safe for concurrent use.
 type Peer struct {
-	mode Mode
-	log  *slog.Logger
+	mode    Mode
+	distant func() bool
+	log     *slog.Logger
 
 	mu          sync.Mutex // guards the fields below
-	distant     bool       // as of the latest connection
-	nearUntil   time.Time
 	slowUntil   time.Time
 	pausedUntil time.Time
 	lastPause   time.Duration // 0 unless the last negotiation failed
 	declined    bool          // the server has declined since it last accepted
 }
 
-// NewPeer returns a Peer that knows nothing about its link yet. It logs when the server starts to
-// decline compression.
-func NewPeer(mode Mode, log *slog.Logger) *Peer { return &Peer{mode: mode, log: log} }
+// NewPeer returns a Peer. distant reports whether the address is known to be beyond the local network,
+// and must not block. The Peer logs when the server starts to decline compression.
+func NewPeer(mode Mode, distant func() bool, log *slog.Logger) *Peer {
+	return &Peer{mode: mode, distant: distant, log: log}
+}
 
 // Wrap returns a compressed connection over conn if compression is wanted, and otherwise conn
-// itself. conn is new and has completed any TLS handshake. distant reports that its round trip is
-// longer than on a LAN.
-func (p *Peer) Wrap(conn net.Conn, distant bool) net.Conn {
-	p.mu.Lock()
-	now := time.Now()
-	if !distant {
-		p.nearUntil = now.Add(nearFor)
-	}
-	p.distant = !now.Before(p.nearUntil)
-	p.mu.Unlock()
+// itself. conn is new and has completed any TLS handshake.
+func (p *Peer) Wrap(conn net.Conn) net.Conn {
 	if !p.Wanted() {
 		return conn
 	}
@@ -72,7 +62,7 @@ func (p *Peer) Wanted() bool {
 	if p.mode == Never || now.Before(p.pausedUntil) {
 		return false
 	}
-	return p.mode == Always || p.distant || now.Before(p.slowUntil)
+	return p.mode == Always || now.Before(p.slowUntil) || p.distant()
 }
 
 // RecordSlow records that a body has arrived at less than SlowRate.

@@ -12,6 +12,8 @@ import (
 
 var discard = slog.New(slog.DiscardHandler)
 
+func near() bool { return false }
+
 func TestWhichLinksAreCompressed(t *testing.T) {
 	const lan, lte = false, true
 	for name, c := range map[string]struct {
@@ -30,34 +32,20 @@ func TestWhichLinksAreCompressed(t *testing.T) {
 		"no rate":               {Auto.WithRate(0), lan, false, false},
 		"never with a low rate": {Never.WithRate(100_000), lan, false, false},
 	} {
-		p := NewPeer(c.mode, discard)
+		p := NewPeer(c.mode, func() bool { return c.distant }, discard)
 		if c.slow {
 			p.RecordSlow()
 		}
-		if _, got := Unwrap(p.Wrap(nil, c.distant)); got != c.want {
+		if _, got := Unwrap(p.Wrap(nil)); got != c.want {
 			t.Errorf("%s: compressed is %v, want %v", name, got, c.want)
 		}
 	}
 }
 
-func TestOneSlowHandshakeDoesNotMakeALANDistant(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := NewPeer(Auto, discard)
-		p.Wrap(nil, false)
-		if _, compressed := Unwrap(p.Wrap(nil, true)); compressed {
-			t.Error("the connection after a near one is compressed")
-		}
-		<-time.After(nearFor)
-		if _, compressed := Unwrap(p.Wrap(nil, true)); !compressed {
-			t.Error("the link still counts as near")
-		}
-	})
-}
-
 func TestDeclinesPauseCompressionForLongerEachTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		p := NewPeer(Always, slog.New(slog.NewTextHandler(&log, nil)))
+		p := NewPeer(Always, near, slog.New(slog.NewTextHandler(&log, nil)))
 		wantPause := func(want time.Duration) {
 			t.Helper()
 			p.recordDeclined("test")

@@ -46,8 +46,8 @@ func Accepted(conn net.Conn) *ServerConn {
 	return c
 }
 
-// IsNear reports whether the client of an accepted connection is known to be on this machine or less
-// than 10 ms away. See [Unwrap].
+// IsNear reports whether the client of an accepted connection is known to be on this machine or on
+// the local network. See [Unwrap].
 func IsNear(conn net.Conn) bool {
 	c, ok := Unwrap[*ServerConn](conn)
 	return ok && c.grace == 0

@@ -301,7 +301,7 @@ func (c *Conn) sampleLocked() bool {
 	if c.state = s; progressed {
 		acknowledgedAt := time.Now().Add(-s.sinceAck)
 		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
-		c.paths.recordSample(c.to, Measurement{RoundTrip: s.least, Near: c.near, Rate: s.rate}, s.smoothed)
+		c.paths.recordSample(c.to, Measurement{RoundTrip: s.least, Near: c.near}, s.smoothed)
 		if c.relay != nil {
 			c.paths.recordRelayed(c.peer, c.measurementLocked())
 		}
@@ -310,12 +310,9 @@ func (c *Conn) sampleLocked() bool {
 }
 
 func (c *Conn) measurementLocked() Measurement {
-	m := Measurement{RoundTrip: c.state.least, Near: c.isNearLocked(), Rate: c.state.rate}
+	m := Measurement{RoundTrip: c.state.least, Near: c.isNearLocked()}
 	if c.relay != nil {
 		m.RoundTrip += c.relay.Beyond
-	}
-	if c.isFarBeyond() {
-		m.Rate = 0 // the socket shows only how fast the intermediary fills its buffers
 	}
 	return m
 }

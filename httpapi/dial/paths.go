@@ -1,7 +1,6 @@
 package dial
 
 import (
-	"cmp"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -28,19 +27,6 @@ const (
 	maxRemembered = 8192
 )
 
-// Measurement describes the network path to a peer. The zero value means that nothing is known.
-type Measurement struct {
-	RoundTrip time.Duration // excluding queueing delay
-	Near      bool          // the peer is on this machine or less than 10 ms away
-	// Rate is the recent rate of one connection in bytes per second, or 0 if it is unknown. It is a
-	// lower bound for the link, because the sender may have had little to send.
-	Rate int64
-}
-
-// Measured returns the latest measurement of the host of address, which is a host:port that this
-// process has dialed.
-func Measured(address string) Measurement { return machine.measured(address) }
-
 // machine is shared by all dialers, because their connections share the machine's links. One
 // outbox can fill the queue in which the packets of another outbox wait.
 var machine = new(paths)
@@ -58,15 +44,15 @@ type paths struct {
 
 // host is the latest sample of a connection to one IP address.
 type host struct {
-	Measurement
+	estimate
 	smoothed time.Duration // round trip including queueing delay
 	at       time.Time
 }
 
 // peer is the state that all connections to one IP address and port share.
 type peer struct {
-	expiries int         // consecutive connects that timed out
-	path     Measurement // of a relayed peer: the whole path
+	expiries int      // consecutive connects that timed out
+	path     estimate // of a relayed peer: the whole path
 	// silentSince is the start of the silence that ended the last stalled connection.
 	silentSince atomic.Pointer[time.Time]
 }
@@ -75,7 +61,7 @@ func (p *paths) measured(address string) Measurement {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if to := p.relayed[address]; to != nil {
-		return to.path
+		return to.path.Measurement
 	}
 	return p.hosts[p.resolved[address]].Measurement
 }
@@ -119,8 +105,7 @@ func (p *paths) recordSample(to netip.Addr, m Measurement, smoothed time.Duratio
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	m.Rate = cmp.Or(m.Rate, p.hosts[to].Rate)
-	remember(&p.hosts, to, host{m, smoothed, now})
+	remember(&p.hosts, to, host{p.hosts[to].add(m), smoothed, now})
 	if queue := smoothed - m.RoundTrip; !m.Near && queue >= p.queueLocked() {
 		p.queue, p.queueAt = queue, now
 	}

@@ -23,12 +23,18 @@ const (
 // Route connects directly.
 type Route func(ctx context.Context, d Dialer, address string) (net.Conn, error)
 
-// Dial calls r, or d.Dial if r is nil.
-func (r Route) Dial(ctx context.Context, d Dialer, address string) (net.Conn, error) {
+// Dial calls r, or d.Dial if r is nil. An error wraps a [*net.OpError]; see also [FailedNearby].
+func (r Route) Dial(ctx context.Context, d Dialer, address string) (conn net.Conn, err error) {
+	start := time.Now()
 	if r == nil {
-		return d.Dial(ctx, address)
+		conn, err = d.Dial(ctx, address)
+	} else {
+		conn, err = r(ctx, d, address)
 	}
-	return r(ctx, d, address)
+	if err != nil && time.Since(start) < nearRoundTrip {
+		return nil, nearbyError{err}
+	}
+	return conn, err
 }
 
 // Relay describes the part of a connection that is behind an intermediary, such as a proxy.
@@ -155,8 +161,5 @@ func (p *paths) relayedPeer(address string) *peer {
 func (p *paths) recordRelayed(to *peer, m Measurement) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if m.Rate == 0 {
-		m.Rate = to.path.Rate
-	}
-	to.path = m
+	to.path = to.path.add(m)
 }

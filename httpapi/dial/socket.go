@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// nearRoundTrip is the round trip below which a peer counts as part of the local network.
-const nearRoundTrip = 10 * time.Millisecond
-
 // socketState is the kernel's view of a TCP connection.
 type socketState struct {
 	least     time.Duration // minimum round trip; 0 if there is no sample yet
@@ -24,11 +21,6 @@ type socketState struct {
 
 // retransmitTimeout returns about how long TCP waits before it resends a packet (RFC 6298).
 func (s socketState) retransmitTimeout() time.Duration { return s.smoothed + 4*s.variation }
-
-// isNear reports whether a peer with this minimum round trip is on the local network.
-func isNear(peer netip.Addr, least time.Duration) bool {
-	return peer.IsLoopback() || least > 0 && least < nearRoundTrip
-}
 
 // peerOf returns the remote address of a TCP connection, or the zero value for other connections.
 func peerOf(conn net.Conn) netip.AddrPort {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -164,7 +165,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 {
 		method = http.MethodPatch
 	}
-	if offset > rereadQuickly || offset > 0 && !isDistant(to) {
+	if offset > rereadQuickly || offset > 0 && !dial.Measured(to.Address).Distant() {
 		via = c.oneShot // the collector first rereads its partial upload
 	}
 	req := c.newRequest(method, to, o.Name)

@@ -53,7 +53,8 @@ func (ps *peers) get(address string) *peer {
 		if len(ps.byAddress) >= maxPeers {
 			maps.DeleteFunc(ps.byAddress, func(_ string, p *peer) bool { return time.Since(p.used) > peerIdle })
 		}
-		p = &peer{compression: compress.NewPeer(ps.mode, ps.log.With("address", address))}
+		distant := func() bool { return dial.Measured(address).Distant() }
+		p = &peer{compression: compress.NewPeer(ps.mode, distant, ps.log.With("address", address))}
 		ps.byAddress[address] = p
 	}
 	p.used = time.Now()
@@ -96,22 +97,16 @@ func (p *peer) connect(ctx context.Context, address string, dialTCP httpapi.Dial
 	if err != nil {
 		return nil, err
 	}
-	return p.compression.Wrap(conn, crossesWAN(conn)), nil
+	return p.compression.Wrap(conn), nil
 }
 
 // limitRecords limits the TLS records of a distant connection. A compressed connection limits its frames
 // instead. conn may be nil.
 func limitRecords(conn net.Conn) net.Conn {
-	if _, compressed := compress.Unwrap(conn); compressed || !crossesWAN(conn) {
+	if _, compressed := compress.Unwrap(conn); compressed || !dial.Of(conn).Measure().Distant() {
 		return conn
 	}
 	return dial.LimitRecords(conn)
-}
-
-// crossesWAN reports whether a connection is known to lead beyond the LAN.
-func crossesWAN(conn net.Conn) bool {
-	m := dial.Of(conn).Measure()
-	return m.RoundTrip > 0 && !m.Near
 }
 
 // checkConn closes a connection that access no longer allows. It also closes a pooled connection

@@ -110,7 +110,7 @@ func (c *Client) query(ctx context.Context, via *http.Transport, method string, 
 
 // unreachable returns the error for a request without a file that got no response.
 func unreachable(ctx context.Context, to link.Endpoint, err error) *link.Error {
-	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(accessErrorCode(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Err: err}
+	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(accessErrorCode(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Cost: costOf(err), Err: err}
 	if ctx.Err() != nil {
 		e.Code = link.CodeCanceled
 	}

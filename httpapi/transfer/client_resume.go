@@ -14,19 +14,12 @@ import (
 // stall timeout. At a distant collector, such an upload is resumed on a pooled connection.
 const rereadQuickly = 8 << 20
 
-// isDistant reports whether a collector is known to be outside the LAN, so that a new connection is
-// expensive.
-func isDistant(to link.Endpoint) bool {
-	m := dial.Measured(to.Address)
-	return m.RoundTrip > 0 && !m.Near
-}
-
 // firstOffset returns the offset at which to resume an upload first. Offset 0 is always safe, because
 // the collector corrects it, but the correction closes the connection. A distant collector is
 // therefore asked with a HEAD, unless it may be bucket-relay for Node.js.
 func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer) (int64, error) {
 	mayBeLegacy := to.Collector == "" && (to.Node == "" || to.Node == link.NoNode)
-	if mayBeLegacy || !isDistant(to) || o.Size <= resumeAbove {
+	if mayBeLegacy || !dial.Measured(to.Address).Distant() || o.Size <= resumeAbove {
 		return 0, nil
 	}
 	req := c.newRequest(http.MethodHead, to, o.Name)

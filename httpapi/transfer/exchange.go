@@ -317,7 +317,7 @@ func (x *exchange) end() {
 // failed ends an exchange that got no response and returns its error.
 func (x *exchange) failed(address string, err error) *link.Error {
 	x.end()
-	e := &link.Error{Outcome: link.Refused, Code: link.CodeCut, Detail: dial.Cause(err), Address: address, Err: err}
+	e := &link.Error{Outcome: link.Refused, Code: link.CodeCut, Detail: dial.Cause(err), Address: address, Cost: costOf(err), Err: err}
 	if x.exposed.Load() {
 		e.Outcome = link.Unknown
 	}

@@ -107,6 +107,17 @@ func errorFromProblem(p *httpapi.Problem, sent bool) *link.Error {
 	return e
 }
 
+// costOf returns the cost of a request that got no response.
+func costOf(err error) link.Cost {
+	switch {
+	case dial.FailedNearby(err):
+		return link.CostNone
+	case dial.Connected(err):
+		return link.CostConnection
+	}
+	return link.CostDial
+}
+
 // badReceipt returns the error for a success response without a valid receipt. The collector may
 // have published the file and the response may have been corrupted, so the outcome is Unknown
 // however little was sent.

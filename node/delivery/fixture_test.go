@@ -365,6 +365,8 @@ func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Wate
 	return nil
 }
 
+func (l *fakeLink) Path() link.Path { return link.Path{} }
+
 func (l *fakeLink) Capabilities() link.Capabilities {
 	l.net.mu.Lock()
 	defer l.net.mu.Unlock()

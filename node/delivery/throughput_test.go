@@ -55,6 +55,8 @@ func (n *linkNet) Send(ctx context.Context, offers []link.Offer) []spool.Result 
 	return results
 }
 
+func (n *linkNet) Path() link.Path { return link.Path{} }
+
 func (n *linkNet) Probe(context.Context) error { return nil }
 
 func (n *linkNet) Settle(context.Context, spool.SpoolID, []spool.Watermark) error { return nil }

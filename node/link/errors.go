@@ -39,6 +39,20 @@ func (o Outcome) String() string {
 	return [...]string{"none", "refused", "transient", "unknown", "permanent", "settled"}[o]
 }
 
+// Cost is the traffic that a failed attempt has caused. It matters only if the collector is not near.
+type Cost uint8
+
+// The costs.
+const (
+	// CostConnection means that a connection was open, to the collector or to a gateway. Every retry may
+	// cost a TLS handshake and a part of the file.
+	CostConnection Cost = iota
+	// CostDial means that no connection could be opened. The attempt has sent a few packets.
+	CostDial
+	// CostNone means that the attempt failed on this machine or on the local network.
+	CostNone
+)
+
 // Codes that a link assigns. They appear in metrics and dead letters, so their values are stable.
 const (
 	CodeUnreachable = "unreachable" // no connection could be opened
@@ -96,6 +110,7 @@ type Error struct {
 	Detail     string        // the cause for an operator, such as "connection refused"
 	Address    string        // the collector's host:port if the connection failed, otherwise ""
 	RetryAfter time.Duration // the delay that the collector requested; 0 for none
+	Cost       Cost          // how far the attempt got
 	Err        error         // the underlying error; may be nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -35,6 +36,17 @@ type Link interface {
 	// Capabilities returns what the link has learned about the collector so far. The value
 	// changes only during Send. Capabilities performs no I/O, so the caller may hold a lock.
 	Capabilities() Capabilities
+
+	// Path returns what is known about the network path to the collector. It changes whenever this
+	// process exchanges data with the collector's host. Path performs no I/O, so the caller may hold a lock.
+	Path() Path
+}
+
+// Path describes the network path to a collector. The zero value means that no connection has been open
+// yet.
+type Path struct {
+	RoundTrip time.Duration // excluding queueing delay
+	Near      bool          // the collector is on this machine or on the local network
 }
 
 // Opener returns a new link to an endpoint. It performs no I/O. A link needs no Close, because its

@@ -3,6 +3,7 @@ package httplink
 import (
 	"context"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -19,6 +20,9 @@ type legacyLink struct {
 func (legacyLink) Capabilities() link.Capabilities {
 	return link.Capabilities{Known: true, Legacy: true}
 }
+
+// Path implements link.Link.
+func (l legacyLink) Path() link.Path { return link.Path(dial.Measured(l.to.Address)) }
 
 // Send implements link.Link with one PUT per file.
 func (l legacyLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {

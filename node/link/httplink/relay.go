@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -39,6 +40,9 @@ func (l *relayLink) Capabilities() link.Capabilities {
 	defer l.mu.Unlock()
 	return l.caps
 }
+
+// Path implements link.Link.
+func (l *relayLink) Path() link.Path { return link.Path(dial.Measured(l.to.Address)) }
 
 // send chooses the requests for the offers.
 func (l *relayLink) send(ctx context.Context, offers []link.Offer) []spool.Result {
