@@ -30,10 +30,10 @@ func (s Status) severity() int {
 // creates the Condition, and the same value reaches the API, the page, the metrics and the log.
 // The zero value is healthy.
 type Condition struct {
-	Status Status
-	Reason string    // what is wrong and why
-	Remedy string    // what an operator can do; required if Status is StatusStuck
-	Since  time.Time // when the problem began; zero if the source does not know
+	Status Status    `json:"status"`
+	Reason string    `json:"reason,omitempty"` // what is wrong and why
+	Remedy string    `json:"remedy,omitempty"` // what an operator can do; required if Status is StatusStuck
+	Since  time.Time `json:"since,omitzero"`   // when the problem began; zero if the source does not know
 }
 
 // Waiting returns a Condition that ends without an operator.

@@ -22,7 +22,7 @@ type ClusterRow struct {
 	Files      int      `json:"files"`
 	Pool       int      `json:"pool"` // the part of Files that may go to any collector
 	OldestS    float64  `json:"oldest_s"`
-	Condition
+	spool.Condition
 
 	queues []QueueRow
 }
@@ -193,10 +193,10 @@ func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow
 }
 
 // availability reports whether the cluster could receive a file, even if no file is queued.
-func (c ClusterRow) availability() Condition {
+func (c ClusterRow) availability() spool.Condition {
 	switch {
 	case c.Collectors == 0:
-		return Condition{Status: spool.StatusWaiting, Reason: "the cluster has no collectors", Remedy: "start a collector in this cluster; files for it wait until then"}
+		return spool.Condition{Status: spool.StatusWaiting, Reason: "the cluster has no collectors", Remedy: "start a collector in this cluster; files for it wait until then"}
 	case c.Reachable == 0:
 		var reasons []string
 		for _, q := range c.queues {
@@ -204,11 +204,11 @@ func (c ClusterRow) availability() Condition {
 				reasons = append(reasons, q.Unreachable)
 			}
 		}
-		return Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start a collector of this cluster, or check the network path to it; files wait in their outboxes until then"}
+		return spool.Condition{Status: statusDown, Reason: firstFew(reasons, 2, "; "), Remedy: "start a collector of this cluster, or check the network path to it; files wait in their outboxes until then"}
 	case !slices.ContainsFunc(c.queues, func(q QueueRow) bool { return q.State == fsm.StateActive && q.Unreachable == "" }):
-		return Condition{Status: spool.StatusWaiting, Reason: "all reachable collectors are draining", Remedy: "stop draining a collector, or start another one"}
+		return spool.Condition{Status: spool.StatusWaiting, Reason: "all reachable collectors are draining", Remedy: "stop draining a collector, or start another one"}
 	}
-	return Condition{Status: spool.StatusOK}
+	return spool.Condition{Status: spool.StatusOK}
 }
 
 // firstFew joins the first n items and counts the rest.

@@ -5,7 +5,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -36,18 +35,10 @@ func worseFirst(a, b spool.Status) int { return cmp.Compare(rank(a), rank(b)) }
 // isTroubled reports whether a status is worse than ok.
 func isTroubled(status spool.Status) bool { return worseFirst(status, spool.StatusOK) < 0 }
 
-// Condition is a [spool.Condition] with the JSON names that the page's JavaScript reads.
-type Condition struct {
-	Status spool.Status `json:"status"`
-	Reason string       `json:"reason,omitempty"`
-	Remedy string       `json:"remedy,omitempty"`
-	Since  time.Time    `json:"since,omitzero"`
-}
-
-// conditionOf converts c. A node that runs 0.2.0 reports no status, which counts as ok.
-func conditionOf(c spool.Condition) Condition {
+// conditionOf returns c with an explicit status. A node that runs 0.2.0 reports none, which counts as ok.
+func conditionOf(c spool.Condition) spool.Condition {
 	c.Status = cmp.Or(c.Status, spool.StatusOK)
-	return Condition(c)
+	return c
 }
 
 // List is one page of a list.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // NodeRow is one node.
@@ -18,7 +19,7 @@ type NodeRow struct {
 	OldestS  float64       `json:"oldest_s"`
 	Disk     *httpapi.Disk `json:"disk,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
-	Condition
+	spool.Condition
 
 	spools []string // names, for the filter
 }
@@ -47,7 +48,7 @@ type SpoolRow struct {
 	LastFile *time.Time   `json:"last_file,omitempty"`
 	Paused   bool         `json:"paused,omitempty"` // the whole outbox is paused
 	Queues   []QueueRow   `json:"queues"`           // the worst queues and pools that have files
-	Condition
+	spool.Condition
 }
 
 func (s *survey) newNodeRows() []NodeRow {
@@ -59,9 +60,9 @@ func (s *survey) newNodeRows() []NodeRow {
 		}
 		switch {
 		case n.NotQueryable:
-			row.Condition = Condition{Status: statusUnknown, Reason: n.Error}
+			row.Condition = spool.Condition{Status: statusUnknown, Reason: n.Error}
 		case n.isDown():
-			row.Condition = Condition{Status: statusDown, Reason: n.Error}
+			row.Condition = spool.Condition{Status: statusDown, Reason: n.Error}
 		}
 		for _, sp := range n.Spools {
 			row.spools = append(row.spools, sp.Name)

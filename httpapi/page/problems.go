@@ -19,7 +19,7 @@ const maxSimilar = 3
 type Problem struct {
 	ID    string `json:"id"`
 	Title string `json:"title"`
-	Condition
+	spool.Condition
 	Files   int     `json:"files,omitempty"` // affected files
 	OldestS float64 `json:"oldest_s,omitempty"`
 	Members int     `json:"members,omitempty"` // for a group, the number of problems in it
@@ -83,7 +83,7 @@ func (s *survey) nodeProblems() (all []Problem) {
 		switch {
 		case s.node(n.ID).Stopped:
 			p.Title, p.similar = "Node "+n.Name+" is stopped", "nodes are stopped"
-			p.Condition = Condition{Status: spool.StatusWaiting, Remedy: "start the node, unless it has left the network; the files in its outboxes wait there"}
+			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "start the node, unless it has left the network; the files in its outboxes wait there"}
 		case n.Status == statusDown:
 			p.Title, p.similar = "Node "+n.Name+" is down", "nodes are down"
 			p.Remedy = "start the node, or check the network path to it; the files in its outboxes wait there"
@@ -107,7 +107,7 @@ func (s *survey) webhookProblems() (all []Problem) {
 		}
 		all = append(all, Problem{
 			ID: "webhook " + n.id(), Title: "Node " + n.Name + " has a failing webhook", Node: n.Name, subject: n.Name, similar: "nodes have a failing webhook",
-			Condition: Condition{Status: spool.StatusWaiting, Remedy: "see the node's details for the cause, and test the webhook with `bucket-relay notify test` on that node"},
+			Condition: spool.Condition{Status: spool.StatusWaiting, Remedy: "see the node's details for the cause, and test the webhook with `bucket-relay notify test` on that node"},
 		})
 	}
 	return all
@@ -242,7 +242,7 @@ func (s *survey) deadProblems() (all []Problem) {
 		}
 		all = append(all, Problem{
 			ID: "dead " + d.Node + " " + d.Spool, Title: title, Dead: &d, subject: subject, similar: "outboxes or inboxes have dead letters",
-			Condition: Condition{Status: spool.StatusStuck, Remedy: "review why the files failed, fix the cause, and then retry or remove them"},
+			Condition: spool.Condition{Status: spool.StatusStuck, Remedy: "review why the files failed, fix the cause, and then retry or remove them"},
 		})
 	}
 	return all
@@ -273,7 +273,7 @@ func (s *survey) pauseProblems() (all []Problem) {
 		}
 		slices.SortFunc(names, httpapi.CompareNames)
 		p.Title = fmt.Sprintf("The %s %s is paused on %s", row.Kind, row.Name, firstFew(names, 3, ", "))
-		p.Condition = Condition{Status: spool.StatusWaiting, Reason: row.Why, Since: row.Since}
+		p.Condition = spool.Condition{Status: spool.StatusWaiting, Reason: row.Why, Since: row.Since}
 		all = append(all, p)
 	}
 	return all

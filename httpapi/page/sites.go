@@ -32,7 +32,7 @@ type SiteRow struct {
 	TokenExpires *time.Time `json:"token_expires,omitempty"`
 	TokenSoon    bool       `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
 	Collectors   []string   `json:"collectors,omitempty"`
-	Condition
+	spool.Condition
 
 	sends  []httpapi.SiteQueue
 	spools []httpapi.Spool
@@ -123,7 +123,7 @@ func (s *survey) siteProblems() (all []Problem) {
 			}
 		case site.TokenSoon:
 			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
-			p.Condition = Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
+			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
 		default:
 			continue
 		}
@@ -139,7 +139,7 @@ func (p laneParts) addSite(site SiteRow) {
 		if q.Queued > 0 {
 			end.OldestS = site.OldestS
 		}
-		end.worsen(spool.Condition(site.Condition))
+		end.worsen(site.Condition)
 		p.senders[q.Cluster] = append(p.senders[q.Cluster], end)
 	}
 }

@@ -52,8 +52,8 @@ func (d diagnosis) sending() spool.Condition {
 	switch {
 	case !q.collector.listed:
 		return d.unlisted()
-	case q.pause.active():
-		return pauseCondition(q.pause)
+	case !q.pause.OK():
+		return q.pause
 	case q.schedule.Breaker.Open():
 		return period.annotate(d.failing(), q.u.cfg.SendWindow)
 	case period.closed && d.files > q.schedule.FilesInFlight():
@@ -195,8 +195,8 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 		return spool.Stuck("cannot distribute files to the collectors: "+p.fault.Error(), diskRemedy(p.u.outbox))
 	case depth.Files == 0:
 		return healthy
-	case r.pauseOf(p.cluster, "").active():
-		return pauseCondition(r.pauseOf(p.cluster, ""))
+	case !r.pauseOf(p.cluster, "").OK():
+		return r.pauseOf(p.cluster, "")
 	case len(r.members[p.cluster]) == 0:
 		return spool.Stuck(fmt.Sprintf("cluster %s has no collectors", p.cluster),
 			fmt.Sprintf("start a collector in that cluster, or move the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
@@ -207,10 +207,6 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 			fmt.Sprintf("if this persists, check the collectors of cluster %s and their nodes", p.cluster))
 	}
 	return healthy
-}
-
-func pauseCondition(p Pause) spool.Condition {
-	return spool.Condition{Status: spool.StatusWaiting, Reason: p.Reason, Remedy: p.Remedy, Since: p.Since}
 }
 
 // diskRemedy returns the remedy for files that cannot be claimed, moved or removed.

@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Config configures an Uploader.
@@ -53,22 +54,14 @@ type Routes struct {
 	// Urgent reports whether files of a name have high priority. It is nil if no name has.
 	Urgent func(name string) bool
 	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
-	// empty. The zero Pause means not paused. A nil function pauses nothing.
-	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) Pause
+	// empty. A healthy Condition means not paused, and a nil function pauses nothing. A paused queue
+	// still receives files.
+	Paused func(cluster fsm.ClusterName, collector fsm.CollectorID) spool.Condition
 }
 
-// Pause describes why an operator has suspended sending from a queue. A paused queue still receives
-// files.
-type Pause struct {
-	Reason, Remedy string // human-readable text
-	Since          time.Time
-}
-
-func (p Pause) active() bool { return p.Reason != "" }
-
-func (r Routes) pauseOf(cluster fsm.ClusterName, collector fsm.CollectorID) Pause {
+func (r Routes) pauseOf(cluster fsm.ClusterName, collector fsm.CollectorID) spool.Condition {
 	if r.Paused == nil {
-		return Pause{}
+		return spool.Condition{}
 	}
 	return r.Paused(cluster, collector)
 }

@@ -43,7 +43,7 @@ func (fo *failover) others(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
 }
 
 // activeLocked reports whether files should leave for other collectors.
-func (fo *failover) activeLocked() bool { return !fo.q.collector.healthy() && !fo.q.pause.active() }
+func (fo *failover) activeLocked() bool { return !fo.q.collector.healthy() && fo.q.pause.OK() }
 
 // deadlineLocked returns the earliest time at which a file may go to another collector. ok is false
 // if no file may.

@@ -180,7 +180,7 @@ func (q *queue) startRequests() {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.schedule.Advance(now)
-	if !q.collector.listed || q.pause.active() || q.u.closing.Load() {
+	if !q.collector.listed || !q.pause.OK() || q.u.closing.Load() {
 		return
 	}
 	period := q.u.period.Load()

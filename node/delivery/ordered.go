@@ -118,7 +118,7 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 	switch {
 	case !ok:
 		return c
-	case first.blocks && q.collector.healthy() && !q.pause.active():
+	case first.blocks && q.collector.healthy() && q.pause.OK():
 		return d.blocked(&first)
 	case c.OK():
 		return c

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // In mode all, its files are kept. In the other modes, new files go to other collectors.
@@ -15,11 +16,11 @@ func TestPausedCollectorGetsNothing(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
 			b.start()
 			paused := b.r
-			paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
+			paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 				if id == "a" {
-					return Pause{Reason: "paused"}
+					return spool.Waiting("paused", "")
 				}
-				return Pause{}
+				return spool.Condition{}
 			}
 			b.up.SetRoutes(paused)
 			files := numbered("f", 50)
@@ -47,7 +48,7 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.start()
 		paused := b.r
-		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused"} }
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }
 		b.up.SetRoutes(paused)
 		files := numbered("f", 50)
 		b.drop(files...)
@@ -55,11 +56,11 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 		if n, qs := len(b.net.offersTo("a")), b.queues(); n > 0 || len(qs) == 0 || qs[0].Depth.Files != len(files) || qs[0].Condition.Reason != "paused" {
 			t.Errorf("%d offers; %+v", n, qs)
 		}
-		paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
+		paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 			if id == "" {
-				return Pause{Reason: "paused"}
+				return spool.Waiting("paused", "")
 			}
-			return Pause{}
+			return spool.Condition{}
 		}
 		b.up.SetRoutes(paused)
 		b.advance(time.Minute)

@@ -68,7 +68,7 @@ func (p *pool) loop() {
 func (p *pool) distributeUrgent() error {
 	for p.files.HasUrgent() && p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
-		q, paused := forUrgent(p.u.router.members[p.cluster]), p.u.router.pauseOf(p.cluster, "").active()
+		q, paused := forUrgent(p.u.router.members[p.cluster]), !p.u.router.pauseOf(p.cluster, "").OK()
 		p.u.mu.Unlock()
 		if q == nil || paused {
 			return nil
@@ -92,7 +92,7 @@ func (p *pool) distribute() error {
 	for p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
 		q, n := leastFull(p.u.router.members[p.cluster], true)
-		if p.u.router.pauseOf(p.cluster, "").active() {
+		if !p.u.router.pauseOf(p.cluster, "").OK() {
 			q = nil
 		}
 		p.u.mu.Unlock()

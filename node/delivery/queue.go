@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -32,7 +33,7 @@ type queue struct {
 	mu        sync.Mutex // guards the fields below; never held across I/O
 	dir       *directory // nil before the first file; set once, so it is read without mu afterwards
 	running   bool       // the loop has been started
-	pause     Pause
+	pause     spool.Condition
 	resumedAt time.Time // when the last pause ended
 	loaded    int       // files in memory: in the schedule, in flight, or being moved or removed
 	promised  int       // files that the running claim may add
@@ -81,11 +82,11 @@ func (q *queue) updateCollector(update func(*collector)) {
 }
 
 // configure sets the number of files that the queue may keep in memory, and its pause.
-func (q *queue) configure(window int, p Pause) {
+func (q *queue) configure(window int, p spool.Condition) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.schedule.SetWindow(window)
-	if q.pause.active() && !p.active() {
+	if !q.pause.OK() && p.OK() {
 		q.resumedAt = time.Now()
 	}
 	q.pause = p
@@ -141,7 +142,7 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 
 func (q *queue) availableLocked(now time.Time, alone bool) bool {
 	switch {
-	case !q.collector.listed || q.collector.draining || q.pause.active():
+	case !q.collector.listed || q.collector.draining || !q.pause.OK():
 		return false
 	case q.schedule.Breaker.Open():
 		// A file that is still on disk can serve for the trial.

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -269,8 +270,8 @@ func TestMoveKeepsTheOrderOfSharedAndOtherFiles(t *testing.T) {
 func TestMoveGivesASharedFileOfAnUnorderedOutboxToItsOwnClusterOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newAuditFixture(t, false, cluster("c", fsm.ModeKey, "a"))
-		b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause { // a paused queue does not fail over
-			return map[fsm.CollectorID]Pause{"a": {Reason: "paused"}}[id]
+		b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition { // a paused queue does not fail over
+			return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("paused", "")}[id]
 		}
 		b.start()
 		b.complete(mixed...)
@@ -319,7 +320,7 @@ func TestRepeatedMoveKeepsTheOrderAfterADiskErrorAtAnyStep(t *testing.T) {
 			b.start()
 			b.complete(names...)
 			b.r = Routes{Rules: withAudit(), Table: tableOf(cluster("c", fsm.ModeAll, "b"), cluster("audit", fsm.ModeAll, "z")),
-				Paused: func(fsm.ClusterName, fsm.CollectorID) Pause { return Pause{Reason: "paused"} }}
+				Paused: func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }}
 			b.up.SetRoutes(b.r)
 			b.advance(time.Second)
 			sim.FailAt(step, syscall.EIO)
@@ -530,8 +531,8 @@ func TestRepairAppliesToEveryQueueOfASharedFile(t *testing.T) {
 				path := filepath.Join(b.dir, b.remaining()[0])
 				b.stop()
 				rewrite(t, path, "corrupt", 0)
-				b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
-					return map[fsm.CollectorID]Pause{"z": {Reason: "paused"}}[id]
+				b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
+					return map[fsm.CollectorID]spool.Condition{"z": spool.Waiting("paused", "")}[id]
 				}
 				b.net.setResponder(nil)
 				b.start()
@@ -606,8 +607,8 @@ func TestMoveGivesACopyToItsOwnClusterOnly(t *testing.T) {
 					b, sim := newAuditFixture(t, ordered, cluster("c", fsm.ModeKey, "a")), disktest.New(t)
 					sim.FailWhen(func(op disktest.Op) error { return map[string]error{lacking: syscall.EOPNOTSUPP}[op.Kind] })
 					b.openDir = sim.Open
-					b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) Pause {
-						return map[fsm.CollectorID]Pause{"a": {Reason: "paused"}}[id]
+					b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
+						return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("paused", "")}[id]
 					}
 					b.start()
 					b.complete(mixed...)

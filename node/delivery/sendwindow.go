@@ -123,7 +123,7 @@ func (t *triage) sortInterrupted(r *request) {
 
 // lateLocked returns how long the queue's oldest file has waited while it was allowed to go.
 func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
-	if q.pause.active() {
+	if !q.pause.OK() {
 		return 0
 	}
 	late = q.u.lateSince(oldest, q.resumedAt)
@@ -142,13 +142,13 @@ func (p *pool) lateLocked(oldest time.Time) time.Duration {
 	resumedAt := p.resumedAt
 	for _, q := range members {
 		q.mu.Lock()
-		if resumedAt = later(resumedAt, q.resumedAt); q.pause.active() {
+		if resumedAt = later(resumedAt, q.resumedAt); !q.pause.OK() {
 			paused++
 		}
 		q.mu.Unlock()
 	}
 	switch {
-	case oldest.IsZero() || p.u.router.pauseOf(p.cluster, "").active() || paused > 0 && paused == len(members):
+	case oldest.IsZero() || !p.u.router.pauseOf(p.cluster, "").OK() || paused > 0 && paused == len(members):
 		return 0
 	case p.files.HasUrgent(): // no collector is healthy, or the urgent files would have left
 		return max(0, time.Since(later(oldest, resumedAt)))

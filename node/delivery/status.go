@@ -95,7 +95,7 @@ func (q *queue) status() QueueStatus {
 	switch {
 	case !c.listed:
 		s.State = StateGone
-	case q.pause.active():
+	case !q.pause.OK():
 		s.State = StatePaused
 	case q.schedule.Breaker.Open():
 		s.State, s.NextAttempt = StateBackoff, q.schedule.Breaker.Until()
@@ -138,7 +138,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 			s.Attempts, s.Claimed, held = f.attempts, f.item.Since, period.holds(f)
 		}
 	}
-	if q.pause.active() || held {
+	if !q.pause.OK() || held {
 		return s // no attempt is scheduled, whatever failed before
 	}
 	if q.u.outbox.Ordered() {

@@ -128,7 +128,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		q.configure(u.cfg.Window/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
 	for _, p := range u.router.pools {
-		p.setPausedLocked(r.pauseOf(p.cluster, "").active())
+		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())
 		signal(p.wake)
 	}
 	u.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -25,48 +26,43 @@ const (
 	conflictGrace = 2 * time.Minute
 )
 
-// Fault is a condition of the network that lasts until an operator acts.
-type Fault struct{ Reason, Remedy string }
-
 // Fault returns why this node cannot take its place in the network, if an operator must act.
-func (n *Network) Fault() (Fault, bool) {
+// Otherwise it returns a healthy condition.
+func (n *Network) Fault() spool.Condition {
 	m, _ := n.parts()
 	if m == nil {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	if err := m.peer.DiskErr(); err != nil {
-		return Fault{err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime"}, true
+		return spool.Stuck(err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
 	}
 	for _, r := range m.pool.Refusals() {
 		switch {
 		case r.Fatal && !r.Clash:
-			return Fault{r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name"}, true
+			return spool.Stuck(r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name")
 		case r.Fatal && time.Since(r.At) >= clashGrace:
-			return Fault{r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it"}, true
+			return spool.Stuck(r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	if fault, found := m.splitFault(); found {
-		return fault, true
-	}
-	return m.keyFault()
+	return spool.Worst(m.splitFault(), m.keyFault())
 }
 
 // keyFault reports that a member of a network is alone, and has found only nodes with another network key.
-func (m *member) keyFault() (Fault, bool) {
+func (m *member) keyFault() spool.Condition {
 	alone := m.pool.Reason() // memberlist keeps only the text of an error
 	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
-		return Fault{}, false
+		return spool.Condition{}
 	}
-	return Fault{alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. " +
-		"If the nodes have formed separate networks, their status then says how to keep one of them"}, true
+	return spool.Stuck(alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. "+
+		"If the nodes have formed separate networks, their status then says how to keep one of them")
 }
 
 // splitFault reports that network.join names members of another network. The larger side is
 // healthy, so only a side that is no larger than the other reports it.
-func (m *member) splitFault() (Fault, bool) {
+func (m *member) splitFault() spool.Condition {
 	foreign := m.pool.ForeignSeeds()
 	if len(foreign) == 0 {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	own := 0
 	for _, one := range m.pool.Members() {
@@ -75,33 +71,37 @@ func (m *member) splitFault() (Fault, bool) {
 		}
 	}
 	if own > len(foreign) {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	reason := fmt.Sprintf("network.join lists %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
 		strings.Join(foreign, " and "), m.id.Get().NetworkID)
-	return Fault{reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, " +
-		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost"}, true
+	return spool.Stuck(reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, "+
+		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost")
 }
 
 // conflictFault reports a registration that conflicts until an operator acts.
-func (n *Network) conflictFault(r *registrar) (Fault, bool) {
+func (n *Network) conflictFault(r *registrar) spool.Condition {
 	reason, since := r.obstacle.conflict()
 	if since.IsZero() {
-		return Fault{}, false
+		return spool.Condition{}
 	}
-	id := r.stored().ID
+	id, hasLasted := r.stored().ID, time.Since(since) >= conflictGrace
 	holder, listed := n.tables.newest().Collector(id)
 	if !listed || holder.Node == r.nodeID {
-		return Fault{reason, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`"},
-			time.Since(since) >= conflictGrace
+		if !hasLasted {
+			return spool.Condition{}
+		}
+		return spool.Stuck(reason, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`")
+	}
+	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
+		return spool.Condition{}
 	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {
 		owner = m.peer.DisplayName(owner)
 	}
-	// Only an operator can take a collector from a client node with a token.
-	return Fault{reason, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
-		"otherwise give the collector another `id`", owner, id)}, keyring.IsClient(holder.Node) || time.Since(since) >= conflictGrace
+	return spool.Stuck(reason, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
+		"otherwise give the collector another `id`", owner, id))
 }
 
 // LoopbackCheck finds collectors that are registered at a loopback address in a network of several
@@ -127,27 +127,27 @@ func (n *Network) Loopback() LoopbackCheck {
 // Table returns the table that the check uses.
 func (l LoopbackCheck) Table() fsm.Table { return l.table }
 
-// Own reports whether other hosts cannot reach a collector of this node.
-func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
+// Own is stuck if other hosts cannot reach a collector of this node.
+func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 	c, listed := l.table.Clusters[cluster].Collector(id)
 	if !listed || c.Node != l.self || !config.IsLoopback(c.Address) || len(l.peers()) == 0 {
-		return Fault{}, false
+		return spool.Condition{}
 	}
-	return loopbackFault(c, "this node"), true
+	return loopbackFault(c, "this node")
 }
 
-// Remote reports whether this node cannot reach a collector of a member on another host.
-func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) (Fault, bool) {
+// Remote is stuck if this node cannot reach a collector of a member on another host.
+func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 	c, listed := l.table.Clusters[cluster].Collector(id)
 	if !listed || l.tunneled || c.Node == "" || c.External || !config.IsLoopback(c.Address) {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	for _, p := range l.peers() {
 		if p.nodeID == c.Node || p.nodeID == "" {
-			return loopbackFault(c, p.name), true
+			return loopbackFault(c, p.name)
 		}
 	}
-	return Fault{}, false
+	return spool.Condition{}
 }
 
 // GatewayRemedy returns the remedy for an unreachable collector if this node sends through its servers and
@@ -162,15 +162,14 @@ func (l LoopbackCheck) GatewayRemedy() string {
 	return "if this persists, check this node's servers and the link to them, because all its files pass through a server"
 }
 
-func loopbackFault(c fsm.Collector, owner string) Fault {
+func loopbackFault(c fsm.Collector, owner string) spool.Condition {
 	orTunnel := ""
 	if c.External {
 		orTunnel = "; or, behind NAT, set `network.tunnel: true` and restart"
 	}
-	return Fault{
-		Reason: fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
-		Remedy: fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload%s", owner, orTunnel),
-	}
+	return spool.Stuck(
+		fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
+		fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload%s", owner, orTunnel))
 }
 
 // remotePeer is a node on another host. The servers of a client node have no id.

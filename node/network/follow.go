@@ -23,9 +23,10 @@ const (
 	responseTime = 3 * time.Second
 	// minFutile is the number of failed polls from which an outage may begin.
 	minFutile = 5
-
-	noResponseYet = "no server has responded yet"
 )
+
+// errNoResponseYet is the obstacle of a follower that has never had a table or a response.
+var errNoResponseYet = errors.New("no server has responded yet")
 
 // follower keeps the node's table current by long-polling other nodes. Only status, restart and the
 // atomic fields are safe for concurrent use.
@@ -62,14 +63,13 @@ type follower struct {
 
 func newFollower(s deps, servers func() []string, checkNetwork func(networkID string) error) *follower {
 	f := &follower{deps: s, wait: followWait, servers: servers, checkNetwork: checkNetwork, order: maphash.MakeSeed()}
-	f.report(noResponseYet)
+	f.obstacle.set(errNoResponseYet.Error(), errNoResponseYet)
 	return f
 }
 
 // status returns why the table cannot be followed, or "" if it can. Safe for concurrent use.
 func (f *follower) status() string {
-	reason, _ := f.obstacle.get()
-	return reason
+	return f.obstacle.get().Reason
 }
 
 func (f *follower) report(reason string) { f.obstacle.set(reason, nil) }
@@ -155,11 +155,12 @@ func (f *follower) reportFailure(err error) {
 	default:
 		f.rejection = nil
 	}
-	reason := "cannot update the table"
 	if isSilence(err) && f.tables.isEmpty() {
-		reason = noResponseYet
+		err = fmt.Errorf("%w: %w", errNoResponseYet, err)
+	} else {
+		err = fmt.Errorf("cannot update the table: %w", err)
 	}
-	f.obstacle.set(fmt.Sprintf("%s: %v", reason, err), err)
+	f.obstacle.set(err.Error(), err)
 }
 
 // futileRun counts the consecutive failed polls that any other request would have had too.

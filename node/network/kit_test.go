@@ -56,9 +56,9 @@ func (n *testNode) ShownToken(ctx context.Context) string {
 
 func (n *testNode) Status() httpapi.Status {
 	st := httpapi.Status{NodeID: n.id.Get().NodeID, Name: n.cfg.Name}
-	st.Reason, _ = n.Network.Status(&st)
+	st.Reason = n.Network.Status(&st).Reason
 	for _, r := range n.Registrations() {
-		st.Reason = cmp.Or(st.Reason, r.Why)
+		st.Reason = cmp.Or(st.Reason, r.Reason)
 	}
 	st.Ready = st.Reason == ""
 	return st

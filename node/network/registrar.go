@@ -326,6 +326,5 @@ func (r *registrar) fail(err error) {
 
 // status returns why the collector is not registered, or "" if it is. Safe for concurrent use.
 func (r *registrar) status() string {
-	reason, _ := r.obstacle.get()
-	return reason
+	return r.obstacle.get().Reason
 }

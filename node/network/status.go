@@ -3,7 +3,7 @@ package network
 import (
 	"context"
 	"errors"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Table returns the node's current table, and a channel that is closed when the table or the set of
@@ -61,9 +62,10 @@ func (n *Network) alive() func(fsm.Collector) bool {
 // remedyDisk is the remedy for a member whose disk is full or hangs.
 const remedyDisk = "check that the disk of data_dir works and has free space; files are still delivered in the meantime"
 
-// Status fills in the network fields of st. It returns why the network keeps the node from being
-// ready, and a remedy if one is known.
-func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
+// Status fills in the network fields of st. If the network keeps the node from being ready, the
+// result is waiting, and has a remedy if one is known.
+func (n *Network) Status(st *httpapi.Status) spool.Condition {
+	var reason, remedy string
 	st.Index, st.NetworkID = n.tables.index(), n.ID()
 	m, c := n.parts()
 	switch {
@@ -72,7 +74,8 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 		st.Role, st.Leader, reason = httpapi.Role(peer.Role), m.leaderName(), m.reason(peer)
 	case c != nil:
 		st.Role = httpapi.RoleClient
-		reason, remedy = c.follower.obstacle.get()
+		obstacle := c.follower.obstacle.get()
+		reason, remedy = obstacle.Reason, obstacle.Remedy
 		if n.guard != nil && n.guard.ClockWarning() != "" {
 			st.Warnings = append(st.Warnings, n.guard.ClockWarning())
 		}
@@ -91,7 +94,10 @@ func (n *Network) Status(st *httpapi.Status) (reason, remedy string) {
 	case m != nil && reason != "":
 		remedy = m.remedy()
 	}
-	return reason, remedy
+	if reason == "" {
+		return spool.Condition{}
+	}
+	return spool.Waiting(reason, remedy)
 }
 
 // AwaitingTable returns why a client node has never received a table. It returns "" if it has one, and
@@ -101,8 +107,8 @@ func (n *Network) AwaitingTable() string {
 	switch {
 	case c == nil || !n.tables.isEmpty() || c.follower.status() == "":
 		return ""
-	case strings.HasPrefix(c.follower.status(), noResponseYet):
-		return noResponseYet
+	case !c.follower.obstacle.causedBy(errNoResponseYet).OK():
+		return errNoResponseYet.Error()
 	}
 	return "no server has sent the table yet"
 }
@@ -114,36 +120,27 @@ func (n *Network) TokenRejection() string {
 	if c == nil {
 		return ""
 	}
-	o := &c.follower.obstacle
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.badToken {
-		return ""
-	}
-	return o.reason
+	return c.follower.obstacle.causedBy(httpapi.ErrNoToken, keyring.ErrOtherKey).Reason
 }
 
 // Registration is the registration status of a local collector.
 type Registration struct {
 	ID    fsm.CollectorID
 	Spool string
-	Why   string // why the collector is not registered; "" if it is
-	// Remedy is set when an operator must act: a token is rejected, or a conflict lasts.
-	Remedy string
+	// Condition is healthy if the collector is registered. It is stuck if a token is rejected or a
+	// conflict lasts. Otherwise it is waiting, and has no remedy.
+	spool.Condition
 }
 
 // Registrations returns the status of all local collectors, or nil in a static network.
 func (n *Network) Registrations() []Registration {
 	var out []Registration
 	for _, r := range n.all() {
-		reason, remedy := r.obstacle.get()
-		if n.cfg.Kind() != config.KindClient {
-			remedy = ""
+		c := r.obstacle.get()
+		if !c.OK() && n.cfg.Kind() != config.KindClient {
+			c = spool.Waiting(c.Reason, "")
 		}
-		if fault, stuck := n.conflictFault(r); stuck {
-			reason, remedy = fault.Reason, fault.Remedy
-		}
-		out = append(out, Registration{r.stored().ID, r.cfg.Spool, reason, remedy})
+		out = append(out, Registration{r.stored().ID, r.cfg.Spool, spool.Worst(n.conflictFault(r), c)})
 	}
 	return out
 }
@@ -151,30 +148,34 @@ func (n *Network) Registrations() []Registration {
 // obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
 // concurrent use.
 type obstacle struct {
-	mu             sync.Mutex
-	reason, remedy string
-	badToken       bool      // the node has no valid token
-	conflicting    time.Time // since when every attempt has ended in a conflict; zero otherwise
+	mu          sync.Mutex
+	condition   spool.Condition // stuck if an operator must act on a client node's error
+	cause       error           // may be nil
+	conflicting time.Time       // since when every attempt has ended in a conflict; zero otherwise
 }
 
 // set records a reason and the error that caused it. An empty reason clears the obstacle.
 func (o *obstacle) set(reason string, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.reason, o.remedy = reason, ""
 	if !errors.Is(err, httpapi.ErrConflict) {
 		o.conflicting = time.Time{}
 	} else if o.conflicting.IsZero() {
 		o.conflicting = time.Now()
 	}
-	if errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, httpapi.ErrForbidden) || errors.Is(err, keyring.ErrOtherKey) {
-		o.remedy = RemedyToken
-	} else if errors.Is(err, proxy.ErrDenied) {
-		o.remedy = RemedyProxy
-	} else if errors.Is(err, httpapi.ErrOutdated) {
-		o.remedy = "upgrade those members; the collector then registers by itself"
+	switch {
+	case reason == "":
+		o.condition = spool.Condition{}
+	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
+		o.condition = spool.Stuck(reason, RemedyToken)
+	case errors.Is(err, proxy.ErrDenied):
+		o.condition = spool.Stuck(reason, RemedyProxy)
+	case errors.Is(err, httpapi.ErrOutdated):
+		o.condition = spool.Stuck(reason, "upgrade those members; the collector then registers by itself")
+	default:
+		o.condition = spool.Waiting(reason, "")
 	}
-	o.badToken = errors.Is(err, httpapi.ErrNoToken) || errors.Is(err, keyring.ErrOtherKey)
+	o.cause = err
 }
 
 // RemedyToken is the remedy for a client node whose token is rejected.
@@ -184,11 +185,20 @@ const RemedyToken = "correct the cause that is reported, or replace the token an
 // RemedyProxy is the remedy for a client node whose proxy denies its connections.
 const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
 
-// get returns the reason, and a remedy if an operator must act on a client node's error.
-func (o *obstacle) get() (reason, remedy string) {
+func (o *obstacle) get() spool.Condition {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.reason, o.remedy
+	return o.condition
+}
+
+// causedBy returns the condition if its cause is one of the given errors, and otherwise a healthy one.
+func (o *obstacle) causedBy(causes ...error) spool.Condition {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !slices.ContainsFunc(causes, func(err error) bool { return errors.Is(o.cause, err) }) {
+		return spool.Condition{}
+	}
+	return o.condition
 }
 
 // conflict returns the reason and the start of the current conflict, or the zero time if there is
@@ -196,7 +206,7 @@ func (o *obstacle) get() (reason, remedy string) {
 func (o *obstacle) conflict() (reason string, since time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.reason, o.conflicting
+	return o.condition.Reason, o.conflicting
 }
 
 // Leaving reports whether a call to Leave is in progress.

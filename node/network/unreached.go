@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -67,10 +68,10 @@ func (u *unreachedSites) observe(o outage, absent bool, lastContact, now time.Ti
 
 // Unreached reports a collector of a client node that stays in contact with the network, although this
 // node has been unable to connect to it since the given time. cause describes the last failure.
-func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, since time.Time, cause string) (Fault, bool) {
+func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, since time.Time, cause string) spool.Condition {
 	c, listed := l.table.Clusters[cluster].Collector(id)
 	if !listed || !c.External || c.Node == "" || c.Node == l.self {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	now, lastContact := time.Now(), l.contacts()[c.Node]
 	if m, _ := l.network.parts(); m == nil {
@@ -78,14 +79,14 @@ func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, si
 	}
 	absent, _ := l.network.tables.absentees()
 	if _, isAbsent := absent[id]; !l.network.unreached.observe(outage{id, since}, isAbsent, lastContact, now) {
-		return Fault{}, false
+		return spool.Condition{}
 	}
 	remedy := "if the collector's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +
 		"otherwise open that port, or correct its `advertise`"
 	if c.Tunneled() {
 		remedy = "run `bucket-relay status` on the collector's node, which shows why its tunnel is not open"
 	}
-	return Fault{fmt.Sprintf("%s, although its node is in contact with the network", cause), remedy}, true
+	return spool.Stuck(fmt.Sprintf("%s, although its node is in contact with the network", cause), remedy)
 }
 
 // lastContacts returns the time of each site's last contact, by node id. Only members know it.

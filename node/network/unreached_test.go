@@ -44,11 +44,11 @@ func TestClientNodeReportsAnUnreachedSiteAfterFiveMinutes(t *testing.T) {
 			if age == 3*time.Minute {
 				n.tables.setAbsent(map[fsm.CollectorID]time.Time{"offline": began})
 			}
-			if fault, found := check.Unreached("c", "offline", began, "unreachable"); found {
+			if fault := check.Unreached("c", "offline", began, "unreachable"); !fault.OK() {
 				t.Fatalf("an offline site after %v: %+v", age, fault)
 			}
-			fault, found := check.Unreached("c", "online", began, "unreachable")
-			if age < 4*time.Minute && found || age >= 5*time.Minute && !strings.Contains(fault.Remedy, "network.tunnel") {
+			fault := check.Unreached("c", "online", began, "unreachable")
+			if age < 4*time.Minute && !fault.OK() || age >= 5*time.Minute && !strings.Contains(fault.Remedy, "network.tunnel") {
 				t.Fatalf("an online site after %v: %+v", age, fault)
 			}
 		}

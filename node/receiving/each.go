@@ -45,7 +45,7 @@ func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
 		include(s.Retries.Files, time.Unix(s.Retries.Since, 0))
 	}
 	switch {
-	case s.Blocker.Reason != "":
+	case !s.Blocker.OK():
 		include(s.Taken-s.Retries.Files, s.blockedSince)
 		include(unread.Files, unread.Oldest)
 	case s.Retries.Files > 0:
@@ -66,7 +66,7 @@ type eachWatcher struct {
 func (l *eachWatcher) refresh() {
 	counts, err := l.watch.Count()
 	s := &EachStatus{Counts: counts, Err: err}
-	if counts.Blocker.Reason != "" {
+	if !counts.Blocker.OK() {
 		s.blockedSince = cmp.Or(l.status.Load().blockedSince, time.Now())
 	}
 	l.status.Store(s)
@@ -81,12 +81,12 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	if s.Err != nil {
 		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node")
 	}
-	if b := s.Blocker; b.Reason != "" {
-		condition := spool.Stuck
-		if b.Cause.IsTransient() && !(isOverdue(s.blockedSince) && isOverdue(s.BacklogSince)) {
-			condition = spool.Waiting
+	if b := s.Blocker; !b.OK() {
+		b.Reason = blockerPrefix + b.Reason
+		if isOverdue(s.blockedSince) && isOverdue(s.BacklogSince) {
+			b.Status = spool.StatusStuck
 		}
-		all = append(all, subject.Issue("each-blocked"+string(b.Cause), condition(blockerPrefix+b.Reason, b.Remedy)).Affecting(s.Backlog, s.BacklogSince))
+		all = append(all, subject.Issue("each-blocked"+string(b.Cause), b.Condition).Affecting(s.Backlog, s.BacklogSince))
 	}
 	if r := s.Retries; r.Files > 0 {
 		condition, since := spool.Waiting, time.Unix(r.Since, 0)

@@ -102,8 +102,8 @@ func (in *Inboxes) awaitRole(path string, deadline time.Time) *role {
 // notListeningReason returns why the collector of the inbox at path is not listening.
 func (in *Inboxes) notListeningReason(path string) string {
 	for _, r := range in.cfg.Network.Registrations() {
-		if r.Spool == path && r.Why != "" {
-			return r.Why
+		if r.Spool == path && !r.OK() {
+			return r.Reason
 		}
 	}
 	return volume.ErrOpening.Error()

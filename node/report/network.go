@@ -16,8 +16,8 @@ import (
 
 // Network is the part of the node's network that a Reporter reads. See [network.Network].
 type Network interface {
-	Status(st *httpapi.Status) (reason, remedy string)
-	Fault() (network.Fault, bool)
+	Status(st *httpapi.Status) spool.Condition
+	Fault() spool.Condition
 	Registrations() []network.Registration
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
@@ -31,11 +31,12 @@ const settleTime = 2 * time.Minute
 
 const remedyPeers = "if this persists, check that the other nodes are running and reachable; `bucket-relay health` on a member lists them"
 
-// networkIssue describes a node whose network does not work. remedy comes from package network, or is "".
+// networkIssue describes a node whose network does not work.
 //
 // A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
 // the client reconnects by itself.
-func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
+func (r *Reporter) networkIssue(c spool.Condition) health.Issue {
+	reason, remedy := c.Reason, c.Remedy
 	issue := r.node.Issue("network", spool.Waiting(reason, cmp.Or(remedy, remedyPeers)))
 	switch {
 	case r.cfg.UsesToken && remedy != "":
@@ -49,12 +50,11 @@ func (r *Reporter) networkIssue(reason, remedy string) health.Issue {
 // withNetworkFault adds an issue if the network has a fault that needs an operator. This issue
 // replaces any earlier issue from networkIssue. It comes first, because the fault may cause the others.
 func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
-	fault, found := r.cfg.Network.Fault()
-	if !found {
+	fault := r.cfg.Network.Fault()
+	if fault.OK() {
 		return all
 	}
-	issue := r.networkIssue(fault.Reason, fault.Remedy)
-	issue.Status = spool.StatusStuck
+	issue := r.node.Issue("network", fault)
 	return slices.Insert(slices.DeleteFunc(all, func(other health.Issue) bool { return other.Cause == issue.Cause }), 0, issue)
 }
 
@@ -62,12 +62,12 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 // if the node's network works. In that case the cause cannot be that other nodes are unreachable.
 func (r *Reporter) registrationIssue(reg network.Registration, connected bool) health.Issue {
 	collector := "collector " + string(reg.ID)
-	reason := collector + ": " + reg.Why
+	reason := collector + ": " + reg.Reason
 	issue := r.node.Issue(collector+": network", spool.Waiting(reason, remedyPeers))
 	switch {
 	case r.cfg.Inboxes.ListenErr(reg.Spool) != nil:
 		issue.Condition = spool.Stuck(reason, "set the collector's `address` to an address of this machine, and reload")
-	case reg.Remedy != "":
+	case reg.Status == spool.StatusStuck:
 		issue.Condition = spool.Stuck(reason, reg.Remedy)
 	case connected:
 		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
@@ -89,16 +89,13 @@ type unregisteredInbox struct {
 // operator. The node's status lists them as issues of the node.
 func (r *Reporter) unregisteredInboxes() map[string]unregisteredInbox {
 	found := map[string]unregisteredInbox{}
-	connected := sync.OnceValue(func() bool {
-		reason, _ := r.cfg.Network.Status(&httpapi.Status{})
-		return reason == ""
-	})
+	connected := sync.OnceValue(func() bool { return r.cfg.Network.Status(&httpapi.Status{}).OK() })
 	for _, reg := range r.cfg.Network.Registrations() {
-		if reg.Why == "" {
+		if reg.OK() {
 			continue
 		}
 		if issue := r.registrationIssue(reg, connected()); issue.Status == spool.StatusStuck {
-			issue.Reason = reg.Why
+			issue.Reason = reg.Reason
 			found[reg.Spool] = unregisteredInbox{issue, reg.ID}
 		}
 	}
@@ -113,8 +110,8 @@ func (r *Reporter) inboxStatuses() []receiving.Status {
 		subject := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}
 		if c := r.cfg.Tunnels.InboxCondition(s.Collector.ID, s.Contacted); !c.OK() {
 			all[i].Issues = append(s.Issues, subject.Issue("unreachable", c))
-		} else if fault, found := loopback.Own(s.Collector.Cluster, s.Collector.ID); found {
-			all[i].Issues = append(s.Issues, subject.Issue("loopback", spool.Stuck(fault.Reason, fault.Remedy)))
+		} else if c := loopback.Own(s.Collector.Cluster, s.Collector.ID); !c.OK() {
+			all[i].Issues = append(s.Issues, subject.Issue("loopback", c))
 		}
 	}
 	return all

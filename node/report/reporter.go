@@ -153,7 +153,7 @@ func (r *Reporter) Blocked() string {
 	listening := r.cfg.Inboxes.Listening()
 	for _, reg := range r.cfg.Network.Registrations() {
 		if !slices.Contains(listening, reg.Spool) { // it has no port yet
-			return fmt.Sprintf("collector %s: %s", reg.ID, cmp.Or(reg.Why, "not listening yet"))
+			return fmt.Sprintf("collector %s: %s", reg.ID, cmp.Or(reg.Reason, "not listening yet"))
 		}
 	}
 	if table, _ := r.cfg.Network.Table(); len(table.Clusters) == 0 && len(r.cfg.Outboxes.Configuration()) > 0 {
@@ -181,11 +181,11 @@ func (r *Reporter) WithoutLeader() []string {
 func (r *Reporter) status() (httpapi.Status, []health.Issue) {
 	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
 	st := r.basicStatus()
-	networkReason, networkRemedy := r.cfg.Network.Status(&st)
+	network := r.cfg.Network.Status(&st)
 	phase := r.cfg.State.Phase()
-	st.Reason = cmp.Or(string(phase), networkReason)
+	st.Reason = cmp.Or(string(phase), network.Reason)
 
-	issues := r.tunnelIssues(&st, networkReason != "")
+	issues := r.tunnelIssues(&st, !network.OK())
 	for _, s := range outboxes {
 		issues = append(issues, s.Issues...)
 	}
@@ -204,12 +204,12 @@ func (r *Reporter) status() (httpapi.Status, []health.Issue) {
 	}
 	if phase != Running {
 		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(string(phase), "wait; if this persists, the log shows the last completed step")))
-	} else if networkReason != "" {
-		issues = append(issues, r.networkIssue(networkReason, networkRemedy))
+	} else if !network.OK() {
+		issues = append(issues, r.networkIssue(network))
 	}
 	for _, reg := range r.cfg.Network.Registrations() {
-		if reg.Why != "" {
-			issue := r.registrationIssue(reg, networkReason == "")
+		if !reg.OK() {
+			issue := r.registrationIssue(reg, network.OK())
 			st.Reason, issues = cmp.Or(st.Reason, issue.Reason), append(issues, issue)
 		}
 	}

@@ -117,13 +117,13 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	if c.OK() {
 		return c
 	}
-	if fault, found := loopback.Remote(q.Cluster, q.Collector); found {
-		c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
+	if fault := loopback.Remote(q.Cluster, q.Collector); !fault.OK() {
+		c.Status, c.Reason, c.Remedy = fault.Status, fault.Reason, fault.Remedy
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
-		if fault, found := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); found {
-			c.Status, c.Reason, c.Remedy = spool.StatusStuck, fault.Reason, fault.Remedy
+		if fault := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); !fault.OK() {
+			c.Status, c.Reason, c.Remedy = fault.Status, fault.Reason, fault.Remedy
 		} else if c.Status == spool.StatusWaiting {
 			c.Remedy = cmp.Or(loopback.GatewayRemedy(), c.Remedy)
 		}

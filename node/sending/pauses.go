@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // pauses holds the pauses that operators have set. They are stored in the data directory and survive
@@ -47,19 +48,19 @@ func (p *pauses) all() (all []httpapi.Pause) {
 }
 
 // of returns the delivery.Routes.Paused function for an outbox.
-func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) delivery.Pause {
+func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.Condition {
 	all := p.all()
-	return func(cluster fsm.ClusterName, collector fsm.CollectorID) delivery.Pause {
+	return func(cluster fsm.ClusterName, collector fsm.CollectorID) spool.Condition {
 		names := map[string]string{
 			httpapi.PauseOutbox: outbox, httpapi.PauseQueue: httpapi.QueueName(string(cluster), string(collector)),
 			httpapi.PauseCollector: string(collector),
 		}
 		for _, one := range all {
 			if names[one.Kind] == one.Name {
-				return delivery.Pause{Reason: one.String(), Remedy: resumeRemedy(one), Since: one.Since}
+				return spool.Condition{Status: spool.StatusWaiting, Reason: one.String(), Remedy: resumeRemedy(one), Since: one.Since}
 			}
 		}
-		return delivery.Pause{}
+		return spool.Condition{}
 	}
 }
 

@@ -217,7 +217,7 @@ func mayConcernFile(err error) bool {
 // failureBlocker describes an error of a destination.
 func failureBlocker(err error) Blocker {
 	if f, ok := errors.AsType[*remote.Failure](err); ok {
-		return Blocker{Reason: f.Reason, Remedy: f.Remedy, Cause: f.Cause}
+		return newBlocker(f.Cause, f.Reason, f.Remedy)
 	}
 	return diskBlocker(err)
 }

@@ -20,7 +20,7 @@ func (res Result) isRejectedLogin() bool {
 func (r *runner) beginLoginWait(f *remote.Failure) {
 	wait := loginWaitPauses * r.cfg.seams.firstPause
 	next := fmt.Sprintf("to avoid a ban, the next login waits for %s, or until a credential file is changed or touched", wait)
-	r.status.set(&r.blocker, Blocker{Reason: f.Reason, Remedy: f.Remedy + "; " + next, Cause: f.Cause})
+	r.status.set(&r.blocker, newBlocker(f.Cause, f.Reason, f.Remedy+"; "+next))
 	if r.lastCause != f.Error() || r.pause == 0 {
 		r.lastCause = f.Error()
 		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt; %s", f, next))

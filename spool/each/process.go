@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -68,8 +69,8 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 		}
 		if time.Since(began) > r.cfg.seams.exitTimeout {
 			if blocker == (Blocker{}) {
-				r.status.set(&blocker, Blocker{Reason: "a process of an earlier attempt is still running and could not be killed",
-					Remedy: "end that process; find it with: fuser -v " + work})
+				r.status.set(&blocker, Blocker{Condition: spool.Stuck("a process of an earlier attempt is still running and could not be killed",
+					"end that process; find it with: fuser -v "+work)})
 				r.reportError(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
 					"waiting for it to exit (find it with: fuser -v %s)", work))
 			}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -25,14 +26,21 @@ const (
 // Blocker is a cause that keeps a running process from making progress. The zero value means none.
 // Every client of the node may read it, so it never contains a command's output.
 type Blocker struct {
-	Reason string
-	Remedy string
-	Cause  remote.Cause // empty unless a Destination has failed
+	spool.Condition
+	Cause remote.Cause // empty unless a Destination has failed
+}
+
+// newBlocker returns a Blocker that is waiting if its cause is transient, and otherwise stuck.
+func newBlocker(cause remote.Cause, reason, remedy string) Blocker {
+	if cause.IsTransient() {
+		return Blocker{spool.Waiting(reason, remedy), cause}
+	}
+	return Blocker{spool.Stuck(reason, remedy), cause}
 }
 
 // diskBlocker describes a failed operation on the inbox, the journal or the outbox.
 func diskBlocker(err error) Blocker {
-	return Blocker{Reason: err.Error(), Remedy: "free up space on that disk, or repair the directory or its permissions"}
+	return Blocker{Condition: spool.Stuck(err.Error(), "free up space on that disk, or repair the directory or its permissions")}
 }
 
 // attemptBlocker describes an attempt whose decision is isBlocked.
@@ -41,13 +49,13 @@ func (r *runner) attemptBlocker(e commandResult) Blocker {
 	case r.cfg.To != nil:
 		return failureBlocker(e.err)
 	case e.outputFailed && r.cfg.Out == "":
-		return Blocker{Reason: e.err.Error(), Remedy: "free up space where the standard output of `each` goes, or restart `each` with a writable one"}
+		return Blocker{Condition: spool.Stuck(e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
 	case e.code == exitNotFound:
-		return Blocker{Reason: "the command exits with 127 (not found)", Remedy: "install the missing program or correct PATH; the standard error of `each` names the program"}
+		return Blocker{Condition: spool.Stuck("the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program")}
 	case e.code == exitNotExecutable:
-		return Blocker{Reason: "the command exits with 126 (not executable)", Remedy: "make the program executable for the user of `each`; the standard error of `each` names the program"}
+		return Blocker{Condition: spool.Stuck("the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program")}
 	case e.startFailed:
-		return Blocker{Reason: "cannot start the command: " + e.err.Error(), Remedy: "install the program and make it executable for the user of `each`"}
+		return Blocker{Condition: spool.Stuck("cannot start the command: "+e.err.Error(), "install the program and make it executable for the user of `each`")}
 	}
 	return diskBlocker(e.err)
 }
@@ -161,5 +169,5 @@ func readBlocker(each disk.Dir) (Blocker, error) {
 		return Blocker{}, err
 	}
 	remedy, cause, _ := strings.Cut(remedy, "\n")
-	return Blocker{reason, remedy, remote.Cause(cause)}, nil
+	return newBlocker(remote.Cause(cause), reason, remedy), nil
 }
