@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // HistoryPage returns up to limit of the node's own records, starting at the cursor "after". A node
@@ -70,10 +72,10 @@ func incomplete(err error) error {
 // stream sends a request and passes the body of a 200 response to read. Only the response's header has
 // a timeout, because both sides may take any time for the body.
 func (c *Client) stream(ctx context.Context, req clientRequest, read func(io.Reader) error) error {
-	ctx, timer := withRequestTimer(ctx, req.wait+2*responseTimeout)
-	defer timer.stop()
+	ctx, timer, cancel := dial.WithResponseTimer(ctx, req.wait+2*responseTimeout)
+	defer cancel()
 	resp, err := c.do(ctx, req)
-	timer.disarm()
+	timer.Close()
 	if err != nil {
 		return err
 	}

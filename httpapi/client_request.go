@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -35,6 +37,28 @@ func WithResponseTime(ctx context.Context, d time.Duration) context.Context {
 	return context.WithValue(ctx, responseTimeKey{}, d)
 }
 
+// WithLANTimeout returns a context for a series of requests that must end promptly on a LAN, and must
+// also work on a slow link. The context ends when timeout has passed since the first attempt to
+// connect, unless a connection has shown that the node is distant. Each request to a distant node
+// fails only after timeout without progress; see [WithResponseTime]. In both cases the request's error
+// is [context.DeadlineExceeded]. A name lookup has its own limit.
+func (c *Client) WithLANTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	start := sync.OnceFunc(func() {
+		timer := time.AfterFunc(timeout, func() {
+			if !dial.Measured(c.hostPort).Distant() {
+				cancel(context.DeadlineExceeded)
+			}
+		})
+		context.AfterFunc(ctx, func() { timer.Stop() })
+	})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		ConnectStart: func(_, _ string) { start() },
+		GotConn:      func(httptrace.GotConnInfo) { start() }, // a pooled connection
+	})
+	return WithResponseTime(traced, timeout), func() { cancel(nil) }
+}
+
 // withTimeout returns the context for one request. The argument "wait" is how long the node may
 // delay its response on purpose, as in a long poll, and is added to the timeout.
 func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
@@ -45,7 +69,7 @@ func (c *Client) withTimeout(ctx context.Context, wait time.Duration) (context.C
 	if wait > 0 && !dial.Measured(c.hostPort).Near {
 		timeout += distantWaitSlack
 	}
-	return WithResponseTimeout(ctx, wait+timeout)
+	return dial.WithResponseTimeout(ctx, wait+timeout)
 }
 
 // call sends one request and decodes a 2xx response into out, unless out is nil.

@@ -45,15 +45,15 @@ func NewTransport(cfg DialConfig) *http.Transport {
 	connect := func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := cfg.Access.Route.Dial(ctx, dial.Dialer{Timeout: cfg.Timeout, Stall: cfg.Stall}, addr)
 		if err == nil {
-			followDialed(ctx, conn)
+			dial.Dialed(ctx, conn)
 		}
 		return conn, err
 	}
 	secured := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, maxHandshakeTime)
 		defer cancel()
-		ctx, timer := newProgressTimer(ctx, handshakeTimeout)
-		defer timer.stop()
+		ctx, stop := dial.WithResponseTimeout(ctx, handshakeTimeout)
+		defer stop()
 		conn, err := cfg.Access.Secure(ctx, addr, connect)
 		if errors.Is(err, context.Canceled) && ctx.Err() != nil {
 			err = context.Cause(ctx) // crypto/tls does not report the cause

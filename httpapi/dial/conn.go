@@ -180,10 +180,9 @@ func (c *Conn) Closed() bool {
 	return c.failure != nil
 }
 
-// Retired reports whether the connection has been silent since before another connection to the
-// same address stalled. Such a connection should not be reused. After a NAT has lost its mappings,
-// each idle connection would otherwise cost another timeout.
-func (c *Conn) Retired() bool {
+// retired reports whether the connection has been silent since before another connection to the same
+// address stalled.
+func (c *Conn) retired() bool {
 	if c == nil {
 		return false
 	}
@@ -193,9 +192,9 @@ func (c *Conn) Retired() bool {
 	return since != nil && c.heardAt.Before(*since)
 }
 
-// Abandon records that the caller gives up on a peer for which it has waited since start. It retires
+// abandon records that the caller gives up on a peer for which it has waited since start. It retires
 // the idle connections to that address.
-func (c *Conn) Abandon(start time.Time) {
+func (c *Conn) abandon(start time.Time) {
 	if c == nil {
 		return
 	}

@@ -80,8 +80,8 @@ func TestStallRetiresSilentConnections(t *testing.T) {
 		}()
 		_, _ = stalled.Write([]byte("x"))
 		later, _ := piped(t, p, time.Millisecond)
-		if !silent.Retired() || live.Retired() || later.Retired() {
-			t.Errorf("retired: silent %v, live %v, later %v; want only the silent connection", silent.Retired(), live.Retired(), later.Retired())
+		if !silent.retired() || live.retired() || later.retired() {
+			t.Errorf("retired: silent %v, live %v, later %v; want only the silent connection", silent.retired(), live.retired(), later.retired())
 		}
 	})
 }

@@ -78,7 +78,7 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	last := marks[len(marks)-1]
 	req.Header.Set(headerKey, formatKey(spool.ID{Spool: outbox, Epoch: last.Epoch, Seq: last.Seq}.String()))
 	req.Header.Set(headerSettled, formatMarks(marks))
-	limited, cancel := httpapi.WithResponseTimeout(ctx, c.timeouts.firstByte)
+	limited, cancel := dial.WithResponseTimeout(ctx, c.timeouts.firstByte)
 	defer cancel()
 	resp, err := roundTrip(c.pooled, req.WithContext(limited))
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 
 // query sends a request for the root path and reads the response.
 func (c *Client) query(ctx context.Context, via *http.Transport, method string, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
-	limited, cancel := httpapi.WithResponseTimeout(ctx, timeout)
+	limited, cancel := dial.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
 	resp, err := roundTrip(via, c.newRequest(method, to, "").WithContext(limited))

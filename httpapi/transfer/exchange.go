@@ -59,7 +59,7 @@ type exchange struct {
 	caller context.Context
 	ctx    context.Context // of the request; canceled by caller, timer or end
 	cancel context.CancelCauseFunc
-	timer  *time.Timer
+	timer  *dial.StallTimer
 
 	try       atomic.Pointer[try] // nil until the transport has chosen a connection
 	exposed   atomic.Bool         // the peer may have part of the body, or all of an empty one
@@ -89,8 +89,8 @@ type try struct {
 func (x *exchange) send(ctx context.Context, via *http.Transport, req *http.Request) error {
 	x.caller = ctx
 	x.ctx, x.cancel = context.WithCancelCause(ctx)
-	x.timer = time.AfterFunc(time.Hour, x.onTimeout)
-	x.timer.Stop()
+	x.timer = dial.NewStallTimer(x.timeout, func() { x.cancel(errResponseTimeout) })
+	x.timer.Busy = x.sending
 	err := x.setBody(req)
 	if err == nil {
 		x.resp, err = x.roundTrip(via, req.WithContext(httptrace.WithClientTrace(x.ctx, x.trace())))
@@ -256,7 +256,7 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 		GotConn: func(c httptrace.GotConnInfo) {
 			outdated := x.peer.checkConn(c, x.access)
 			x.repeated.Store(x.exposed.Load())
-			x.try.Store(&try{conn: dial.Of(c.Conn), retired: outdated || httpapi.CloseIfRetired(c), continued: make(chan struct{})})
+			x.try.Store(&try{conn: dial.Of(c.Conn), retired: outdated || dial.CloseIfRetired(c), continued: make(chan struct{})})
 		},
 		Got100Continue: func() { close(x.try.Load().continued) },
 		WroteHeaders: func() {
@@ -277,37 +277,23 @@ func (x *exchange) trace() *httptrace.ClientTrace {
 
 // startTimer starts or restarts the response timeout.
 func (x *exchange) startTimer() {
-	now := time.Now()
-	x.try.Load().waitingSince.Store(&now)
-	x.timer.Reset(x.timeout)
+	t := x.try.Load()
+	t.waitingSince.Store(new(time.Now()))
+	x.timer.Start(t.conn)
 }
 
-// onTimeout runs when the timer fires and cancels the request, unless it is still being sent or its
-// connection has made progress. A slow local disk is not the collector's fault, and the connection
-// itself detects data that the collector does not acknowledge.
-func (x *exchange) onTimeout() {
-	t := x.try.Load()
-	start := t.waitingSince.Load()
-	if x.ctx.Err() != nil || start == nil {
-		return
-	}
-	sending := x.exposed.Load() && (x.left.Load() > 0 || !x.written.Load())
-	if !x.responded.Load() && (sending || t.conn.Pending()) {
-		x.timer.Reset(x.timeout)
-		return
-	}
-	if left := t.conn.Remaining(x.timeout, *start); left > 0 {
-		x.timer.Reset(left)
-		return
-	}
-	t.conn.Abandon(*start)
-	x.cancel(errResponseTimeout)
+// sending reports whether the request is still being sent, so that no response is overdue. A slow local
+// disk is not the collector's fault, and the connection itself detects data that the collector does not
+// acknowledge.
+func (x *exchange) sending() bool {
+	writing := x.exposed.Load() && (x.left.Load() > 0 || !x.written.Load())
+	return !x.responded.Load() && (writing || x.try.Load().conn.Pending())
 }
 
 // end cancels the exchange and waits until nothing reads the body any more. It is idempotent.
 func (x *exchange) end() {
+	x.timer.Close()
 	x.cancel(context.Canceled)
-	x.timer.Stop()
 	if x.resp != nil {
 		_ = x.resp.Body.Close()
 	}

@@ -285,14 +285,14 @@ func (p *parking) await(ctx context.Context) (connectRequest, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := context.AfterFunc(ctx, func() { dial.Abort(p.conn) })
-	w := &watchdog{expire: func() { cancel(errSilent) }}
+	timer := dial.NewStallTimer(responseTimeout, func() { cancel(errSilent) })
 	var pinger sync.WaitGroup
 	done := make(chan struct{})
-	pinger.Go(func() { p.pingLoop(done, w, cancel) })
-	request, err := p.read(w)
+	pinger.Go(func() { p.pingLoop(done, timer, cancel) })
+	request, err := p.read(timer)
 	close(done)
 	pinger.Wait() // no ping may follow the response to the request
-	w.stop()
+	timer.Stop()
 	if !stop() {
 		return connectRequest{}, context.Cause(ctx)
 	}
@@ -302,7 +302,7 @@ func (p *parking) await(ctx context.Context) (connectRequest, error) {
 	return request, err
 }
 
-func (p *parking) pingLoop(done <-chan struct{}, w *watchdog, cancel context.CancelCauseFunc) {
+func (p *parking) pingLoop(done <-chan struct{}, timer *dial.StallTimer, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(p.interval)
 	defer tick.Stop()
 	for {
@@ -316,16 +316,16 @@ func (p *parking) pingLoop(done <-chan struct{}, w *watchdog, cancel context.Can
 			cancel(nil)
 			return
 		}
-		if w.running() { // a proxy would acknowledge a further ping, which counts as progress
+		if timer.Running() { // a proxy would acknowledge a further ping, which counts as progress
 			continue
 		}
-		w.restart(p.conn)
+		timer.Start(p.conn)
 		_, _ = p.conn.Write([]byte{msgPing}) // read sees a broken connection
 	}
 }
 
 // read reads the responses to pings until a request arrives.
-func (p *parking) read(w *watchdog) (connectRequest, error) {
+func (p *parking) read(timer *dial.StallTimer) (connectRequest, error) {
 	var message [3]byte
 	for {
 		if _, err := io.ReadFull(p.conn, message[:1]); err != nil {
@@ -335,7 +335,7 @@ func (p *parking) read(w *watchdog) (connectRequest, error) {
 			break
 		}
 		p.answered = true
-		w.stop()
+		timer.Stop()
 	}
 	if message[0] != msgConnect {
 		return connectRequest{}, fmt.Errorf("unknown message %#x", message[0])

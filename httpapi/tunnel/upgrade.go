@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -65,12 +64,12 @@ func hostPortOf(server string) string {
 func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := &watchdog{expire: func() { cancel(errSilent) }}
-	defer w.stop()
+	timer := dial.NewStallTimer(responseTimeout, func() { cancel(errSilent) })
+	defer timer.Stop()
 	conn, err := u.access.Secure(ctx, u.server, func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := u.access.Route.Dial(ctx, dial.Dialer{Timeout: u.timeout}, address)
 		if err == nil {
-			w.restart(conn)
+			timer.Start(conn)
 		}
 		return conn, err
 	})
@@ -78,7 +77,7 @@ func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error)
 		return nil, nil, cmp.Or(context.Cause(ctx), err)
 	}
 	stop := context.AfterFunc(ctx, func() { dial.Abort(conn) })
-	header, err := u.exchange(conn, w)
+	header, err := u.exchange(conn, timer)
 	if !stop() {
 		return nil, nil, context.Cause(ctx)
 	}
@@ -89,7 +88,7 @@ func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error)
 	return conn, header, nil
 }
 
-func (u upgradeRequest) exchange(conn net.Conn, w *watchdog) (http.Header, error) {
+func (u upgradeRequest) exchange(conn net.Conn, timer *dial.StallTimer) (http.Header, error) {
 	req, err := http.NewRequest(http.MethodGet, "https://"+u.server+u.target(dial.Of(conn).Measure().RoundTrip), nil)
 	if err != nil {
 		return nil, err
@@ -103,7 +102,7 @@ func (u upgradeRequest) exchange(conn net.Conn, w *watchdog) (http.Header, error
 	}
 	responses := bufio.NewReader(io.LimitReader(byteReader{conn}, maxResponseBytes))
 	for {
-		w.restart(conn)
+		timer.Start(conn)
 		resp, err := http.ReadResponse(responses, req)
 		switch {
 		case err != nil:
@@ -131,53 +130,6 @@ func rejection(resp *http.Response) error {
 type byteReader struct{ io.Reader }
 
 func (r byteReader) Read(p []byte) (int, error) { return r.Reader.Read(p[:min(len(p), 1)]) }
-
-// watchdog calls expire when a connection has made no progress for responseTimeout, or for longer on
-// a slow link. It is safe for concurrent use.
-type watchdog struct {
-	expire func()
-
-	mu    sync.Mutex
-	timer *time.Timer
-	conn  *dial.Conn
-	since time.Time // zero while the watchdog is stopped
-}
-
-func (w *watchdog) restart(conn net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.conn, w.since = dial.Of(conn), time.Now(); w.timer == nil {
-		w.timer = time.AfterFunc(responseTimeout, w.check)
-	}
-	w.timer.Reset(responseTimeout)
-}
-
-func (w *watchdog) running() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return !w.since.IsZero()
-}
-
-func (w *watchdog) stop() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.since = (time.Time{}); w.timer != nil {
-		w.timer.Stop()
-	}
-}
-
-func (w *watchdog) check() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.since.IsZero() {
-		return
-	}
-	if left := w.conn.Remaining(responseTimeout, w.since); left > 0 {
-		w.timer.Reset(left)
-		return
-	}
-	w.expire()
-}
 
 // checkUpgrade rejects a request that does not ask for a tunnel.
 func checkUpgrade(r *http.Request) error {

@@ -1,0 +1,89 @@
+package dial
+
+import (
+	"context"
+	"net"
+	"net/http/httptrace"
+	"sync"
+	"time"
+)
+
+// WithResponseTimeout is [context.WithTimeout] for HTTP requests that may cross a slow link. The context
+// ends when the [StallTimer] for the connection of its current request expires. [context.Cause] then
+// returns [context.DeadlineExceeded].
+//
+// The requests must be sent one at a time, by a transport that calls [Dialed]. The timeout does not run
+// during name lookup and the TCP handshake, which have their own limits.
+func WithResponseTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, _, cancel := WithResponseTimer(ctx, timeout)
+	return ctx, cancel
+}
+
+// WithResponseTimer is [WithResponseTimeout] for a caller that closes the timer before the context ends.
+func WithResponseTimer(ctx context.Context, timeout time.Duration) (context.Context, *StallTimer, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	t := &requestTimer{StallTimer: NewStallTimer(timeout, func() { cancel(context.DeadlineExceeded) })}
+	t.outer, _ = ctx.Value(requestTimerKey{}).(*requestTimer)
+	ctx = httptrace.WithClientTrace(context.WithValue(ctx, requestTimerKey{}, t), &httptrace.ClientTrace{
+		GetConn: func(string) { t.release() },
+		GotConn: func(c httptrace.GotConnInfo) {
+			CloseIfRetired(c)
+			t.follow(c.Conn, true)
+		},
+	})
+	return ctx, t.StallTimer, func() {
+		t.Close()
+		cancel(nil)
+	}
+}
+
+// Dialed starts the response timeouts of ctx for a new connection, so that they cover its TLS handshake.
+func Dialed(ctx context.Context, conn net.Conn) {
+	for t, _ := ctx.Value(requestTimerKey{}).(*requestTimer); t != nil; t = t.outer {
+		t.follow(conn, false)
+	}
+}
+
+// CloseIfRetired closes a pooled connection that is probably dead, and reports whether it did. The
+// transport then writes nothing to it and takes another connection.
+//
+// A connection is retired if it has been silent since before another connection to the same address
+// stalled. After a NAT has lost its mappings, each idle connection would otherwise cost another timeout.
+func CloseIfRetired(c httptrace.GotConnInfo) bool {
+	conn := Of(c.Conn)
+	if !c.Reused || !conn.retired() {
+		return false
+	}
+	_ = conn.Close() // close the TCP connection, because closing TLS would write to it
+	return true
+}
+
+// requestTimer points a StallTimer at the connection of the current request.
+type requestTimer struct {
+	*StallTimer
+	outer *requestTimer // of an enclosing context; may be nil
+
+	mu       sync.Mutex // guards assigned, and is locked before the timer
+	assigned bool       // the transport has chosen a connection for the request
+}
+
+type requestTimerKey struct{}
+
+// follow starts the timer for conn. It ignores a dial that completes after the request has been assigned
+// to another connection.
+func (t *requestTimer) follow(conn net.Conn, assigned bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if assigned || !t.assigned {
+		t.assigned = assigned
+		t.Start(conn)
+	}
+}
+
+// release stops the timer while the request waits for a connection.
+func (t *requestTimer) release() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.assigned = false
+	t.Stop()
+}
