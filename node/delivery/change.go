@@ -213,11 +213,11 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 // whose queue it came from.
 func (u *Uploader) Retry(ctx context.Context, match func(outbox.Dead) bool) (int, error) {
 	defer u.endClaim()
-	return u.outbox.Retry(ctx, match, u.admit)
+	return u.outbox.DeadLetters().Retry(ctx, outbox.AllDead, match, u.admit)
 }
 
 // RetrySelected is Retry for the selected dead letters. It does not read the others.
 func (u *Uploader) RetrySelected(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
 	defer u.endClaim()
-	return u.outbox.RetrySelected(ctx, selects, match, u.admit)
+	return u.outbox.DeadLetters().Retry(ctx, selects, match, u.admit)
 }

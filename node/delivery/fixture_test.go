@@ -246,7 +246,7 @@ func newIdleQueue() *queue {
 // dead lists the dead letters.
 func (b *fixture) dead() (out []outbox.Dead) {
 	b.t.Helper()
-	err := b.ob.EachDead(b.t.Context(), func(d outbox.Dead) error {
+	err := b.ob.DeadLetters().Each(b.t.Context(), outbox.AllDead, func(d outbox.Dead) error {
 		out = append(out, d)
 		return nil
 	})

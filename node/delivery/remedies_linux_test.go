@@ -142,7 +142,7 @@ func TestRefillIncludesFilesThatOtherCollectorsLack(t *testing.T) {
 				case "dropped":
 					_, err = b.up.Drop(t.Context(), "audit@z", time.Now())
 				case "removed as dead letters":
-					_, err = b.ob.RemoveDead(t.Context(), func(outbox.Dead) bool { return true })
+					_, err = b.ob.DeadLetters().Remove(t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
 				}
 				if err != nil {
 					t.Fatal(err)

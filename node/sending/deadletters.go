@@ -25,14 +25,14 @@ func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
 	return deadletter.Store{
 		Name: r.name,
 		Each: func(ctx context.Context, visit func(spool.ID, httpapi.DeadFile) error) error {
-			return r.outbox.EachSelectedDead(ctx, selects, func(d outbox.Dead) error { return visit(d.ID, deadFile(r, d)) })
+			return r.outbox.DeadLetters().Each(ctx, selects, func(d outbox.Dead) error { return visit(d.ID, deadFile(r, d)) })
 		},
 		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
 			_, err := r.uploader.RetrySelected(ctx, selects, matching(match))
 			return err
 		},
 		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
-			_, err := r.outbox.RemoveSelectedDead(ctx, selects, matching(match))
+			_, err := r.outbox.DeadLetters().Remove(ctx, selects, matching(match))
 			return err
 		},
 	}

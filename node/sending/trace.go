@@ -17,7 +17,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 		for _, name := range names {
 			r.locateUnclaimed(search, name)
 		}
-		errs = append(errs, err, r.locateQueued(ctx, search), r.outbox.FindDead(ctx, search.Wanted, func(d outbox.Dead) error {
+		errs = append(errs, err, r.locateQueued(ctx, search), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
 		}))

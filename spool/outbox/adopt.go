@@ -5,28 +5,41 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
-// Adopt puts the claims of version 1 into queues under their old ids, so a collector that already
-// has a file responds with its earlier receipt. Dead letters of version 1 stay in place until they
-// are retried or removed.
+// adopter puts the claims of version 1 into queues under their old ids, so a collector that already
+// has a file responds with its earlier receipt. While such claims remain, no watermark may close an
+// earlier run.
+type adopter struct {
+	relay  disk.Dir // holds old/
+	claims *claimer
+	// queues holds old/ and then its subdirectories. It is guarded by claims.mu.
+	queues    []*Queue
+	remaining atomic.Bool // queues is not empty
 
-// openV1Claims opens the directories of version 1 claims as queues, which return the files in order.
-func (o *Outbox) openV1Claims() error {
-	old, full, err := version1.Open(o.dirs.relay, o.dirs.dead)
+	mu      sync.Mutex
+	waiting map[string]intake.Count // guarded by mu: the claims without a recipient, by reason
+}
+
+// load opens the directories of version 1 claims as queues, which return the files in order.
+func (a *adopter) load(dead disk.Dir, newQueue queueMaker, log *slog.Logger) error {
+	old, full, err := version1.Open(a.relay, dead)
 	if full {
-		o.log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", o.dirs.relay.Path())
+		log.Warn("cannot create the file that locks older versions out of this outbox: the disk is full", "dir", a.relay.Path())
 	}
 	if old == nil || err != nil {
 		return err
 	}
-	o.registry.v1Remaining = true
-	o.claiming.v1Queues = append(o.claiming.v1Queues, o.newQueue("", old, v1Claims))
+	a.remaining.Store(true)
+	a.queues = append(a.queues, newQueue("", old, v1Claims))
 	return disk.Each(old, func(e disk.Entry) error {
 		if !e.Type.IsDir() || e.Name[0] != '@' || !validName.MatchString(e.Name[1:]) {
 			return nil
@@ -34,49 +47,46 @@ func (o *Outbox) openV1Claims() error {
 		d, err := old.Sub(e.Name, false)
 		if err == nil {
 			err = d.Sync() // the renames of a killed process may not be durable yet
-			o.claiming.v1Queues = append(o.claiming.v1Queues, o.newQueue(e.Name, d, v1Claims))
+			a.queues = append(a.queues, newQueue(e.Name, d, v1Claims))
 		}
 		return err
 	})
 }
 
-// Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
-// a call with restart set. Adopt processes at most one batch and reports whether more work is ready.
-func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {
-	if err := o.beginCall(); err != nil {
-		return false, err
-	}
-	defer o.endCall()
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
-	if len(o.claiming.v1Queues) == 0 {
+// adoptNext implements [Outbox.Adopt].
+func (a *adopter) adoptNext(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {
+	if !a.remaining.Load() {
 		return false, nil
 	}
-	if err := o.finishClaims(); err != nil {
+	if err := a.claims.acquire(); err != nil {
 		return false, err
 	}
+	defer a.claims.release()
+	if len(a.queues) == 0 { // a concurrent call has finished the work
+		return false, nil
+	}
 	if restart {
-		o.registry.mu.Lock()
-		clear(o.registry.v1Waiting)
-		o.registry.mu.Unlock()
-		for _, q := range o.claiming.v1Queues {
+		a.mu.Lock()
+		clear(a.waiting)
+		a.mu.Unlock()
+		for _, q := range a.queues {
 			q.reset()
 		}
 	}
-	for _, q := range o.claiming.v1Queues {
+	for _, q := range a.queues {
 		items, err := q.Dequeue(ctx, deadBatch)
 		if len(items) > 0 {
-			return true, errors.Join(err, o.adopt(q, items, admit))
+			return true, errors.Join(err, a.adopt(q, items, admit))
 		}
 		if err != nil {
 			return false, err
 		}
 	}
-	return false, o.removeV1Dirs()
+	return false, a.removeDirs()
 }
 
-func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.File) error {
-	c := o.newRequeueBatch(q)
+func (a *adopter) adopt(q *Queue, items []Item, admit func(intake.File) intake.File) error {
+	c := a.claims.newRequeueBatch(q)
 	for _, it := range items {
 		candidate := intake.File{Name: it.Name, Stat: it.stat, FromVersion1: true}
 		if q.name != "" {
@@ -85,13 +95,27 @@ func (o *Outbox) adopt(q *Queue, items []Item, admit func(intake.File) intake.Fi
 		if r := admit(candidate); len(r.To) > 0 {
 			c.add(q.dir.Dir, it, it.ID, r.To)
 		} else {
-			o.registry.addV1Waiting(r.Reason, it.Name)
+			a.addWaiting(r.Reason, it.Name)
 		}
 	}
-	if err := o.enqueue(c); err != nil {
+	if err := a.claims.enqueue(c); err != nil {
 		return fmt.Errorf("queue files claimed by an earlier version: %w", err)
 	}
 	return nil
+}
+
+// addWaiting counts a claim that cannot be adopted yet.
+func (a *adopter) addWaiting(reason, name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.waiting[reason] = intake.Count{N: a.waiting[reason].N + 1, Sample: name}
+}
+
+// waitingClaims returns the claims that cannot be adopted yet, by reason. It never waits for the disk.
+func (a *adopter) waitingClaims() map[string]intake.Count {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.waiting)
 }
 
 // reset clears the queue's in-memory state, so that Dequeue returns every file again.
@@ -106,126 +130,30 @@ func (q *Queue) reset() {
 	q.loaded, q.urgent, q.dequeued, q.onDisk, q.scanned = nil, 0, map[fileKey]bool{}, diskBacklog{}, false
 }
 
-// removeV1Dirs removes the directories of version 1 once they are empty.
-func (o *Outbox) removeV1Dirs() error {
-	for _, q := range o.claiming.v1Queues {
+// removeDirs removes the directories of version 1 once they are empty.
+func (a *adopter) removeDirs() error {
+	for _, q := range a.queues {
 		if q.Len() > 0 {
 			return nil
 		}
 	}
 	var errs []error
-	for i := len(o.claiming.v1Queues) - 1; i >= 0; i-- { // index 0 is old/ itself
+	for i := len(a.queues) - 1; i >= 0; i-- { // index 0 is old/ itself
 		var err error
-		if q := o.claiming.v1Queues[i]; i > 0 {
-			err = o.claiming.v1Queues[0].dir.RemoveSub(q.name)
+		if q := a.queues[i]; i > 0 {
+			err = a.queues[0].dir.RemoveSub(q.name)
 		} else {
-			err = o.dirs.relay.RemoveSub(version1.OldName)
+			err = a.relay.RemoveSub(version1.OldName)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			if !errors.Is(err, fs.ErrExist) { // ErrExist means that it contains an unknown entry
-				o.signalLater()
+				a.claims.signalLater()
 			}
 			return errors.Join(errs...)
 		}
-		errs = append(errs, o.claiming.v1Queues[i].dir.Close())
-		o.claiming.v1Queues = o.claiming.v1Queues[:i]
+		errs = append(errs, a.queues[i].dir.Close())
+		a.queues = a.queues[:i]
 	}
-	o.registry.mu.Lock()
-	o.registry.v1Remaining = false
-	o.registry.mu.Unlock()
-	return errors.Join(append(errs, o.dirs.relay.Sync())...)
-}
-
-func (o *Outbox) eachV1Dead(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
-	return disk.Each(o.dirs.dead, func(e disk.Entry) error {
-		epoch, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !e.Type.IsRegular() || version1.IsReason(o.dirs.dead, e.Name) ||
-			!selects(DeadEntry{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}) {
-			return ctx.Err()
-		}
-		st, err := o.dirs.dead.Stat(e.Name)
-		if errors.Is(err, fs.ErrNotExist) {
-			return ctx.Err()
-		}
-		if err != nil {
-			return err
-		}
-		it := Item{ID: spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, Name: name}.withStat(st)
-		d := Dead{ID: it.ID, Name: name, Size: st.Size, MTime: st.MTime, item: it}
-		if err := version1.ReadReason(o.dirs.dead, e.Name, &d.Reason); err != nil {
-			d.Reason = Reason{Reason: err.Error()}
-		}
-		return errors.Join(visit(d), ctx.Err())
-	})
-}
-
-// retryV1Dead puts dead letters of version 1 into queues. A file that no collector has is routed by
-// the rules. Any other file goes to the collectors that still lack it.
-func (o *Outbox) retryV1Dead(ctx context.Context, ds []Dead, admit func(intake.File) intake.File) (int, error) {
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
-	if err := o.finishClaims(); err != nil {
-		return 0, err
-	}
-	c := &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true, onQueued: o.finishV1Retry}
-	var errs []error
-	for _, d := range ds {
-		to, err := v1Recipients(d, admit)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", d.Name, err))
-			continue
-		}
-		c.add(o.dirs.dead, d.item, o.ids.next(false), to)
-	}
-	err := o.enqueue(c)
-	return len(c.files), errors.Join(append(errs, err, ctx.Err())...)
-}
-
-func v1Recipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipient, error) {
-	c := intake.File{Name: d.Name, Stat: d.item.stat}
-	if len(d.Reason.Delivered) > 0 {
-		c.Only = d.Reason.Pending
-	}
-	switch {
-	case d.Reason.Code == "":
-		return nil, version1.ErrReason // it is unknown which collectors have the file
-	case len(d.Reason.Delivered) > 0 && len(c.Only) == 0:
-		return nil, errors.New("all collectors already have the file; remove the dead letter instead of retrying it")
-	}
-	r := admit(c)
-	if len(r.To) == 0 {
-		return nil, errors.New(r.Reason)
-	}
-	return r.To, nil
-}
-
-// finishV1Retry removes the reasons of dead letters that are now durably in queues.
-func (o *Outbox) finishV1Retry(files []*claim) error {
-	if err := o.dirs.dead.Sync(); err != nil {
-		return err
-	}
-	for _, f := range files {
-		if err := disk.RemoveIfExists(o.dirs.dead, version1.ReasonName(f.fromName)); err != nil {
-			return err
-		}
-	}
-	o.registry.addDeadCount("", -len(files))
-	return o.dirs.dead.Sync()
-}
-
-func (o *Outbox) removeV1Dead(ds []Dead) (int, error) {
-	done := 0
-	var errs []error
-	for _, d := range ds {
-		// Remove the file first, because only its reason records which collectors have it.
-		name := d.item.fileName()
-		err := disk.RemoveIfExists(o.dirs.dead, name)
-		if err == nil {
-			err = disk.RemoveIfExists(o.dirs.dead, version1.ReasonName(name))
-			done++
-		}
-		errs = append(errs, err)
-	}
-	o.registry.addDeadCount("", -done)
-	return done, errors.Join(append(errs, o.dirs.dead.Sync())...)
+	a.remaining.Store(false)
+	return errors.Join(append(errs, a.relay.Sync())...)
 }

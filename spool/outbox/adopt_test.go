@@ -74,7 +74,7 @@ func TestV1DeadLettersKeepTheirReason(t *testing.T) {
 			}
 			o := d.mustOpen()
 			for _, n := range []int{1, 0} {
-				if done, err := o.RemoveDead(t.Context(), anyDead); done != n || err != nil {
+				if done, err := o.DeadLetters().Remove(t.Context(), AllDead, anyDead); done != n || err != nil {
 					t.Errorf("removed %d, want %d: %v", done, n, err)
 				}
 			}
@@ -125,11 +125,11 @@ func TestV1RetryWithoutKnownRecipientsFails(t *testing.T) {
 	d, spoolID := newV1Outbox(t)
 	path := d.writeV1Dead(spool.ID{Spool: spoolID, Epoch: 7, Seq: 1}, "a", "text", Reason{Code: "x", Delivered: []string{"x"}})
 	o := d.mustOpen()
-	if n, err := o.Retry(t.Context(), anyDead, toPending); n != 0 || err == nil {
+	if n, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, toPending); n != 0 || err == nil {
 		t.Error("retried although all collectors have the file")
 	}
 	d.remove(path + ".json")
-	if n, err := o.Retry(t.Context(), anyDead, toPending); n != 0 || !errors.Is(err, version1.ErrReason) {
+	if n, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, toPending); n != 0 || !errors.Is(err, version1.ErrReason) {
 		t.Errorf("%d retried, %v, want ErrReason", n, err)
 	}
 	if ds := mustListDead(t, o); len(ds) != 1 || ds[0].Reason.Reason == "" {

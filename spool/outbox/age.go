@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"math"
 	"slices"
 	"strings"
@@ -38,22 +39,24 @@ type checkpoint struct {
 type ageLog struct {
 	start  time.Time     // when the running time was 0, on this run's monotonic clock
 	opened time.Duration // running time at the start of this run
-	epoch  uint64        // of this run
+	relay  disk.Dir      // holds the file
+	ids    *idAllocator
+	log    *slog.Logger
 
 	mu     sync.Mutex
 	points []checkpoint // guarded by mu; oldest first
 }
 
 // init reads the checkpoints. It adds one for each earlier run that has no final checkpoint yet.
-func (l *ageLog) init(relay disk.Dir, epoch uint64, earlier []uint64) {
+func (l *ageLog) init(relay disk.Dir, ids *idAllocator, log *slog.Logger) {
 	text, _ := disk.ReadSmall(relay, agesName, 1<<20) // without the file, ages count from now
 	for _, p := range parseCheckpoints(string(text)) {
 		if l.opened = max(l.opened, p.at); p.epoch != 0 {
 			l.points = append(l.points, p)
 		}
 	}
-	l.start, l.epoch = time.Now().Add(-l.opened), epoch
-	for _, e := range earlier {
+	l.start, l.relay, l.ids, l.log = time.Now().Add(-l.opened), relay, ids, log
+	for _, e := range ids.earlier {
 		if _, ok := l.find(fileKey{e, math.MaxUint64}); !ok {
 			l.points = append(l.points, checkpoint{fileKey{e, math.MaxUint64}, l.opened})
 		}
@@ -67,7 +70,7 @@ func (l *ageLog) agedFrom(k fileKey) time.Time {
 	switch {
 	case ok:
 		return l.start.Add(at)
-	case k.epoch == l.epoch:
+	case k.epoch == l.ids.epoch:
 		return time.Now()
 	}
 	return l.start.Add(l.opened)
@@ -88,7 +91,7 @@ func (l *ageLog) find(k fileKey) (at time.Duration, ok bool) {
 // add records that this run has allocated all ids up to seq, and returns the content of the file. Of
 // an epoch's checkpoints that are older than maxAge, only the last is needed.
 func (l *ageLog) add(seq uint64, maxAge time.Duration) []byte {
-	k := fileKey{l.epoch, seq}
+	k := fileKey{l.ids.epoch, seq}
 	_, covered := l.find(k)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,34 +131,32 @@ func parseCheckpoints(text string) (points []checkpoint) {
 	return points
 }
 
-// AgeLoop measures the ages of waiting files until ctx ends. It returns at once without
-// Config.MaxAge. While files wait, it stores a checkpoint every 32nd of MaxAge and when it ends.
-// Files of a run that is killed sooner count their age from the next start.
-func (o *Outbox) AgeLoop(ctx context.Context) {
-	if o.cfg.MaxAge <= 0 {
+// loop implements [Outbox.AgeLoop].
+func (l *ageLog) loop(ctx context.Context, calls *callGate, queues *queueSet) {
+	if l.ids.maxAge <= 0 {
 		return
 	}
-	// Frequent checkpoints at first let a device that is often switched off accumulate running time.
-	longest := max(o.cfg.MaxAge/32, time.Second)
-	for pause := min(time.Minute, longest); ctx.Err() == nil; pause = min(2*pause, longest) {
+	longest := max(l.ids.maxAge/32, time.Second)
+	for began := time.Now(); ctx.Err() == nil; {
+		// Frequent checkpoints at first let a device that is often switched off accumulate running time.
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(min(time.Minute+time.Since(began), longest)):
 		}
-		o.storeCheckpoint()
+		l.storeCheckpoint(calls, queues)
 	}
 }
 
-func (o *Outbox) storeCheckpoint() {
-	if o.beginCall() != nil {
+func (l *ageLog) storeCheckpoint(calls *callGate, queues *queueSet) {
+	if calls.enter() != nil {
 		return
 	}
-	defer o.endCall()
-	if !slices.ContainsFunc(o.Queues(), func(q *Queue) bool { return !q.Empty() }) {
+	defer calls.leave()
+	if !slices.ContainsFunc(queues.all(), func(q *Queue) bool { return !q.Empty() }) {
 		return
 	}
-	text := o.ages.add(o.ids.lastSeq(), o.cfg.MaxAge)
-	if err := disk.ReplaceFile(o.dirs.relay, agesName, text, 0o640); err != nil {
-		o.log.Debug("cannot store the ages of queued files; after a restart they count as younger", "err", err)
+	text := l.add(l.ids.lastSeq(), l.ids.maxAge)
+	if err := disk.ReplaceFile(l.relay, agesName, text, 0o640); err != nil {
+		l.log.Debug("cannot store the ages of queued files; after a restart they count as younger", "err", err)
 	}
 }

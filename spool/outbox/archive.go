@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -17,12 +18,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// archive is the directory that delivered files are moved to.
+// archive is the directory that delivered files are moved to. It is safe for concurrent use.
+//
+// A file in the archive is never overwritten. A file is durable in the archive before it is durably
+// removed from the outbox. Each batch of files goes to the directory that is at the path at that time.
 type archive struct {
-	path    string
-	openDir func(path string) (disk.Dir, error)
-	wasLink bool // the path was a symbolic link when it was opened
-	order   orderLog
+	path           string
+	openDir        func(path string) (disk.Dir, error)
+	wasLink        bool     // the path was a symbolic link when it was opened
+	subdirectories bool     // listings and sweeps include subdirectories
+	shared         disk.Dir // the directory of the outbox from which probe moves a file
+	order          orderLog
 
 	// mu is read-locked while files are put into the archive; see acquire.
 	mu        sync.RWMutex
@@ -30,14 +36,21 @@ type archive struct {
 	needsCopy bool       // guarded by mu: files are copied; see archiveNeedsCopy
 }
 
-func openArchive(path string, openDir func(string) (disk.Dir, error)) (*archive, error) {
-	a := &archive{path: path, openDir: openDir, wasLink: disk.IsLink(path)}
-	d, err := openDir(path)
+func openArchive(cfg Config) (*archive, error) {
+	a := &archive{path: cfg.Archive, openDir: cfg.OpenDir, wasLink: disk.IsLink(cfg.Archive), subdirectories: cfg.Subdirectories}
+	d, err := a.openDir(a.path)
 	if err != nil {
 		return nil, fmt.Errorf("archive: %w", err)
 	}
 	a.dir = disk.NewTree(d)
 	return a, nil
+}
+
+// probe finds out how files get from shared into the archive. Open calls it before any other method.
+func (a *archive) probe(shared disk.Dir) (err error) {
+	a.shared = shared
+	a.needsCopy, err = archiveNeedsCopy(shared, a.dir)
+	return err
 }
 
 // archiveNeedsCopy reports whether files must be copied to an archive. That is the case on another file
@@ -62,9 +75,9 @@ func archiveNeedsCopy(shared, archive disk.Dir) (bool, error) {
 }
 
 // acquire read-locks mu and makes sure that dir is the directory now at the path. The directory may
-// have been recreated or mounted since it was opened. After a nil error, the caller must release
-// the read lock.
-func (a *archive) acquire(shared disk.Dir) error {
+// have been recreated or mounted since it was opened. After a nil error, the caller must call
+// release.
+func (a *archive) acquire() error {
 	for {
 		a.mu.RLock()
 		err := disk.CheckAtPath(a.openDir, a.dir, a.wasLink)
@@ -73,7 +86,7 @@ func (a *archive) acquire(shared disk.Dir) error {
 		}
 		a.mu.RUnlock()
 		if errors.Is(err, disk.ErrReplaced) {
-			err = a.replace(shared)
+			err = a.replace()
 		}
 		if err != nil {
 			return fmt.Errorf("archive: %w", err)
@@ -81,13 +94,36 @@ func (a *archive) acquire(shared disk.Dir) error {
 	}
 }
 
+func (a *archive) release() { a.mu.RUnlock() }
+
+// openHandle opens a separate handle for the current directory. A long listing can use the handle
+// without delaying Close or a replacement.
+func (a *archive) openHandle(calls *callGate) (*disk.Tree, error) {
+	if err := calls.enter(); err != nil {
+		return nil, err
+	}
+	defer calls.leave()
+	if err := a.acquire(); err != nil {
+		return nil, err
+	}
+	defer a.release()
+	if _, err := a.dir.Stat(relayName); !errors.Is(err, fs.ErrNotExist) {
+		return nil, cmp.Or(err, errArchiveIsSpool)
+	}
+	top, err := a.dir.Sub(".", false)
+	if err != nil {
+		return nil, err
+	}
+	return disk.NewTree(top), nil
+}
+
 // replace switches to the directory that is now at the path.
-func (a *archive) replace(shared disk.Dir) error {
+func (a *archive) replace() error {
 	d, err := a.openDir(a.path)
 	if err != nil {
 		return err
 	}
-	needsCopy, err := archiveNeedsCopy(shared, d)
+	needsCopy, err := archiveNeedsCopy(a.shared, d)
 	if err != nil {
 		return errors.Join(err, d.Close())
 	}

@@ -47,46 +47,36 @@ type Archived struct {
 	version  time.Time // orders the files of one name: the time of the claim, or else the modification time
 }
 
-// Archived returns the files that entered the archive in a period and whose original names match,
-// oldest first. A zero until means no bound. Files with the same name are in the order in which they
-// were produced, even if they were delivered in another order. An ordered outbox returns all files in
-// the order in which they were completed.
-//
-// The result includes the shared files that are still queued or are dead letters, because other
-// collectors may have received them.
-func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches func(name string) bool) (files []Archived, err error) {
-	if o.archive == nil {
-		return nil, ErrNoArchive
-	}
-	top, err := o.openArchiveHandle()
+// list implements [Outbox.Archived].
+func (rs *resender) list(ctx context.Context, since, until time.Time, matches func(name string) bool) (files []Archived, err error) {
+	d, err := rs.archive.openHandle(rs.calls)
 	if err != nil {
 		return nil, err
 	}
-	d := disk.NewTree(top)
 	defer func() { err = errors.Join(err, d.Close()) }()
-	unarchived, err := o.unarchivedFiles(ctx, d, matches) // first, because they may enter the archive at any time
+	unarchived, err := rs.unarchivedFiles(ctx, d, matches) // first, because they may enter the archive at any time
 	if err != nil {
 		return nil, err
 	}
 	inPeriod := func(f Archived) bool { return !f.At.Before(since) && (until.IsZero() || f.At.Before(until)) }
-	if files, err = o.listArchive(ctx, d, inPeriod, matches); err != nil {
+	if files, err = rs.archive.listFiles(ctx, d, inPeriod, matches); err != nil {
 		return nil, err
 	}
 	unarchived = slices.DeleteFunc(unarchived, func(f Archived) bool { return !inPeriod(f) })
-	if unarchived, err = o.withoutListed(d, unarchived, files); err != nil {
+	if unarchived, err = rs.withoutListed(d, unarchived, files); err != nil {
 		return nil, err
 	}
 	files = append(files, unarchived...)
-	if sortArchived(files); o.cfg.Ordered {
-		err = o.sortByPosition(ctx, d, files)
+	if sortArchived(files); rs.ordered {
+		err = rs.archive.order.sortByPosition(ctx, d, files)
 	}
 	return files, err
 }
 
-// listArchive returns the selected files of the archive in unspecified order.
-func (o *Outbox) listArchive(ctx context.Context, d *disk.Tree, inPeriod func(Archived) bool, matches func(name string) bool) (files []Archived, err error) {
+// listFiles returns the selected files of the archive in unspecified order.
+func (a *archive) listFiles(ctx context.Context, d *disk.Tree, inPeriod func(Archived) bool, matches func(name string) bool) (files []Archived, err error) {
 	var long []string // names that a shortened name may stem from
-	err = o.eachArchived(d, func(e disk.Entry) error {
+	err = a.each(d, func(e disk.Entry) error {
 		if e.Type != 0 || spool.CheckPath(e.Name) != nil {
 			return ctx.Err()
 		}

@@ -54,25 +54,25 @@ type claimBatch struct {
 }
 
 // claim claims files that are ready.
-func (o *Outbox) claim(ready []*intake.File) error {
+func (cl *claimer) claim(ready []*intake.File) error {
 	if len(ready) == 0 {
 		return nil
 	}
-	c := &claimBatch{alloc: o.ids.begin()}
+	c := &claimBatch{alloc: cl.ids.begin()}
 	for _, file := range ready {
-		c.files = append(c.files, &claim{File: file, id: o.ids.next(false), from: o.dirs.root, fromName: file.Name})
+		c.files = append(c.files, &claim{File: file, id: cl.ids.next(false), from: cl.root, fromName: file.Name})
 	}
-	if err := o.claimDoneFiles(c); err != nil {
-		o.ids.end(c.alloc)
+	if err := cl.done.take(c); err != nil {
+		cl.ids.end(c.alloc)
 		return err
 	}
-	return o.enqueue(c)
+	return cl.enqueue(c)
 }
 
 // newRequeueBatch starts a batch that moves files from q into other queues. The files have no writers. q
 // keeps them until they are durable in the new queues, so that no watermark passes them.
-func (o *Outbox) newRequeueBatch(q *Queue) *claimBatch {
-	return &claimBatch{alloc: o.ids.begin(), requeued: true, checked: true, source: q, onQueued: func(files []*claim) error {
+func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
+	return &claimBatch{alloc: cl.ids.begin(), requeued: true, checked: true, source: q, onQueued: func(files []*claim) error {
 		if err := q.dir.Sync(); err != nil {
 			return err
 		}
@@ -88,97 +88,97 @@ func (c *claimBatch) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipi
 	c.files = append(c.files, &claim{File: &intake.File{Name: it.Name, Stat: it.stat, To: to}, id: id, from: from, fromName: it.fileName(), sourceItem: it})
 }
 
-// enqueue moves a batch into its queues. The caller must hold claiming.mu, and no earlier batch may be
+// enqueue moves a batch into its queues. The caller must hold mu, and no earlier batch may be
 // unfinished.
-func (o *Outbox) enqueue(c *claimBatch) error {
+func (cl *claimer) enqueue(c *claimBatch) error {
 	if !c.requeued {
-		o.counts.claims.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
+		cl.inProgress.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
 	}
 	failed := false
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
-		if failed && o.cfg.Ordered {
-			o.abandonClaim(c, f, errBehind)
+		if failed && cl.ordered {
+			cl.abandonClaim(c, f, errBehind)
 			return true
 		}
-		failed = !o.placeInQueues(c, f)
+		failed = !cl.placeInQueues(c, f)
 		return failed
 	})
 	if len(c.files) > 0 {
 		disk.Crash(disk.PointClaimRenamed)
 	}
-	o.claiming.unfinished = c
-	return o.finishClaims()
+	cl.unfinished = c
+	return cl.finishClaims()
 }
 
 // finishClaims completes the unfinished batch, if there is one.
-func (o *Outbox) finishClaims() error {
-	c := o.claiming.unfinished
+func (cl *claimer) finishClaims() error {
+	c := cl.unfinished
 	if c == nil {
 		return nil
 	}
-	if err := o.complete(c); err != nil {
-		o.signalLater()
+	if err := cl.complete(c); err != nil {
+		cl.signalLater()
 		return fmt.Errorf("claim: %w", err)
 	}
-	o.claiming.unfinished = nil
+	cl.unfinished = nil
 	for _, f := range c.files {
 		for _, it := range f.items {
 			if f.hasWriter {
 				it.queue.hold(it)
-				o.holdForWriter(it)
+				cl.writers.hold(it)
 			} else {
 				it.queue.add(it, !c.requeued)
 			}
 		}
 	}
-	o.counts.claims.Store(0)
-	o.ids.end(c.alloc)
+	cl.inProgress.Store(0)
+	cl.ids.end(c.alloc)
 	return nil
 }
 
 // complete performs steps K2 to K5.
-func (o *Outbox) complete(c *claimBatch) error {
-	if err := o.finishPutBack(c); err != nil {
+func (cl *claimer) complete(c *claimBatch) error {
+	if err := cl.finishPutBack(c); err != nil {
 		return err
 	}
 	if err := syncQueues(c.queues); err != nil {
 		return err
 	}
-	if err := o.moveBodies(c); err != nil {
+	if err := cl.moveBodies(c); err != nil {
 		return err
 	}
 	if !c.checked {
 		if len(c.files) > 0 {
 			disk.Crash(disk.PointClaimed)
 		}
-		o.checkClaims(c)
+		cl.checkClaims(c)
 		c.checked = true
 	}
-	if err := o.finishPutBack(c); err != nil {
+	if err := cl.finishPutBack(c); err != nil {
 		return err
 	}
-	if err := o.distributeCopies(c); err != nil {
+	if err := cl.copier.distribute(c); err != nil {
 		return err
 	}
 	if c.onQueued != nil {
 		return c.onQueued(c.files)
 	}
-	return o.removeDoneRecords(c.files)
+	return cl.done.remove(c.files)
 }
 
 // finishPutBack completes putBackClaim. It syncs the files that were put back before it removes their
 // traces from the queues.
-func (o *Outbox) finishPutBack(c *claimBatch) error {
+func (cl *claimer) finishPutBack(c *claimBatch) error {
 	if len(c.putBack) == 0 {
 		return nil
 	}
-	if err := o.dirs.root.Sync(); err != nil {
+	if err := cl.root.Sync(); err != nil {
 		return err
 	}
 	for _, f := range c.putBack {
-		o.removeFromQueues(f)
+		cl.removeFromQueues(f)
 	}
-	if err := errors.Join(syncQueues(c.queues), o.dirs.shared.Sync()); err != nil {
+	if err := errors.Join(syncQueues(c.queues), cl.bodies.dir.Sync()); err != nil {
 		return err
 	}
 	c.putBack = nil
@@ -187,75 +187,75 @@ func (o *Outbox) finishPutBack(c *claimBatch) error {
 
 // placeInQueues performs K1. On failure it leaves the file in place, records the reason and returns
 // false.
-func (o *Outbox) placeInQueues(c *claimBatch, f *claim) bool {
-	err := o.prepareQueues(c, f)
+func (cl *claimer) placeInQueues(c *claimBatch, f *claim) bool {
+	err := cl.prepareQueues(c, f)
 	if err == nil && len(f.items) == 1 {
 		it := f.items[0]
 		err = f.from.Rename(f.fromName, it.queue.dir.Dir, it.fileName())
 	}
 	if err != nil {
-		o.abandonClaim(c, f, err)
+		cl.abandonClaim(c, f, err)
 		return false
 	}
 	if !c.requeued {
-		o.finder.ClaimStarted(f.File)
+		cl.finder.ClaimStarted(f.File)
 	}
 	return true
 }
 
 // abandonClaim abandons the claim of a file and records the reason. A file from a queue is returned to
 // that queue after a delay. An ordered queue gets it back at once, before later files can leave.
-func (o *Outbox) abandonClaim(c *claimBatch, f *claim, err error) {
-	o.removeFromQueues(f)
+func (cl *claimer) abandonClaim(c *claimBatch, f *claim, err error) {
+	cl.removeFromQueues(f)
 	if !c.requeued {
-		o.restoreDoneFile(f)
-		o.finder.ClaimFailed(f.File, err)
+		cl.done.restore(f)
+		cl.finder.ClaimFailed(f.File, err)
 		return
 	}
-	o.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
-	if c.source != nil && c.source.kind == deliveryQueue && o.cfg.Ordered {
+	cl.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
+	if c.source != nil && c.source.kind == deliveryQueue && cl.ordered {
 		c.source.Return(f.sourceItem)
 	} else if c.source != nil {
-		time.AfterFunc(o.cfg.Settle, func() {
+		time.AfterFunc(cl.settle, func() {
 			c.source.Return(f.sourceItem)
-			o.finder.Signal()
+			cl.finder.Signal()
 		})
 	}
 }
 
 // prepareQueues opens the file's queues. If there are several, it creates the markers or writes a copy
 // plan.
-func (o *Outbox) prepareQueues(c *claimBatch, f *claim) error {
-	err := o.prepareItems(c, f)
+func (cl *claimer) prepareQueues(c *claimBatch, f *claim) error {
+	err := cl.prepareItems(c, f)
 	if errors.Is(err, errNoMarkers) {
-		o.removeFromQueues(f)
-		o.claiming.needsCopies = true
-		o.finder.ReportFallback("links", err.Error()+": a file for several collectors is copied for each collector")
-		err = o.prepareItems(c, f)
+		cl.removeFromQueues(f)
+		cl.copier.needed = true
+		cl.finder.ReportFallback("links", err.Error()+": a file for several collectors is copied for each collector")
+		err = cl.prepareItems(c, f)
 	}
-	if err == nil && o.claiming.needsCopies && len(f.items) > 1 {
-		err = o.writePlan(f)
+	if err == nil && cl.copier.needed && len(f.items) > 1 {
+		err = cl.copier.writePlan(f)
 	}
 	return err
 }
 
-func (o *Outbox) prepareItems(c *claimBatch, f *claim) error {
+func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 	body := ""
 	if len(f.To) > 1 {
 		body = bodyName(f.id)
-		if err := o.removeV1Markers(c, f); err != nil {
+		if err := cl.removeV1Markers(c, f); err != nil {
 			return err
 		}
 	}
 	for _, to := range f.To {
-		q, err := o.queue(to.Queue)
+		q, err := cl.queues.get(to.Queue)
 		if err != nil {
 			return err
 		}
 		it := newItem(f, q, to.Fixed, body)
 		q.expect(it)
-		if body != "" && !o.claiming.needsCopies {
-			if err := o.createMarker(f, it); err != nil {
+		if body != "" && !cl.copier.needed {
+			if err := cl.createMarker(f, it); err != nil {
 				q.unexpect(it)
 				return err
 			}
@@ -268,7 +268,7 @@ func (o *Outbox) prepareItems(c *claimBatch, f *claim) error {
 // newItem returns the item for one recipient's queue, without file metadata.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	now := time.Now()
-	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.o.isUrgent(f.Name),
+	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.isUrgent(f.Name),
 		Fixed: fixed, Note: f.sourceItem.Note, queue: in, body: body}
 	if fixed && !it.FromVersion1() {
 		it.ID.Seq |= fixedBit
@@ -285,23 +285,23 @@ func (c *claimBatch) addItem(f *claim, it Item) {
 }
 
 // removeFromQueues removes the markers or the copy plan of an abandoned claim.
-func (o *Outbox) removeFromQueues(f *claim) {
+func (cl *claimer) removeFromQueues(f *claim) {
 	for _, it := range f.items {
-		if it.Shared() && !o.claiming.needsCopies {
+		if it.Shared() && !cl.copier.needed {
 			_ = disk.RemoveIfExists(it.queue.dir, it.fileName()) // a marker without a body is harmless
 		}
 		it.queue.unexpect(it)
 	}
-	if o.claiming.needsCopies && len(f.items) > 1 {
-		_ = disk.RemoveIfExists(o.dirs.shared, planName(f.id)) // a plan without a body is harmless
+	if cl.copier.needed && len(f.items) > 1 {
+		_ = disk.RemoveIfExists(cl.bodies.dir, planName(f.id)) // a plan without a body is harmless
 	}
 	f.items = nil
 }
 
 // moveBodies performs K3 and K4.
-func (o *Outbox) moveBodies(c *claimBatch) error {
-	if o.claiming.needsCopies {
-		if err := o.syncPlans(c); err != nil {
+func (cl *claimer) moveBodies(c *claimBatch) error {
+	if cl.copier.needed {
+		if err := cl.copier.syncPlans(c); err != nil {
 			return err
 		}
 	}
@@ -309,15 +309,15 @@ func (o *Outbox) moveBodies(c *claimBatch) error {
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		if body := f.items[0].body; body != "" && !f.bodyMoved {
 			err := errBehind
-			if !failed || !o.cfg.Ordered {
-				err = f.from.Rename(f.fromName, o.dirs.shared.Dir, body)
+			if !failed || !cl.ordered {
+				err = f.from.Rename(f.fromName, cl.bodies.dir.Dir, body)
 			}
 			if failed = err != nil; failed {
-				o.abandonClaim(c, f, err)
+				cl.abandonClaim(c, f, err)
 				return true
 			}
 			f.bodyMoved = true
-			o.counts.shared.Add(1)
+			cl.bodies.count.Add(1)
 		}
 		if f.bodyMoved {
 			moved++
@@ -328,23 +328,23 @@ func (o *Outbox) moveBodies(c *claimBatch) error {
 		return nil
 	}
 	disk.Crash(disk.PointBodyMoved)
-	return o.dirs.shared.Sync()
+	return cl.bodies.dir.Sync()
 }
 
 // checkClaims performs K5. It runs after the sync, which gives a concurrent open of the old name
 // time to complete; see Item.exclusive. A file that fails the check is put back or waits for its
 // writer.
-func (o *Outbox) checkClaims(c *claimBatch) {
+func (cl *claimer) checkClaims(c *claimBatch) {
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
-		reason, err := o.checkClaim(f)
-		if err != nil && o.cfg.Ordered { // the file keeps its position, and the sender reports the error
+		reason, err := cl.checkClaim(f)
+		if err != nil && cl.ordered { // the file keeps its position, and the sender reports the error
 			for i := range f.items {
 				f.items[i] = f.items[i].withStat(f.Stat)
 			}
 			reason, err = "", nil
 		}
-		if reason == "" && err == nil || !o.putBackClaim(f, reason, err) {
-			o.finder.ClaimSucceeded(f.File)
+		if reason == "" && err == nil || !cl.putBackClaim(f, reason, err) {
+			cl.finder.ClaimSucceeded(f.File)
 			return false
 		}
 		c.putBack = append(c.putBack, f)
@@ -356,7 +356,7 @@ func (o *Outbox) checkClaims(c *claimBatch) {
 // and has no writer will not get one, because its old name can no longer be opened. That check
 // applies only in Auto and Quiet. In the other modes the producer declares the file complete, and
 // Unchanged and Finish detect later changes.
-func (o *Outbox) checkClaim(f *claim) (reason string, err error) {
+func (cl *claimer) checkClaim(f *claim) (reason string, err error) {
 	first := f.items[0]
 	opened, st, err := first.queue.open(first)
 	if err != nil {
@@ -365,11 +365,11 @@ func (o *Outbox) checkClaim(f *claim) (reason string, err error) {
 	defer func() { _ = opened.Close() }()
 	seen, busy := first.withStat(st), false
 	switch {
-	case !o.cfg.Ready.ChecksWriters():
+	case !cl.checksWriters:
 	case seen.withStat(f.Stat).checkUnchanged(st) != nil:
 		reason = intake.Settling
 	default:
-		if seen, busy, err = o.findWriter(opened, seen, len(f.items)); busy {
+		if seen, busy, err = cl.writers.find(opened, seen, len(f.items)); busy {
 			reason = intake.HasWriter
 		}
 	}
@@ -385,17 +385,17 @@ func (o *Outbox) checkClaim(f *claim) (reason string, err error) {
 // reports whether it succeeded. If a newer file has the name, the claim remains. The file then
 // becomes available when its writer is done. An unreadable file becomes available at once, and the
 // sender reports the error.
-func (o *Outbox) putBackClaim(f *claim, reason string, err error) bool {
+func (cl *claimer) putBackClaim(f *claim, reason string, err error) bool {
 	first := f.items[0]
 	d, at := first.queue.locate(first)
-	if o.dirs.root.Put(d, at, f.Name, false) != nil {
+	if cl.root.Put(d, at, f.Name, false) != nil {
 		f.hasWriter = err == nil
 		return false
 	}
 	if f.bodyMoved {
-		o.counts.shared.Add(-1)
+		cl.bodies.count.Add(-1)
 	}
-	o.restoreDoneFile(f)
-	o.finder.PutBack(f.File, first.stat, reason, err)
+	cl.done.restore(f)
+	cl.finder.PutBack(f.File, first.stat, reason, err)
 	return true
 }

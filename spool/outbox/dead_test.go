@@ -37,7 +37,7 @@ func mustSetAside(t *testing.T, q *Queue, reason Reason, items ...Item) {
 func mustListDead(t *testing.T, o *Outbox) []Dead {
 	t.Helper()
 	var ds []Dead
-	if err := o.EachDead(t.Context(), func(d Dead) error { ds = append(ds, d); return nil }); err != nil {
+	if err := o.DeadLetters().Each(t.Context(), AllDead, func(d Dead) error { ds = append(ds, d); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return ds
@@ -47,7 +47,7 @@ func anyDead(Dead) bool { return true }
 
 func mustRetry(t *testing.T, o *Outbox, n int) {
 	t.Helper()
-	if done, err := o.Retry(t.Context(), anyDead, toPending); done != n || err != nil {
+	if done, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, toPending); done != n || err != nil {
 		t.Fatalf("retried %d, want %d: %v", done, n, err)
 	}
 }
@@ -72,7 +72,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 				t.Error("the watermark has not passed the dead letter")
 			}
 			for _, n := range []int{1, 0} {
-				if done, err := o.RemoveDead(t.Context(), anyDead); done != n || err != nil {
+				if done, err := o.DeadLetters().Remove(t.Context(), AllDead, anyDead); done != n || err != nil {
 					t.Errorf("removed %d, want %d: %v", done, n, err)
 				}
 			}
@@ -92,15 +92,15 @@ func TestListingWaitsForConcurrentSetAside(t *testing.T) {
 	if at := mustListDead(t, o)[0].Reason.At; at.IsZero() {
 		t.Error("the dead letter has no timestamp")
 	}
-	o.setAsideMu.RLock() // simulates a DeadLetter in progress
+	o.dead.setAsideMu.RLock() // simulates a DeadLetter in progress
 	listed := make(chan error)
-	go func() { listed <- o.EachDead(t.Context(), func(Dead) error { return nil }) }()
+	go func() { listed <- o.DeadLetters().Each(t.Context(), AllDead, func(Dead) error { return nil }) }()
 	select {
 	case err := <-listed:
 		t.Fatalf("the listing did not wait for SetAside: %v", err)
 	case <-time.After(50 * time.Millisecond):
 	}
-	o.setAsideMu.RUnlock()
+	o.dead.setAsideMu.RUnlock()
 	if err := <-listed; err != nil {
 		t.Error(err)
 	}
@@ -144,7 +144,7 @@ func TestEachDeadStopsAtVisitorError(t *testing.T) {
 	o := d.mustOpen()
 	mustSetAside(t, mustQueue(t, o, testQueue), Reason{Code: "x"}, mustPick(t, o, 3)...)
 	errEnough, seen := errors.New("enough"), 0
-	err := o.EachDead(t.Context(), func(Dead) error {
+	err := o.DeadLetters().Each(t.Context(), AllDead, func(Dead) error {
 		if seen++; seen == 2 {
 			return errEnough
 		}

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -87,20 +88,23 @@ func (id digestID) name() string {
 // digestStore reads and writes digest records. It keeps no records in memory and opens digests/
 // for each operation, so the directory may be removed at any time. It is safe for concurrent use.
 type digestStore struct {
-	o *Outbox
+	relay  disk.Dir // holds digests/
+	shared disk.Dir
+	ids    *idAllocator
+	// watermark is the highest seq of this run that may have a record. It rises before the record is
+	// created. Files with a higher seq are sent and removed without a lookup.
+	watermark atomic.Uint64
 }
-
-func (o *Outbox) digests() digestStore { return digestStore{o} }
 
 // mayHave reports whether a record may exist. It makes no system call.
-func (s digestStore) mayHave(id digestID) bool {
-	return id.epoch != s.o.ids.epoch || id.seq <= s.o.sealing.watermark.Load()
+func (s *digestStore) mayHave(id digestID) bool {
+	return id.epoch != s.ids.epoch || id.seq <= s.watermark.Load()
 }
 
-// raiseWatermark raises sealing.watermark to the seq of id, if id is from this run. It must be called
+// raiseWatermark raises the watermark to the seq of id, if id is from this run. It must be called
 // before the record is created.
-func (s digestStore) raiseWatermark(id digestID) {
-	for w := &s.o.sealing.watermark; id.epoch == s.o.ids.epoch; {
+func (s *digestStore) raiseWatermark(id digestID) {
+	for w := &s.watermark; id.epoch == s.ids.epoch; {
 		if old := w.Load(); old >= id.seq || w.CompareAndSwap(old, id.seq) {
 			return
 		}
@@ -108,13 +112,13 @@ func (s digestStore) raiseWatermark(id digestID) {
 }
 
 // withDir calls do with the open directory. Without create, it returns fs.ErrNotExist if there is none.
-func (s digestStore) withDir(create bool, do func(disk.Dir) error) error {
-	d, err := s.o.dirs.relay.Sub(digestsName, false)
+func (s *digestStore) withDir(create bool, do func(disk.Dir) error) error {
+	d, err := s.relay.Sub(digestsName, false)
 	if create && errors.Is(err, fs.ErrNotExist) {
-		if d, err = s.o.dirs.relay.Sub(digestsName, true); err != nil {
+		if d, err = s.relay.Sub(digestsName, true); err != nil {
 			return err
 		}
-		if err = s.o.dirs.relay.Sync(); err != nil {
+		if err = s.relay.Sync(); err != nil {
 			return errors.Join(err, d.Close())
 		}
 	}
@@ -126,7 +130,7 @@ func (s digestStore) withDir(create bool, do func(disk.Dir) error) error {
 
 // lookup returns the recorded digest of a file with the given modification time. It returns nil
 // if the record is missing, damaged or outdated.
-func (s digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error) {
+func (s *digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error) {
 	if !s.mayHave(id) {
 		return nil, nil
 	}
@@ -161,15 +165,15 @@ func readDigestRecord(d disk.Dir, name string) (string, error) {
 	return string(raw), err
 }
 
-// spareInodes is the number of free inodes below which no record is created. Writers and claims
+// minFreeInodes is the number of free inodes below which no record is created. Writers and claims
 // need the remaining inodes more urgently.
-const spareInodes = 1024
+const minFreeInodes = 1024
 
 // put creates or replaces a record. The record is durable after the next sync.
-func (s digestStore) put(id digestID, r digestRecord) error {
+func (s *digestStore) put(id digestID, r digestRecord) error {
 	s.raiseWatermark(id)
 	return s.withDir(true, func(d disk.Dir) error {
-		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(spareInodes, sp.TotalInodes/4) {
+		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(minFreeInodes, sp.TotalInodes/4) {
 			return fmt.Errorf("too few free inodes: %w", syscall.ENOSPC)
 		}
 		name, text := id.name(), r.String()
@@ -188,7 +192,7 @@ func (s digestStore) put(id digestID, r digestRecord) error {
 
 // carry makes a record available under the new id of its file, and reports whether there was a
 // record. It is called before the file is renamed. Remove the old record when the rename is durable.
-func (s digestStore) carry(from, to digestID) (carried bool, err error) {
+func (s *digestStore) carry(from, to digestID) (carried bool, err error) {
 	if from == to || !s.mayHave(from) {
 		return false, nil
 	}
@@ -205,11 +209,11 @@ func (s digestStore) carry(from, to digestID) (carried bool, err error) {
 	return err == nil, ignoreNotExist(err)
 }
 
-func (s digestStore) sync() error { return ignoreNotExist(s.withDir(false, disk.Dir.Sync)) }
+func (s *digestStore) sync() error { return ignoreNotExist(s.withDir(false, disk.Dir.Sync)) }
 
 // remove removes the records of files that no longer exist under these ids. It ignores errors,
 // because removeOrphans cleans up after the next start.
-func (s digestStore) remove(ids ...digestID) {
+func (s *digestStore) remove(ids ...digestID) {
 	if !slices.ContainsFunc(ids, s.mayHave) {
 		return
 	}
@@ -225,21 +229,17 @@ func (s digestStore) remove(ids ...digestID) {
 
 // removeOrphans removes records of earlier runs that have no file. A crash, an older release or
 // an operator can leave such records.
-func (s digestStore) removeOrphans(ctx context.Context) error {
-	if err := s.o.beginCall(); err != nil {
-		return err
-	}
-	defer s.o.endCall()
+func (s *digestStore) removeOrphans(ctx context.Context, queues, dead *queueSet) error {
 	return ignoreNotExist(s.withDir(false, func(d disk.Dir) error {
-		used, err := s.usedNames(ctx)
+		used, err := s.usedNames(ctx, queues, dead)
 		if err != nil {
 			return err
 		}
 		return disk.Each(d, func(e disk.Entry) error {
-			if used.mayContain(e.Name) || strings.HasPrefix(e.Name, fmt.Sprintf("%016x.", s.o.ids.epoch)) {
+			if used.mayContain(e.Name) || strings.HasPrefix(e.Name, fmt.Sprintf("%016x.", s.ids.epoch)) {
 				return ctx.Err()
 			}
-			if st, err := d.Stat(e.Name); err != nil || st.MTime.After(s.o.ids.opened) {
+			if st, err := d.Stat(e.Name); err != nil || st.MTime.After(s.ids.opened) {
 				return ctx.Err()
 			}
 			return disk.RemoveIfExists(d, e.Name)
@@ -249,14 +249,14 @@ func (s digestStore) removeOrphans(ctx context.Context) error {
 
 // usedNames returns the record names of all files. It reads the queues before the dead letters,
 // because a file keeps its id when it is dead-lettered.
-func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
+func (s *digestStore) usedNames(ctx context.Context, queues, dead *queueSet) (*nameFilter, error) {
 	used := &nameFilter{seed: maphash.MakeSeed()}
-	err := disk.Each(s.o.dirs.shared, func(e disk.Entry) error {
+	err := disk.Each(s.shared, func(e disk.Entry) error {
 		used.add(e.Name)
 		return ctx.Err()
 	})
-	for _, list := range []func() []*Queue{s.o.Queues, s.o.registry.openDeadQueues} {
-		for _, q := range list() {
+	for _, set := range []*queueSet{queues, dead} {
+		for _, q := range set.all() {
 			err = errors.Join(err, disk.Each(q.dir, func(e disk.Entry) error {
 				if w, ok := parseEntry(e); ok && !w.shared {
 					used.add(digestIDOf(q.name, w.fileKey, "").name())
@@ -266,6 +266,32 @@ func (s digestStore) usedNames(ctx context.Context) (*nameFilter, error) {
 		}
 	}
 	return used, err
+}
+
+// openVerified opens the body of a shared file. It returns a *CorruptError if the content differs from
+// the recorded digest.
+func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File, error) {
+	f, err := s.shared.Open(body)
+	if err != nil {
+		return nil, err
+	}
+	recorded, err := s.lookup(digestIDOf("", fileKey{}, body), f.Opened().MTime)
+	if recorded != nil {
+		var sum spool.Digest
+		if sum, err = hashWhile(f, ctx.Err); err == nil && sum != *recorded {
+			err = &CorruptError{Recorded: *recorded, Found: sum}
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// isIntact reports whether a shared file can be read and is not corrupt.
+func (s *digestStore) isIntact(ctx context.Context, it Item) bool {
+	f, err := s.openVerified(context.WithoutCancel(ctx), it.body)
+	return err == nil && f.Close() == nil
 }
 
 // nameFilter is a Bloom filter of 1 MiB with one hash function.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -24,67 +25,81 @@ import (
 // Open removes a record whose file is in a queue (D3), and renames any other record back to
 // <name>.done. The file cannot have been delivered already, because it is not dequeued before D4.
 
+// doneRecords performs steps D1 to D4 for the claimer, whose mu guards it.
+type doneRecords struct {
+	enabled bool // the outbox is in DoneFile mode
+	root    *disk.Tree
+	dir     disk.Dir // done/
+	finder  *intake.Finder
+	log     *slog.Logger
+	// shared and queues are the places in which recover looks for a claimed file.
+	shared disk.Dir
+	queues func() []*Queue
+
+	leftOver bool // done/ holds records that must be recovered before the next claim
+}
+
 // doneRecordName is the name of the record of a file that is being claimed.
 func (f *claim) doneRecordName() string { return f.id.FileName(f.Name) }
 
-// claimDoneFiles performs D1 and D2. It drops files from the batch whose .done file cannot be moved.
-func (o *Outbox) claimDoneFiles(c *claimBatch) error {
-	if o.cfg.Ready != intake.DoneFile {
+// take performs D1 and D2. It drops files from the batch whose .done file cannot be moved.
+func (r *doneRecords) take(c *claimBatch) error {
+	if !r.enabled {
 		return nil
 	}
 	var taken []*claim
 	for _, f := range c.files {
-		if err := o.dirs.root.Rename(f.Name+intake.DoneSuffix, o.dirs.done, f.doneRecordName()); err != nil {
-			o.finder.ClaimFailed(f.File, err)
+		if err := r.root.Rename(f.Name+intake.DoneSuffix, r.dir, f.doneRecordName()); err != nil {
+			r.finder.ClaimFailed(f.File, err)
 			continue
 		}
 		taken = append(taken, f)
 	}
 	c.files = taken
-	err := errors.Join(o.dirs.done.Sync(), o.dirs.root.Sync())
+	err := errors.Join(r.dir.Sync(), r.root.Sync())
 	if err != nil {
 		for _, f := range taken {
-			o.restoreDoneFile(f)
+			r.restore(f)
 		}
-		o.Rescan() // the files are no longer observed
+		r.finder.Rescan() // the files are no longer observed
 	}
 	return err
 }
 
-// removeDoneRecords performs D3 and D4.
-func (o *Outbox) removeDoneRecords(claimed []*claim) error {
-	if o.cfg.Ready != intake.DoneFile || len(claimed) == 0 {
+// remove performs D3 and D4.
+func (r *doneRecords) remove(claimed []*claim) error {
+	if !r.enabled || len(claimed) == 0 {
 		return nil
 	}
 	disk.Crash(disk.PointDoneMarker)
 	var errs []error
 	for _, f := range claimed {
-		errs = append(errs, disk.RemoveIfExists(o.dirs.done, f.doneRecordName()))
+		errs = append(errs, disk.RemoveIfExists(r.dir, f.doneRecordName()))
 	}
-	return errors.Join(append(errs, o.dirs.done.Sync())...)
+	return errors.Join(append(errs, r.dir.Sync())...)
 }
 
-// restoreDoneFile undoes claimDoneFiles for one file, or leaves that to the next Pick.
-func (o *Outbox) restoreDoneFile(f *claim) {
-	if o.cfg.Ready != intake.DoneFile {
+// restore undoes take for one file, or leaves that to the next Pick.
+func (r *doneRecords) restore(f *claim) {
+	if !r.enabled {
 		return
 	}
-	if err := o.undoDoneRecord(f.Name, f.doneRecordName()); err != nil {
-		o.log.Warn("cannot restore a .done file, will retry; its file stays in the outbox until then", "item", f.Name, "err", err)
-		o.claiming.doneRecordsLeft = true
+	if err := r.undo(f.Name, f.doneRecordName()); err != nil {
+		r.log.Warn("cannot restore a .done file, will retry; its file stays in the outbox until then", "item", f.Name, "err", err)
+		r.leftOver = true
 	}
 }
 
-// undoDoneRecord renames a record back to its .done file. If the name is blocked, it removes the
+// undo renames a record back to its .done file. If the name is blocked, it removes the
 // record: either the producer has created an equivalent .done file, or the file's directory is
 // gone.
-func (o *Outbox) undoDoneRecord(name, record string) error {
-	err := o.dirs.root.Put(o.dirs.done, record, name+intake.DoneSuffix, false)
+func (r *doneRecords) undo(name, record string) error {
+	err := r.root.Put(r.dir, record, name+intake.DoneSuffix, false)
 	if lacksRenameNew(err) {
-		err = o.dirs.root.Put(o.dirs.done, record, name+intake.DoneSuffix, true)
+		err = r.root.Put(r.dir, record, name+intake.DoneSuffix, true)
 	}
 	if isNameTaken(err) {
-		err = o.dirs.done.Remove(record)
+		err = r.dir.Remove(record)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -92,29 +107,29 @@ func (o *Outbox) undoDoneRecord(name, record string) error {
 	return err
 }
 
-// recoverDoneRecords recovers from a crash or failure between D1 and D4.
-func (o *Outbox) recoverDoneRecords(ctx context.Context) error {
-	err := disk.Each(o.dirs.done, func(e disk.Entry) error {
+// recover recovers from a crash or failure between D1 and D4.
+func (r *doneRecords) recover(ctx context.Context) error {
+	err := disk.Each(r.dir, func(e disk.Entry) error {
 		epoch, seq, name, ok := spool.CutFileName(e.Name)
 		if !ok {
 			return nil
 		}
-		claimed, err := o.isClaimed(spool.ID{Spool: o.id, Epoch: epoch, Seq: seq}, name)
+		claimed, err := r.isClaimed(spool.ID{Epoch: epoch, Seq: seq}, name)
 		switch {
 		case err != nil:
 		case claimed:
-			err = o.dirs.done.Remove(e.Name)
+			err = r.dir.Remove(e.Name)
 		default:
-			err = o.undoDoneRecord(name, e.Name)
+			err = r.undo(name, e.Name)
 		}
 		return errors.Join(err, ctx.Err())
 	})
-	return errors.Join(err, o.dirs.root.Sync(), o.dirs.done.Sync())
+	return errors.Join(err, r.root.Sync(), r.dir.Sync())
 }
 
 // isClaimed reports whether a file was claimed, that is, whether its content is in shared/ or in a
 // queue.
-func (o *Outbox) isClaimed(id spool.ID, name string) (bool, error) {
+func (r *doneRecords) isClaimed(id spool.ID, name string) (bool, error) {
 	isFile := func(d disk.Dir, name string) (bool, error) {
 		st, err := d.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -122,12 +137,12 @@ func (o *Outbox) isClaimed(id spool.ID, name string) (bool, error) {
 		}
 		return err == nil && st.Mode.IsRegular(), err // a marker alone is not a claim
 	}
-	if is, err := isFile(o.dirs.shared, bodyName(id)); is || err != nil {
+	if is, err := isFile(r.shared, bodyName(id)); is || err != nil {
 		return is, err
 	}
 	fixed := id
 	fixed.Seq |= fixedBit
-	for _, q := range append(o.Queues(), o.claiming.v1Queues...) {
+	for _, q := range r.queues() {
 		for _, id := range []spool.ID{id, fixed} {
 			if is, err := isFile(q.dir, id.FileName(name)); is || err != nil {
 				return is, err
@@ -137,16 +152,16 @@ func (o *Outbox) isClaimed(id spool.ID, name string) (bool, error) {
 	return false, nil
 }
 
-// finishDoneRecords recovers the records that an earlier Pick left. The caller holds claiming.mu, so no
+// recoverLeftOver recovers the records that an earlier Pick left. No
 // record belongs to a claim in progress.
-func (o *Outbox) finishDoneRecords(ctx context.Context) error {
-	if !o.claiming.doneRecordsLeft {
+func (r *doneRecords) recoverLeftOver(ctx context.Context) error {
+	if !r.leftOver {
 		return nil
 	}
-	if err := o.recoverDoneRecords(ctx); err != nil {
+	if err := r.recover(ctx); err != nil {
 		return err
 	}
-	o.claiming.doneRecordsLeft = false
-	o.Rescan() // the restored .done files make their files ready
+	r.leftOver = false
+	r.finder.Rescan() // the restored .done files make their files ready
 	return nil
 }

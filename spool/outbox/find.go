@@ -60,12 +60,12 @@ type QueuedFile struct {
 // Find calls visit for each queue entry that matches want, and stops if visit returns an error. It
 // scans all queues without blocking Dequeue, so it may miss a file that is moved during the call.
 func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) error) error {
-	if err := o.beginCall(); err != nil {
+	if err := o.calls.enter(); err != nil {
 		return err
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	for _, q := range o.Queues() {
-		if o.counts.claims.Load() == 0 && q.Empty() { // a claim counts its files only after their sync
+		if o.claims.inProgress.Load() == 0 && q.Empty() { // a claim counts its files only after their sync
 			continue
 		}
 		err := disk.Each(q.dir, func(e disk.Entry) error {
@@ -84,11 +84,6 @@ func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) er
 		}
 	}
 	return nil
-}
-
-// FindDead calls visit for each dead letter that matches want.
-func (o *Outbox) FindDead(ctx context.Context, want Query, visit func(Dead) error) error {
-	return o.eachDeadNoWait(ctx, func(e DeadEntry) bool { return want.Matches(e.ID, e.Name) }, visit)
 }
 
 // WaitReason returns the reason why a file in the outbox has not been claimed. See [intake.Finder.WaitReason].

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -37,10 +34,10 @@ func (q *Queue) Drop(ctx context.Context, items []Item) ([]error, error) {
 func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]error, error) {
 	errs := make([]error, len(items))
 	o := q.o
-	if err := o.beginCall(); err != nil {
+	if err := o.calls.enter(); err != nil {
 		return errs, err
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	disk.Crash(disk.PointBeforeRemove)
 	last := make([]bool, len(items)) // this queue removes the content
 	keep := make([]bool, len(items)) // the content belongs in the archive, if there is one
@@ -51,10 +48,10 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 		if errs[i] == nil {
 			var received bool
 			last[i], received, errs[i] = q.releaseMarker(it, delivered)
-			keep[i] = last[i] && o.archive != nil && (delivered || received && o.isIntact(ctx, it))
+			keep[i] = last[i] && o.archive != nil && (delivered || received && o.digests.isIntact(ctx, it))
 		}
 	}
-	if err := o.removeLast(q, items, last, keep, errs); err != nil {
+	if err := o.remover.removeLast(q, items, last, keep, errs); err != nil {
 		return errs, err
 	}
 	disk.Crash(disk.PointRemoved)
@@ -67,12 +64,12 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			continue
 		}
 		q.forget(it)
-		if id := digestIDOf(q.name, it.key(), it.body); last[i] && (o.keepsPositions() || o.digests().mayHave(id)) {
+		if id := digestIDOf(q.name, it.key(), it.body); last[i] && (o.positions.enabled || o.digests.mayHave(id)) {
 			records = append(records, id)
 		}
 	}
-	o.digests().remove(records...)
-	o.removePositions(records)
+	o.digests.remove(records...)
+	o.positions.remove(records)
 	return errs, nil
 }
 
@@ -118,8 +115,8 @@ func (q *Queue) releaseMarker(it Item, delivered bool) (last, received bool, err
 		return true, false, nil
 	}
 	// Without the lock, two queues could each see the other's marker and leak the body.
-	q.o.markerMu.Lock()
-	defer q.o.markerMu.Unlock()
+	q.o.bodies.markerMu.Lock()
+	defer q.o.bodies.markerMu.Unlock()
 	st, err := q.dir.Stat(it.fileName())
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, false, nil // removed by an earlier call
@@ -131,122 +128,4 @@ func (q *Queue) releaseMarker(it Item, delivered bool) (last, received bool, err
 		q.flagReceived(it)
 	}
 	return false, wasReceived(st), q.dir.Remove(it.fileName())
-}
-
-// removeLast removes or archives the content of the items that no other queue has.
-func (o *Outbox) removeLast(q *Queue, items []Item, last, keep []bool, errs []error) error {
-	to := o.archive
-	if !slices.Contains(keep, true) {
-		to = nil
-	}
-	if to != nil {
-		if err := to.acquire(o.dirs.shared.Dir); err != nil {
-			return err
-		}
-		defer to.mu.RUnlock()
-	}
-	resent, archived := o.findResent(to, items, last, keep)
-	defer resent.close()
-	if to != nil {
-		o.logOrder(to, q, items, archived)
-		if err := to.copyAll(q, items, archived, errs); err != nil {
-			return err
-		}
-	}
-	remove := func(i int) {
-		if !last[i] || errs[i] != nil {
-			return
-		}
-		into := to
-		if !archived[i] {
-			into = nil
-		}
-		if errs[i] = o.removeContent(q, items[i], into); errs[i] == nil {
-			resent.forget(i)
-		}
-	}
-	if to != nil && !to.needsCopy { // sequential, so that the first file with a name keeps it
-		for i := range items {
-			remove(i)
-		}
-	} else {
-		o.forEachConcurrently(len(items), remove)
-	}
-	removed, shared := 0, 0
-	for i, it := range items {
-		if !last[i] || errs[i] != nil {
-			continue
-		}
-		removed++
-		if it.Shared() {
-			shared++
-		}
-	}
-	if to != nil && removed > 0 {
-		if err := to.sync(); err != nil {
-			return err
-		}
-	}
-	if shared == 0 {
-		return nil
-	}
-	if err := o.dirs.shared.Sync(); err != nil {
-		return err
-	}
-	disk.Crash(disk.PointBodyRemoved)
-	for i, it := range items {
-		if last[i] && errs[i] == nil && it.Shared() {
-			errs[i] = disk.RemoveIfExists(q.dir, it.fileName())
-		}
-	}
-	return nil
-}
-
-// removeContent removes a file's content or renames it into the archive. If the archive needs copies,
-// the copy already exists.
-func (o *Outbox) removeContent(q *Queue, it Item, to *archive) error {
-	d, name := q.locate(it)
-	var err error
-	if to != nil && !to.needsCopy {
-		err = to.move(d, name, it)
-	} else {
-		err = d.Remove(name)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
-		if _, exists := d.Stat(name); exists == nil {
-			return fmt.Errorf("archive: %w", err) // the archive was just removed
-		}
-		return nil
-	}
-	if err == nil && it.Shared() {
-		o.counts.shared.Add(-1)
-		o.damaged.Delete(it.body)
-	}
-	return err
-}
-
-// maxRemovers is the number of files that a single call removes concurrently. A removal blocks on a
-// network file system, and where freed blocks are discarded synchronously (the mount option discard
-// without a journal).
-const maxRemovers = 16
-
-// forEachConcurrently concurrently calls do for each i in [0, n). All calls share one limit on extra
-// goroutines, because each occupies a thread while the disk stalls, and every request to every
-// collector can cause a call.
-func (o *Outbox) forEachConcurrently(n int, do func(i int)) {
-	var next atomic.Int64
-	work := func() {
-		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			do(i)
-		}
-	}
-	var wg sync.WaitGroup
-	for i := 1; i < n && o.removers.TryAcquire(1); i++ {
-		wg.Go(func() {
-			defer o.removers.Release(1)
-			work()
-		})
-	}
-	work()
-	wg.Wait()
 }

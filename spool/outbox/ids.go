@@ -120,6 +120,9 @@ func (s *idAllocator) watermark() uint64 {
 	return low - 1
 }
 
+// runs returns the epochs of the known runs, oldest first. The last is the epoch of this run.
+func (s *idAllocator) runs() []uint64 { return append(slices.Clone(s.earlier), s.epoch) }
+
 // before reports whether a has waited longer than b. Files of earlier runs come first, regardless
 // of their timestamps.
 func (s *idAllocator) before(a, b fileKey) bool {
@@ -163,8 +166,8 @@ func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
 func (q *Queue) Watermarks(earlier bool) (marks []spool.Watermark, closed bool) {
 	settled := q.o.ids.watermark() // read before the queue, so that later files have higher ids
 	oldest, newest := q.lowestSeqs()
-	if earlier {
-		marks, closed = q.o.earlierMarks(oldest)
+	if earlier && !q.o.adopter.remaining.Load() {
+		marks, closed = q.o.ids.earlierMarks(oldest)
 	}
 	if newest > 0 {
 		settled = min(settled, newest-1)
@@ -177,18 +180,16 @@ func (q *Queue) Watermarks(earlier bool) (marks []spool.Watermark, closed bool) 
 
 // earlierMarks returns the watermarks of earlier runs for a queue whose lowest seq from those runs
 // is oldest. If oldest is 0, the queue has no such files, and all earlier runs are closed.
-func (o *Outbox) earlierMarks(oldest uint64) (marks []spool.Watermark, closed bool) {
-	o.registry.mu.Lock()
-	defer o.registry.mu.Unlock()
-	if o.registry.v1Remaining || oldest == 1 {
+func (s *idAllocator) earlierMarks(oldest uint64) (marks []spool.Watermark, closed bool) {
+	if oldest == 1 {
 		return nil, false
 	}
 	last := uint64(spool.Closed)
 	if oldest > 0 {
 		last = oldest - 1
 	}
-	marks = make([]spool.Watermark, 0, len(o.ids.earlier)+1)
-	for _, epoch := range o.ids.earlier {
+	marks = make([]spool.Watermark, 0, len(s.earlier)+1)
+	for _, epoch := range s.earlier {
 		marks = append(marks, spool.Watermark{Epoch: epoch, Seq: last})
 	}
 	return marks, oldest == 0
@@ -246,7 +247,7 @@ func (s *idAllocator) recordEpoch() {
 	s.epochMu.Lock()
 	defer s.epochMu.Unlock()
 	if !s.epochRecorded {
-		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, formatEpochs(lastEpochs(append(slices.Clone(s.earlier), s.epoch))), 0o640) == nil
+		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, formatEpochs(lastEpochs(s.runs())), 0o640) == nil
 	}
 }
 

@@ -242,7 +242,7 @@ func TestWatermarksWaitForPendingIDs(t *testing.T) {
 	}
 	m.o.ids.end(p)
 	for range 3 { // files above the pending id may be delayed but not lost
-		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.claiming.unfinished.files[0].id.Seq {
+		if marks := marksOf(a, true); len(marks) > 0 && marks[len(marks)-1].Seq >= m.o.claims.unfinished.files[0].id.Seq {
 			t.Errorf("the watermarks %+v have passed a pending id", marks)
 		}
 		items, _ := m.take(queueA, 5)
@@ -295,7 +295,7 @@ func TestMoveSyncsTargetFirst(t *testing.T) {
 	_, err = b.DeadLetter(t.Context(), items, make([]Reason, 1))
 	m.must(err)
 	wantSyncs("set aside", "dead/c@b", "queues/c@b")
-	_, err = m.o.Retry(t.Context(), func(Dead) bool { return true }, nil)
+	_, err = m.o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, nil)
 	m.must(err)
 	wantSyncs("retry", "queues/c@b", "dead/c@b")
 	m.close()
@@ -420,7 +420,7 @@ func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 			}
 			m.must(m.open())
 			var dead []Dead
-			m.must(m.o.EachDead(t.Context(), func(d Dead) error { dead = append(dead, d); return nil }))
+			m.must(m.o.DeadLetters().Each(t.Context(), AllDead, func(d Dead) error { dead = append(dead, d); return nil }))
 			if len(dead) != 1 || dead[0].Queue != "" || len(dead[0].Reason.Pending) != 2 {
 				t.Errorf("dead letters: %+v", dead)
 			}

@@ -88,10 +88,13 @@ func (it Item) checkUnchanged(st disk.Stat) error {
 	return fmt.Errorf("%s: %w", it.Name, ErrChanged)
 }
 
+// sharedDir returns the directory that the queue's markers point into.
+func (q *Queue) sharedDir() disk.Dir { return q.o.bodies.dir.Dir }
+
 // locate returns the directory and the name of the item's content.
 func (q *Queue) locate(it Item) (disk.Dir, string) {
 	if it.body != "" {
-		return q.o.dirs.shared.Dir, it.body
+		return q.sharedDir(), it.body
 	}
 	return q.dir.Dir, it.fileName()
 }
@@ -124,10 +127,10 @@ type File struct {
 // Open returns ErrChanged if the file no longer matches the item, fs.ErrNotExist if it is gone, and
 // spool.ErrNotRegular if it is not a regular file.
 func (q *Queue) Open(it Item) (*File, error) {
-	if err := q.o.beginCall(); err != nil {
+	if err := q.o.calls.enter(); err != nil {
 		return nil, err
 	}
-	defer q.o.endCall()
+	defer q.o.calls.leave()
 	recorded, err := q.recordedDigest(it)
 	if err != nil {
 		return nil, err
@@ -238,7 +241,7 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	case busy:
 		// The run that claimed the file may have been killed before it checked for a writer, or
 		// while it waited for the writer.
-		q.o.holdForWriter(it)
+		q.o.writers.hold(it)
 		return it, false, nil
 	}
 	return it, true, nil
@@ -252,24 +255,10 @@ func (q *Queue) inspect(it Item) (_ Item, busy bool, err error) {
 		f, st, err := q.open(it)
 		if err == nil {
 			defer func() { _ = f.Close() }()
-			return q.o.findWriter(f, it.withStat(st), 1)
+			return q.o.writers.find(f, it.withStat(st), 1)
 		}
 	}
 	d, at := q.locate(it) // a file that cannot be opened still counts; the sender reports the error
 	st, err := d.Stat(at)
 	return it.withStat(st), false, err
-}
-
-// findWriter reports whether a process has a claimed file open for writing. If none has, no writer
-// can appear except as described at Item.exclusive, and a small file is read ahead for its queues.
-func (o *Outbox) findWriter(f disk.File, it Item, queues int) (_ Item, busy bool, err error) {
-	busy, err = f.Writer()
-	if errors.Is(err, disk.ErrNoLease) {
-		o.finder.ReportNoLease(err)
-		return it, false, nil
-	}
-	if err == nil && !busy && it.stat.Links == 1 {
-		it.exclusive, it.preread = true, o.readAhead(f, it.Size, queues)
-	}
-	return it, busy, err
 }

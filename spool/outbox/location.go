@@ -13,10 +13,10 @@ import (
 // missing spool-id file. It returns ErrMoved, ErrRemoved, or another error if nothing is at the
 // path.
 func (o *Outbox) CheckLocation() error {
-	if err := o.beginCall(); err != nil {
+	if err := o.calls.enter(); err != nil {
 		return err
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	err := disk.CheckAtPath(o.cfg.OpenDir, o.dirs.root, o.dirs.wasLink)
 	if errors.Is(err, disk.ErrReplaced) {
 		if st, selfErr := o.dirs.root.Self(); selfErr == nil && st.Links > 0 {
@@ -41,7 +41,7 @@ func (o *Outbox) restoreIDFile() {
 	if _, err := o.dirs.relay.Stat(spoolIDName); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	if err := o.writeID(); err != nil { // the next check retries
+	if err := writeID(o.dirs.relay, o.id); err != nil { // the next check retries
 		o.log.Debug("cannot restore the missing spool-id file", "err", err)
 	}
 }
@@ -49,10 +49,10 @@ func (o *Outbox) restoreIDFile() {
 // CheckIntact returns nil if the outbox has all its directories, even if it was moved. Otherwise it
 // returns ErrGone or ErrRemoved.
 func (o *Outbox) CheckIntact() error {
-	if err := o.beginCall(); err != nil {
+	if err := o.calls.enter(); err != nil {
 		return err
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	if st, err := o.dirs.root.Self(); err == nil && st.Links == 0 {
 		return ErrGone
 	}
@@ -99,7 +99,7 @@ func (o *Outbox) checkDirs() error {
 			return err
 		}
 	}
-	for _, q := range o.registry.openDeadQueues() {
+	for _, q := range o.dead.dirs.all() {
 		if err := disk.Within(o.dirs.dead, q.name, q.dir); err != nil {
 			return err
 		}
@@ -109,19 +109,19 @@ func (o *Outbox) checkDirs() error {
 
 // IsAt reports whether a path leads to the directory of the outbox.
 func (o *Outbox) IsAt(path string) bool {
-	if o.beginCall() != nil {
+	if o.calls.enter() != nil {
 		return false
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	return disk.CheckPathLeadsTo(o.cfg.OpenDir, path, o.dirs.root) == nil
 }
 
 // Removed returns the number of known entries in queues whose directories were removed.
 func (o *Outbox) Removed() (deliveries int) {
-	if o.beginCall() != nil {
+	if o.calls.enter() != nil {
 		return 0
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	for _, q := range o.Queues() {
 		if st, err := q.dir.Self(); err == nil && st.Links == 0 {
 			deliveries += q.Len()
@@ -132,9 +132,9 @@ func (o *Outbox) Removed() (deliveries int) {
 
 // CurrentPath returns the current path of the outbox directory, or "" if it is unknown.
 func (o *Outbox) CurrentPath() string {
-	if o.beginCall() != nil {
+	if o.calls.enter() != nil {
 		return ""
 	}
-	defer o.endCall()
+	defer o.calls.leave()
 	return disk.CurrentPath(o.dirs.root)
 }

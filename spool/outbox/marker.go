@@ -37,17 +37,17 @@ var errInvalidMarker = errors.New("symbolic link does not point to a file in .re
 // createMarker creates a file's marker in a queue. The first marker is a symbolic link, and the others are
 // hard links to it. The node owns the symbolic link, so it is always permitted to link it. The link
 // count is the number of queues that still have the file.
-func (o *Outbox) createMarker(f *claim, it Item) error {
+func (cl *claimer) createMarker(f *claim, it Item) error {
 	q := it.queue
 	if len(f.items) == 0 {
-		return wrapNoMarkers(o.reserve.retryIfFull(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
+		return wrapNoMarkers(cl.reserve.retryIfFull(func() error { return q.dir.Symlink(bodyPrefix+it.body, it.fileName()) }))
 	}
 	first := f.items[0]
-	err := o.reserve.retryIfFull(func() error { return first.queue.dir.Link(first.fileName(), q.dir.Dir, it.fileName()) })
+	err := cl.reserve.retryIfFull(func() error { return first.queue.dir.Link(first.fileName(), q.dir.Dir, it.fileName()) })
 	if err != nil {
 		return wrapNoMarkers(err)
 	}
-	if o.claiming.countsLinks {
+	if cl.countsLinks {
 		return nil
 	}
 	st, err := first.queue.dir.Stat(first.fileName())
@@ -57,17 +57,17 @@ func (o *Outbox) createMarker(f *claim, it Item) error {
 	if err != nil {
 		return errors.Join(err, disk.RemoveIfExists(q.dir, it.fileName()))
 	}
-	o.claiming.countsLinks = true
+	cl.countsLinks = true
 	return nil
 }
 
 // removeV1Markers removes the markers of an earlier attempt to claim a file of version 1, which keeps its
 // id. They would distort the link count, and the table may have named other collectors then.
-func (o *Outbox) removeV1Markers(c *claimBatch, f *claim) error {
+func (cl *claimer) removeV1Markers(c *claimBatch, f *claim) error {
 	if f.id.Seq >= firstSeq {
 		return nil
 	}
-	for _, q := range o.Queues() {
+	for _, q := range cl.queues.all() {
 		name := f.id.FileName(f.Name)
 		if st, err := q.dir.Stat(name); err != nil || st.Mode&fs.ModeSymlink == 0 {
 			if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -88,12 +88,12 @@ func (o *Outbox) removeV1Markers(c *claimBatch, f *claim) error {
 // removeStaleMarker removes a marker without a body, unless its claim is in progress. Such a marker is
 // stale: its claim never completed, or the file is settled.
 func (q *Queue) removeStaleMarker(it Item) error {
-	q.o.markerMu.Lock()
-	defer q.o.markerMu.Unlock()
+	q.o.bodies.markerMu.Lock()
+	defer q.o.bodies.markerMu.Unlock()
 	if q.expects(it.key()) {
 		return nil
 	}
-	if _, err := q.o.dirs.shared.Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := q.sharedDir().Stat(it.body); !errors.Is(err, fs.ErrNotExist) {
 		return err // the claim has completed in the meantime and adds the file
 	}
 	return disk.RemoveIfExists(q.dir, it.fileName())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -14,6 +15,22 @@ import (
 // A move renames a file or a marker to a new id. The target of a marker stays valid. Files are
 // moved on fail-over, after a modification and on retry. The new id is above every watermark sent
 // so far, so the collector cannot mistake the file for a settled one.
+
+// mover moves files between queues. It is safe for concurrent use with different items.
+//
+// Until a move is durable, both queues hold its files, so that no watermark passes them. The digest and
+// position records of a file exist under its new id before the file does.
+type mover struct {
+	ordered   bool
+	ids       *idAllocator
+	digests   *digestStore
+	positions *positionStore
+	dead      *DeadLetters // counts the files that enter and leave
+	claims    *claimer     // a rerouted file is claimed again
+
+	mu       sync.Mutex
+	unsynced []*move // guarded by mu: the moves whose sync failed
+}
 
 // move is a batch of files that is being moved between two queues. Either queue may be a dead
 // letter directory.
@@ -32,12 +49,12 @@ type move struct {
 // cause. If the sync fails, the renamed items are in neither result. The outbox then retries the
 // sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
-	if err := q.o.beginCall(); err != nil {
+	if err := q.o.calls.enter(); err != nil {
 		return nil, items, err
 	}
-	defer q.o.endCall()
+	defer q.o.calls.leave()
 	if q != to {
-		if err := q.o.finishEarlierMoves(); err != nil {
+		if err := q.o.mover.finishEarlier(); err != nil {
 			return nil, items, err
 		}
 	}
@@ -53,7 +70,7 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 			left = append(left, it)
 			continue
 		}
-		is, err := q.o.renameTo(m, it)
+		is, err := q.o.mover.renameTo(m, it)
 		switch {
 		case err == nil:
 			m.before, m.after = append(m.before, it), append(m.after, is)
@@ -65,27 +82,27 @@ func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left 
 		}
 	}
 	disk.Crash(disk.PointMoved)
-	if err := q.o.syncMove(m); err != nil {
+	if err := q.o.mover.sync(m); err != nil {
 		return nil, left, errors.Join(append(errs, err)...)
 	}
 	return m.after, left, errors.Join(errs...)
 }
 
 // renameTo renames one file into the target's directory under a new id.
-func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
+func (mv *mover) renameTo(m *move, it Item) (Item, error) {
 	is := it
-	is.ID, is.FromEarlierRun, is.queue = o.ids.next(it.Fixed), false, m.target
-	carried, err := o.digests().carry(it.digestID(), is.digestID())
+	is.ID, is.FromEarlierRun, is.queue = mv.ids.next(it.Fixed), false, m.target
+	carried, err := mv.digests.carry(it.digestID(), is.digestID())
 	if err != nil {
 		return it, err
 	}
 	if m.source != m.target { // a modified file counts as completed again
-		o.carryPosition(it, is.digestID())
+		mv.positions.carry(it, is.digestID())
 	}
 	if err := m.source.dir.Rename(it.fileName(), m.target.dir.Dir, is.fileName()); err != nil {
 		if carried { // the file keeps its old id
-			_, _ = o.digests().carry(is.digestID(), it.digestID())
-			o.digests().remove(is.digestID())
+			_, _ = mv.digests.carry(is.digestID(), it.digestID())
+			mv.digests.remove(is.digestID())
 		}
 		return it, err
 	}
@@ -101,11 +118,11 @@ func (o *Outbox) renameTo(m *move, it Item) (Item, error) {
 	return is.withStat(st), nil
 }
 
-// syncMove makes a move durable. It syncs the target first: a file that a power cut leaves in both
+// sync makes a move durable. It syncs the target first: a file that a power cut leaves in both
 // directories is sent under one id, but a file in neither would be lost. After an error, later
 // calls of Pick retry the sync. Until then both queues hold the files, so that no watermark passes
 // them.
-func (o *Outbox) syncMove(m *move) error {
+func (mv *mover) sync(m *move) error {
 	for _, it := range m.after {
 		if m.target.kind != deadLetters {
 			m.target.hold(it)
@@ -113,29 +130,31 @@ func (o *Outbox) syncMove(m *move) error {
 			m.target.track(it.unsealed())
 		}
 	}
-	o.syncPositions()
+	mv.positions.sync()
 	err := m.target.dir.Sync()
 	if err == nil && m.carried {
-		err = o.digests().sync()
+		err = mv.digests.sync()
 	}
 	if err == nil && m.source != m.target {
 		err = m.source.dir.Sync()
 	}
 	if err != nil {
-		o.registry.addUnsynced(m)
-		o.signalLater()
+		mv.mu.Lock()
+		mv.unsynced = append(mv.unsynced, m)
+		mv.mu.Unlock()
+		mv.claims.signalLater()
 		return fmt.Errorf("move files to %s: %w", m.target.name, err)
 	}
 	m.source.forget(m.before...)
 	if m.alloc != nil {
-		o.removeOldRecords(m.before)
-		o.ids.end(m.alloc)
+		mv.removeOldRecords(m.before)
+		mv.ids.end(m.alloc)
 	}
 	if m.target.kind == deadLetters {
-		o.registry.addDeadCount(m.target.name, len(m.after))
+		mv.dead.addCount(m.target.name, len(m.after))
 	}
 	if m.source.kind == deadLetters {
-		o.registry.addDeadCount(m.source.name, -len(m.before))
+		mv.dead.addCount(m.source.name, -len(m.before))
 		m.source.removeReasons(m.before)
 	}
 	return nil
@@ -143,91 +162,87 @@ func (o *Outbox) syncMove(m *move) error {
 
 // removeOldRecords removes the digest and position records that files had before they got new ids. The
 // records of a shared file stay, because their names do not depend on the marker.
-func (o *Outbox) removeOldRecords(items []Item) {
+func (mv *mover) removeOldRecords(items []Item) {
 	var ids []digestID
 	for _, it := range items {
 		if !it.Shared() {
 			ids = append(ids, it.digestID())
 		}
 	}
-	o.digests().remove(ids...)
-	o.removePositions(ids)
+	mv.digests.remove(ids...)
+	mv.positions.remove(ids)
 }
 
-// Reroute routes items of q that the caller owns as if they were new files. It returns the number
-// of rerouted files and the items that the caller still owns. Those include items without a
-// recipient, and shared items, because the rules do not show which collectors lack them. A file whose
-// claim fails returns to q. An ordered outbox reroutes no file after a file that stays.
-func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
-	if err := o.beginCall(); err != nil {
+// reroute implements [Outbox.Reroute].
+func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
+	if err := mv.finishEarlier(); err != nil {
 		return 0, items, err
 	}
-	defer o.endCall()
-	if err := o.finishEarlierMoves(); err != nil {
+	if err := mv.claims.acquire(); err != nil {
 		return 0, items, err
 	}
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
-	if err := o.finishClaims(); err != nil {
-		return 0, items, err
-	}
-	c := o.newRequeueBatch(q)
+	defer mv.claims.release()
+	c := mv.claims.newRequeueBatch(q)
 	var left []Item
 	var errs []error
 	for _, it := range items {
 		r := admit(intake.File{Name: it.Name, Stat: it.stat})
-		if it.Shared() || len(r.To) == 0 || len(left) > 0 && o.cfg.Ordered {
+		if it.Shared() || len(r.To) == 0 || len(left) > 0 && mv.ordered {
 			left = append(left, it)
 			continue
 		}
-		id := o.ids.next(false)
-		if err := o.carryToRecipients(it, id, r.To); err != nil {
+		id := mv.ids.next(false)
+		if err := mv.carryToRecipients(it, id, r.To); err != nil {
 			left, errs = append(left, it), append(errs, err)
 			continue
 		}
 		c.add(q.dir.Dir, it, id, r.To)
 	}
-	o.syncPositions()
+	mv.positions.sync()
 	taken := c.onQueued
 	c.onQueued = func(files []*claim) error {
-		if err := errors.Join(o.digests().sync(), taken(files)); err != nil {
+		if err := errors.Join(mv.digests.sync(), taken(files)); err != nil {
 			return err
 		}
 		was := make([]Item, len(files))
 		for i, f := range files {
 			was[i] = f.sourceItem
 		}
-		o.removeOldRecords(was)
+		mv.removeOldRecords(was)
 		return nil
 	}
-	errs = append(errs, o.enqueue(c), ctx.Err())
+	errs = append(errs, mv.claims.enqueue(c), ctx.Err())
 	return len(c.files), left, errors.Join(errs...)
 }
 
 // carryToRecipients carries the records of a file that is about to be claimed under a new id.
-func (o *Outbox) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) error {
-	sum, err := o.digests().lookup(it.digestID(), it.MTime)
+func (mv *mover) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) error {
+	sum, err := mv.digests.lookup(it.digestID(), it.MTime)
 	if err != nil {
 		return err
 	}
-	if len(to) > 1 && !o.claiming.needsCopies {
+	if len(to) > 1 && !mv.claims.copier.needed {
 		to = []intake.Recipient{{}} // one record for the shared file
 	}
 	for _, r := range to {
 		next := digestID{keyOf(id.Epoch, id.Seq), r.Queue}
-		o.carryPosition(it, next)
+		mv.positions.carry(it, next)
 		if sum != nil {
-			err = errors.Join(err, o.digests().put(next, digestRecord{*sum, it.MTime.UnixNano()}))
+			err = errors.Join(err, mv.digests.put(next, digestRecord{*sum, it.MTime.UnixNano()}))
 		}
 	}
 	return err
 }
 
-// retryUnsyncedMoves retries the moves whose sync failed.
-func (o *Outbox) retryUnsyncedMoves() error {
+// retryUnsynced retries the moves whose sync failed.
+func (mv *mover) retryUnsynced() error {
+	mv.mu.Lock()
+	moves := mv.unsynced
+	mv.unsynced = nil
+	mv.mu.Unlock()
 	var errs []error
-	for _, m := range o.registry.takeUnsynced() {
-		err := o.syncMove(m)
+	for _, m := range moves {
+		err := mv.sync(m)
 		if err == nil && m.target.kind != deadLetters {
 			m.target.Return(m.after...)
 		}

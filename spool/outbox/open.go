@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
 // The names in an outbox's .relay; see also package version1.
@@ -45,10 +44,8 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	if cfg.Ordered && (cfg.Subdirectories || cfg.Ready == intake.DoneFile) {
 		return nil, fmt.Errorf("open outbox %s: an ordered outbox has no subdirectories and no .done files", cfg.Dir)
 	}
-	o := &Outbox{cfg: cfg.withDefaults(), removers: semaphore.NewWeighted(maxRemovers - 1)}
+	o := &Outbox{cfg: cfg.withDefaults()}
 	o.log = o.cfg.Logger
-	o.registry = registry{queues: map[string]*Queue{}, deadDirs: map[string]*Queue{}, deadCount: map[string]int{},
-		foreign: map[string]struct{}{}, v1Waiting: map[string]intake.Count{}}
 	if err := o.open(ctx); err != nil {
 		return nil, spool.ErrorAt("open outbox", cfg.Dir, errors.Join(err, o.release()))
 	}
@@ -56,26 +53,43 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 	return o, nil
 }
 
-// open runs the startup steps in dependency order.
+// open prepares the directories, creates the parts and recovers the state of earlier runs.
 func (o *Outbox) open(ctx context.Context) error {
-	steps := []func() error{
-		o.openRelay,     // contains everything else
-		o.takeLock,      // before anything is changed
-		o.openDirs,      // queues/, shared/, dead/, done/
-		o.probe,         // checks that files can be moved
-		o.loadID,        // ids contain the spool id
-		o.initIDs,       // chooses the epoch of this run
-		o.openV1Claims,  // needs dead/
-		o.openQueues,    // the queues are durable from here on
-		o.restoreCopies, // recoverDoneRecords needs these claims
-		func() error { return o.recoverDoneRecords(ctx) },
-		o.continueAboveWaitingIDs, // needs the restored copies
-		o.removeResendCopies,
-		o.countShared,
-		o.countDeadLetters,
+	err := runSteps(ctx,
+		o.openRelay, // contains everything else
+		o.takeLock,  // before anything is changed
+		o.openDirs,  // queues/, shared/, dead/, done/
+		o.probe,     // checks that files can be moved
+		o.loadID,    // ids contain the spool id
+		func() error { return o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge) }, // chooses the epoch of this run
+	)
+	if err != nil {
+		return err
+	}
+	o.ages.init(o.dirs.relay, &o.ids, o.log)
+	o.createParts()
+	err = runSteps(ctx,
+		func() error { return o.adopter.load(o.dirs.dead, o.queues.newQueue, o.log) },
+		func() error { return o.queues.load(&o.foreign) }, // the queues are durable from here on
+		o.claims.restoreCopies,
+		func() error { return o.claims.done.recover(ctx) }, // needs the restored claims
+		o.restoreOrder,                                     // needs the restored claims
+		func() error { return removeResendCopies(o.dirs.relay) },
+		o.bodies.load,
+		o.dead.load,
 		o.removeStalePositions,
 		o.checkMarkers, // needs all queues and dead letters
+	)
+	if err != nil {
+		return err
 	}
+	o.reserve.existed = o.reserve.fill()
+	o.finder.Watch() // last, because events are needed only from the first pass on
+	return nil
+}
+
+// runSteps runs steps in order until one fails or ctx ends.
+func runSteps(ctx context.Context, steps ...func() error) error {
 	for _, step := range steps {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -84,9 +98,39 @@ func (o *Outbox) open(ctx context.Context) error {
 			return err
 		}
 	}
-	o.reserve.existed = o.reserve.fill()
-	o.finder.Watch() // last, because events are needed only from the first pass on
 	return nil
+}
+
+// createParts creates each part after the parts that it uses. It does not use the disk.
+func (o *Outbox) createParts() {
+	cfg, relay, ids := o.cfg, o.dirs.relay, &o.ids
+	maker := func(name string, d disk.Dir, kind queueKind) *Queue { return newQueue(o, name, d, kind) }
+	o.foreign = foreignNames{log: o.log, names: map[string]struct{}{}}
+	o.queues = &queueSet{parent: o.dirs.queues, kind: deliveryQueue, reserve: &o.reserve, newQueue: maker, byName: map[string]*Queue{}}
+	deadDirs := &queueSet{parent: o.dirs.dead, kind: deadLetters, newQueue: maker, byName: map[string]*Queue{}}
+	o.bodies = &bodyStore{dir: o.dirs.shared}
+	o.digests = &digestStore{relay: relay, shared: o.dirs.shared.Dir, ids: ids}
+	o.positions = &positionStore{enabled: cfg.Ordered && o.archive != nil, relay: relay, log: o.log, place: o.String()}
+	o.resent = &resentRecords{relay: relay}
+	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
+	o.claims = &claimer{
+		ordered: cfg.Ordered, checksWriters: cfg.Ready.ChecksWriters(), settle: cfg.Settle, log: o.log, root: o.dirs.root,
+		ids: ids, queues: o.queues, bodies: o.bodies, reserve: &o.reserve, writers: o.writers, finder: o.finder,
+		copier: copier{checksWriters: cfg.Ready.ChecksWriters(), bodies: o.bodies, queues: o.queues},
+		done: doneRecords{enabled: cfg.Ready == intake.DoneFile, root: o.dirs.root, dir: o.dirs.done, finder: o.finder, log: o.log,
+			shared: o.dirs.shared.Dir, queues: o.claimedQueues},
+	}
+	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[string]intake.Count{}}
+	o.dead = &DeadLetters{calls: &o.calls, spoolID: o.id, ordered: cfg.Ordered, dir: o.dirs.dead, dirs: deadDirs,
+		queues: o.queues, claims: o.claims, counts: map[string]int{}}
+	o.mover = &mover{ordered: cfg.Ordered, ids: ids, digests: o.digests, positions: o.positions, dead: o.dead, claims: o.claims}
+	o.remover = &remover{archive: o.archive, ordered: cfg.Ordered, bodies: o.bodies, positions: o.positions, resent: o.resent,
+		workers: semaphore.NewWeighted(maxRemovers - 1)}
+	if o.archive != nil {
+		o.archive.order.runs = ids.runs()
+		o.resender = &resender{calls: &o.calls, ordered: cfg.Ordered, outboxPath: cfg.Dir, relay: relay, archive: o.archive, records: o.resent,
+			ids: ids, claims: o.claims, queues: o.queues, dead: deadDirs, bodies: o.bodies, digests: o.digests, positions: o.positions}
+	}
 }
 
 func (o *Outbox) openRelay() error {
@@ -112,7 +156,7 @@ func (o *Outbox) openRelay() error {
 	if o.cfg.Archive == "" {
 		return nil
 	}
-	o.archive, err = openArchive(o.cfg.Archive, o.cfg.OpenDir)
+	o.archive, err = openArchive(o.cfg)
 	return err
 }
 
@@ -171,8 +215,7 @@ func (o *Outbox) probe() error {
 	if err != nil || o.archive == nil {
 		return err
 	}
-	o.archive.needsCopy, err = archiveNeedsCopy(o.dirs.shared.Dir, o.archive.dir)
-	return err
+	return o.archive.probe(o.dirs.shared.Dir)
 }
 
 func (o *Outbox) loadID() error {
@@ -194,11 +237,11 @@ func (o *Outbox) loadID() error {
 		return fmt.Errorf("%w, but %s contains undelivered files that need it: %w", ErrSpoolID, o.dirs.relay.Path(), err)
 	}
 	o.id = spool.NewSpoolID()
-	return o.writeID()
+	return writeID(o.dirs.relay, o.id)
 }
 
-func (o *Outbox) writeID() error {
-	return disk.ReplaceFile(o.dirs.relay, spoolIDName, []byte(o.id.String()+"\n"), 0o640)
+func writeID(relay disk.Dir, id spool.SpoolID) error {
+	return disk.ReplaceFile(relay, spoolIDName, []byte(id.String()+"\n"), 0o640)
 }
 
 func readID(relay disk.Dir) (id spool.SpoolID, err error) {
@@ -207,14 +250,6 @@ func readID(relay disk.Dir) (id spool.SpoolID, err error) {
 		return id, err
 	}
 	return spool.ParseSpoolID(strings.TrimSuffix(string(text), "\n"))
-}
-
-func (o *Outbox) initIDs() error {
-	if err := o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge); err != nil {
-		return err
-	}
-	o.ages.init(o.dirs.relay, o.ids.epoch, o.ids.earlier)
-	return nil
 }
 
 // hasClaimedFiles reports whether d, or a directory up to depth levels below it, has an entry that is
@@ -245,96 +280,24 @@ func hasClaimedFiles(d disk.Dir, depth int) (bool, error) {
 	return false, err
 }
 
-// openQueues opens the queues of earlier runs. It removes empty queues, because their collectors
-// may no longer exist.
-func (o *Outbox) openQueues() error {
-	var names []string
-	err := disk.Each(o.dirs.queues, func(e disk.Entry) error {
-		if _, _, ok := CutQueueName(e.Name); !ok {
-			o.recordForeign(o.dirs.queues.Path(), e.Name)
-			return nil
-		}
-		names = append(names, e.Name)
+func (o *Outbox) restoreOrder() error {
+	if !o.cfg.Ordered {
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	for _, name := range names {
-		if o.dirs.queues.RemoveSub(name) == nil {
-			continue
-		}
-		d, err := o.dirs.queues.Sub(name, false)
-		if err != nil {
-			return err
-		}
-		if err := o.addQueueLocked(name, d).dir.Sync(); err != nil { // there are no concurrent callers yet
-			return err
-		}
-	}
-	return o.dirs.queues.Sync()
+	return o.ids.continueAbove(o.queues.all())
 }
 
-func (o *Outbox) countShared() error {
-	return disk.Each(o.dirs.shared.Dir, func(e disk.Entry) error {
-		if isBody(e.Name) {
-			o.counts.shared.Add(1)
-		}
-		return nil
-	})
+func (o *Outbox) removeStalePositions() error {
+	if len(o.queues.all()) == 0 && o.dead.total() == 0 {
+		o.positions.removeAll()
+	}
+	return nil
 }
 
-// countDeadLetters counts the dead letters and cleans up after a crash.
-func (o *Outbox) countDeadLetters() error {
-	return disk.Each(o.dirs.dead, func(e disk.Entry) error {
-		_, _, _, isFile := spool.CutFileName(e.Name)
-		_, _, isQueue := CutQueueName(e.Name)
-		switch {
-		case isFile && !version1.IsReason(o.dirs.dead, e.Name):
-			o.registry.deadCount[""]++
-		case isFile:
-			return version1.DropOrphan(o.dirs.dead, e.Name)
-		case e.Type.IsDir() && isQueue:
-			return o.countDeadIn(e.Name)
-		}
-		return nil
-	})
-}
-
-// countDeadIn counts the dead letters of one queue. It removes the stale markers and orphaned
-// reasons that a crash left, and removes the directory if it is empty.
-func (o *Outbox) countDeadIn(queue string) error {
-	if o.dirs.dead.RemoveSub(queue) == nil {
-		return nil
-	}
-	dq, err := o.deadQueue(queue, false)
-	if err != nil {
-		return err
-	}
-	if err := dq.dir.Sync(); err != nil {
-		return err
-	}
-	files, reasons := map[string]struct{}{}, []string{}
-	err = disk.Each(dq.dir, func(e disk.Entry) error {
-		w, isFile := parseEntry(e)
-		switch {
-		case isFile:
-			_, exists, err := dq.loadItem(w)
-			if exists || err != nil { // an unreadable dead letter still counts
-				files[e.Name] = struct{}{}
-			}
-		case strings.Contains(e.Name, reasonInfix):
-			reasons = append(reasons, e.Name)
-		}
-		return nil
-	})
-	for _, name := range reasons {
-		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; !exists && err == nil {
-			err = disk.RemoveIfExists(dq.dir, name)
-		}
-	}
-	if len(files) > 0 {
-		o.registry.deadCount[queue] = len(files)
-	}
+func (o *Outbox) checkMarkers() error {
+	check := linkCheck{relay: o.dirs.relay, bodies: o.bodies, queues: append(o.queues.all(), o.dead.dirs.all()...),
+		epoch: o.ids.epoch, hasPlans: o.claims.copier.needed, log: o.log}
+	err := check.run()
+	o.links = check.result
 	return err
 }

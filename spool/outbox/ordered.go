@@ -14,16 +14,13 @@ import (
 // errBehind is why a file is not claimed or moved after an earlier file of its batch has failed.
 var errBehind = errors.New("an earlier file of the ordered outbox could not be moved")
 
-// continueAboveWaitingIDs makes the ids of this run higher than the ids of all waiting files, even if
-// the clock has been set back. Files of different runs are ordered only by their seqs.
-func (o *Outbox) continueAboveWaitingIDs() error {
-	if !o.cfg.Ordered {
-		return nil
-	}
-	for _, q := range o.Queues() {
+// continueAbove makes the ids of this run higher than the ids of all waiting files, even if the clock
+// has been set back. Files of different runs are ordered only by their seqs. Only Open may call it.
+func (s *idAllocator) continueAbove(queues []*Queue) error {
+	for _, q := range queues {
 		err := disk.Each(q.dir.Dir, func(e disk.Entry) error {
 			if epoch, seq, _, ok := spool.CutFileName(e.Name); ok && seq >= firstSeq {
-				o.ids.last = max(o.ids.last, keyOf(epoch, seq).seq) // there are no concurrent callers yet
+				s.last = max(s.last, keyOf(epoch, seq).seq)
 			}
 			return nil
 		})
@@ -34,21 +31,18 @@ func (o *Outbox) continueAboveWaitingIDs() error {
 	return nil
 }
 
-// finishEarlierMoves completes the moves that a disk error has interrupted. Their files are withheld
+// finishEarlier completes the moves that a disk error has interrupted. Their files are withheld
 // until then, so the files of another move would overtake them.
-func (o *Outbox) finishEarlierMoves() error {
-	if !o.cfg.Ordered {
+func (mv *mover) finishEarlier() error {
+	if !mv.ordered {
 		return nil
 	}
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
-	if c := o.claiming.unfinished; c != nil && c.source != nil {
-		if err := o.finishClaims(); err != nil {
+	mv.claims.mu.Lock()
+	defer mv.claims.mu.Unlock()
+	if c := mv.claims.unfinished; c != nil && c.source != nil {
+		if err := mv.claims.finishClaims(); err != nil {
 			return err
 		}
 	}
-	return o.retryUnsyncedMoves()
+	return mv.retryUnsynced()
 }
-
-// Ordered reports whether the outbox keeps the order of its files.
-func (o *Outbox) Ordered() bool { return o.cfg.Ordered }

@@ -36,8 +36,11 @@ const (
 	segmentPeriod = 24 * time.Hour
 )
 
-// orderLog is the segment that this run appends to.
+// orderLog appends to the order log of an archive and reads it. Only this run writes to its segment. It is
+// safe for concurrent use.
 type orderLog struct {
+	runs []uint64 // the epochs of the outbox's runs, oldest first; the last is this run
+
 	mu      sync.Mutex
 	segment string // guarded by mu, like started; "" before the first append
 	started time.Time
@@ -72,34 +75,13 @@ func parseOrderEntry(text string) (e orderEntry, ok bool) {
 	return orderEntry{id, position, size, time.Unix(0, nanos), fields[5]}, idOK && positionOK && sizeErr == nil && timeErr == nil
 }
 
-// runs returns the epochs of the known runs, oldest first.
-func (o *Outbox) runs() []uint64 { return append(slices.Clone(o.ids.earlier), o.ids.epoch) }
-
-// logOrder records the positions of the items that are about to be archived. A failure does not stop
-// deliveries: a resend reports that the order of these files is approximate.
-func (o *Outbox) logOrder(to *archive, q *Queue, items []Item, archived []bool) {
-	if !o.cfg.Ordered || !slices.Contains(archived, true) {
-		return
-	}
-	positions := o.openPositions()
-	defer positions.close()
-	var lines []byte
-	for i, it := range items {
-		if archived[i] {
-			e := orderEntry{fileKey{it.ID.Epoch, it.ID.Seq}, positions.of(digestIDOf(q.name, it.key(), it.body)), it.Size, it.MTime, it.Name}
-			lines = appendOrderLine(lines, e.String())
-		}
-	}
-	o.reportPositionError(o.appendOrder(to, lines))
-}
-
-func (o *Outbox) appendOrder(to *archive, lines []byte) error {
-	d, err := to.dir.Sub(orderLogName, true)
+// append writes lines to the segment of this run.
+func (l *orderLog) append(archive *disk.Tree, lines []byte) error {
+	d, err := archive.Sub(orderLogName, true)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = d.Close() }() // the log is not synced
-	l := &to.order
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var f disk.File
@@ -107,7 +89,7 @@ func (o *Outbox) appendOrder(to *archive, lines []byte) error {
 		f, err = d.Append(l.segment)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		f, err = o.startSegment(d, l)
+		f, err = l.startSegment(d)
 	}
 	if err != nil {
 		return err
@@ -118,7 +100,7 @@ func (o *Outbox) appendOrder(to *archive, lines []byte) error {
 }
 
 // startSegment creates the next segment and writes the runs to it. The caller must hold l.mu.
-func (o *Outbox) startSegment(d disk.Dir, l *orderLog) (disk.File, error) {
+func (l *orderLog) startSegment(d disk.Dir) (disk.File, error) {
 	names, err := listSegments(d)
 	if err != nil {
 		return nil, err
@@ -127,13 +109,13 @@ func (o *Outbox) startSegment(d disk.Dir, l *orderLog) (disk.File, error) {
 	if len(names) > 0 {
 		last, _ = segmentNumber(names[len(names)-1])
 	}
-	name := fmt.Sprintf("%s%08d-%016x", segmentPrefix, last+1, o.ids.epoch)
+	name := fmt.Sprintf("%s%08d-%016x", segmentPrefix, last+1, l.runs[len(l.runs)-1])
 	f, err := d.Create(name, 0o640)
 	if err != nil {
 		return nil, err
 	}
 	runs := []byte("runs")
-	for _, epoch := range o.runs() {
+	for _, epoch := range l.runs {
 		runs = fmt.Appendf(runs, " %016x", epoch)
 	}
 	if _, err := f.Write(appendOrderLine(nil, string(runs))); err != nil {
@@ -199,7 +181,7 @@ type orderReader struct {
 
 // sortByPosition puts the files with a known position into the order of their positions. The other files
 // keep their places in the list, and are marked as approximate.
-func (o *Outbox) sortByPosition(ctx context.Context, archive *disk.Tree, files []Archived) error {
+func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files []Archived) error {
 	r := orderReader{archive, map[string]*Archived{}, map[uint64]int{}}
 	for i := range files {
 		r.files[files[i].Path] = &files[i]
@@ -207,7 +189,7 @@ func (o *Outbox) sortByPosition(ctx context.Context, archive *disk.Tree, files [
 	if err := eachSegment(archive.Dir, func(d disk.Dir, name string) error { return r.readSegment(ctx, d, name) }); err != nil {
 		return fmt.Errorf("read the order of the files: %w", err)
 	}
-	for _, epoch := range o.runs() {
+	for _, epoch := range l.runs {
 		r.addRun(epoch)
 	}
 	var places []int

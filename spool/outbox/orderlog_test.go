@@ -82,7 +82,7 @@ func TestPositionFollowsAFileThatIsRoutedToSeveralQueues(t *testing.T) {
 	for _, copies := range []bool{false, true} {
 		d, archive := newOutboxDir(t), newOutboxDir(t)
 		o := d.mustOpen(orderedInto(archive))
-		o.claiming.needsCopies = copies
+		o.claims.copier.needed = copies
 		first, second := mustComplete(t, d, o, "b", "1"), mustComplete(t, d, o, "a", "2")
 		mustFinish(t, o, second)
 		_, _, err := o.Reroute(t.Context(), first.queue, []Item{first}, func(intake.File) intake.File { return routeTo("d@x", "d@y") })

@@ -1,13 +1,11 @@
 package outbox
 
 import (
+	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -19,41 +17,34 @@ import (
 // All methods are safe for concurrent use. Calls of Pick are serialized. After Close, methods
 // return spool.ErrClosed.
 type Outbox struct {
-	cfg      Config
-	log      *slog.Logger
-	id       spool.SpoolID
-	dirs     dirs
-	archive  *archive // nil if delivered files are removed
-	reserve  reserve
-	finder   *intake.Finder // guarded by claiming.mu, except for its concurrency-safe methods
-	ids      idAllocator
-	ages     ageLog
-	urgent   atomic.Pointer[func(name string) bool] // nil if no name is urgent
-	claiming claiming
-	registry registry
-	writers  writers
-	sealing  sealing
-	resendMu sync.Mutex // held throughout Resend, and while resent/ is removed
-	counts   struct {
-		queues  atomic.Int64
-		shared  atomic.Int64 // files in shared/
-		claims  atomic.Int64 // files that are being claimed from the outbox
-		preread atomic.Int64 // bytes that were read ahead
-	}
-	lacksLinks bool // Open has found that the file system does not support markers
-	// positionsFail reports that the last attempt to record a position has failed.
-	positionsFail atomic.Bool
-	damaged       sync.Map // the last *CorruptError of shared files, by the name of the body; see repair.go
+	// Open sets these fields. Each part guards its own state; DESIGN.md lists the parts and the lock order.
+	cfg     Config
+	log     *slog.Logger
+	id      spool.SpoolID
+	calls   callGate
+	dirs    dirs
+	links   linkState
+	reserve reserve
+	finder  *intake.Finder // guarded by claims.mu, except for its concurrency-safe methods
+	ids     idAllocator
+	ages    ageLog
+	foreign foreignNames
+	sealing sealing
+	urgent  atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
-	deadMu     sync.Mutex          // serializes retries and removals of dead letters
-	setAsideMu sync.RWMutex        // read-locked from a dead letter's timestamp until it is stored
-	removers   *semaphore.Weighted // limits the extra goroutines of forEachConcurrently
-	markerMu   sync.Mutex          // held while a queue checks and removes a marker
-
-	// calls is read-locked by every method and write-locked by Close, so that Close never closes a
-	// directory that is in use.
-	calls  sync.RWMutex
-	closed bool // guarded by calls
+	queues    *queueSet
+	bodies    *bodyStore
+	digests   *digestStore
+	positions *positionStore
+	resent    *resentRecords
+	writers   *writers
+	claims    *claimer
+	adopter   *adopter
+	dead      *DeadLetters
+	mover     *mover
+	remover   *remover
+	archive   *archive  // nil if delivered files are removed
+	resender  *resender // nil if archive is nil
 }
 
 // String describes the outbox and its archive for use in messages.
@@ -75,33 +66,92 @@ func (o *Outbox) Wake() <-chan struct{} { return o.finder.Wake() }
 // pass, it requests another pass after the current one.
 func (o *Outbox) Rescan() { o.finder.Rescan() }
 
-// signalLater signals Wake after a delay, so that Pick retries a failed step.
-func (o *Outbox) signalLater() { time.AfterFunc(o.cfg.Settle, o.finder.Signal) }
-
-// beginCall registers a call, or returns spool.ErrClosed. After a nil error, the caller must call
-// endCall.
-func (o *Outbox) beginCall() error {
-	o.calls.RLock()
-	if o.closed {
-		o.calls.RUnlock()
-		return spool.ErrClosed
+// Queue returns the named queue and creates it if necessary. Its directory is durable.
+func (o *Outbox) Queue(name string) (*Queue, error) {
+	if err := o.calls.enter(); err != nil {
+		return nil, err
 	}
-	return nil
+	defer o.calls.leave()
+	return o.queues.get(name)
 }
 
-func (o *Outbox) endCall() { o.calls.RUnlock() }
+// Queues returns all queues in unspecified order. It never waits for the disk.
+func (o *Outbox) Queues() []*Queue { return o.queues.all() }
+
+// DeadLetters returns the dead letters of all queues.
+func (o *Outbox) DeadLetters() *DeadLetters { return o.dead }
+
+// Ordered reports whether the outbox keeps the order of its files.
+func (o *Outbox) Ordered() bool { return o.cfg.Ordered }
+
+// AgeLoop measures the ages of waiting files until ctx ends. It returns at once without
+// Config.MaxAge. While files wait, it stores a checkpoint every 32nd of MaxAge and when it ends.
+// Files of a run that is killed sooner count their age from the next start.
+func (o *Outbox) AgeLoop(ctx context.Context) { o.ages.loop(ctx, &o.calls, o.queues) }
+
+// SetUrgent sets the function that selects the names of high priority. nil selects none. Files that
+// are already in memory keep their priority. urgent must not block or call the outbox.
+func (o *Outbox) SetUrgent(urgent func(name string) bool) {
+	if urgent == nil {
+		o.urgent.Store(nil)
+		return
+	}
+	o.urgent.Store(&urgent)
+}
+
+// SealLoop syncs the files that have to wait and records their digests, until ctx ends. Dead
+// letters are included. [File.Verify] detects later corruption of these files.
+//
+// Errors are logged and shown in Stats, and the files are tried again later. They never delay a
+// delivery. At most one SealLoop may run for an outbox, and it must return before Close is called.
+func (o *Outbox) SealLoop(ctx context.Context) { newSealer(o).loop(ctx) }
+
+// SweepArchive removes the regular files that were archived before the given time, and returns
+// their number. With Subdirectories it also removes files in subdirectories, but not the
+// directories. It keeps hidden files and files whose archive time is unknown, and it prunes the order
+// log. It continues after a failed removal and returns the first such error.
+//
+// A sweep of a very large archive takes minutes. It stops early when ctx ends, and with
+// spool.ErrClosed when the outbox is closed. Only one sweep may run per directory, even across
+// outboxes, because a new file may take the name of a file that another sweep has removed.
+func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed int, err error) {
+	if o.archive == nil {
+		return 0, ErrNoArchive
+	}
+	return o.archive.sweep(ctx, &o.calls, before)
+}
+
+// Archived returns the files that entered the archive in a period and whose original names match,
+// oldest first. A zero until means no bound. Files with the same name are in the order in which they
+// were produced, even if they were delivered in another order. An ordered outbox returns all files in
+// the order in which they were completed.
+//
+// The result includes the shared files that are still queued or are dead letters, because other
+// collectors may have received them.
+func (o *Outbox) Archived(ctx context.Context, since, until time.Time, matches func(name string) bool) (files []Archived, err error) {
+	if o.archive == nil {
+		return nil, ErrNoArchive
+	}
+	return o.resender.list(ctx, since, until, matches)
+}
+
+// Resend durably queues copies of archived files under their original names and new ids, in the order
+// given. admit chooses the recipients. A recipient that is still due to get the original is left out. The
+// caller limits the size of the batch.
+//
+// The first result has one entry per file, which is nil if the file is queued. The second result is
+// an error of the whole batch. It is spool.ErrFull if the copies do not fit on the outbox's disk, in
+// which case no file is queued. An ordered outbox queues no file after a failed file.
+func (o *Outbox) Resend(ctx context.Context, files []Archived, admit func(intake.File) intake.File) (errs []error, err error) {
+	if o.archive == nil {
+		return nil, ErrNoArchive
+	}
+	return o.resender.resend(ctx, files, admit)
+}
 
 // Close waits for calls in progress, stops watching and unlocks the outbox. Queued files stay on
 // disk. Files returned by Queue.Open stay open.
-func (o *Outbox) Close() error {
-	o.calls.Lock()
-	defer o.calls.Unlock()
-	if o.closed {
-		return nil
-	}
-	o.closed = true
-	return o.release()
-}
+func (o *Outbox) Close() error { return o.calls.close(o.release) }
 
 // release closes everything that open acquired, and releases the lock last.
 func (o *Outbox) release() error {
@@ -109,14 +159,17 @@ func (o *Outbox) release() error {
 	if o.finder != nil {
 		errs = append(errs, o.finder.Close())
 	}
-	for _, q := range append(o.Queues(), o.claiming.v1Queues...) {
-		errs = append(errs, q.close())
-	}
-	for _, q := range o.registry.deadDirs {
-		errs = append(errs, q.close())
+	if o.queues != nil {
+		for _, q := range append(o.claimedQueues(), o.dead.dirs.all()...) {
+			errs = append(errs, q.close())
+		}
 	}
 	if o.archive != nil {
 		errs = append(errs, o.archive.dir.Close())
 	}
 	return errors.Join(append(errs, o.dirs.close())...)
 }
+
+// claimedQueues returns the queues and the directories of version 1. The caller must hold claims.mu or
+// be the only user of the outbox.
+func (o *Outbox) claimedQueues() []*Queue { return append(o.queues.all(), o.adopter.queues...) }

@@ -278,9 +278,9 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 		"Finish":     func() error { _, err := q.Finish(ctx, items); return err },
 		"Drop":       func() error { _, err := q.Drop(ctx, items); return err },
 		"SetAside":   func() error { _, err := q.DeadLetter(ctx, items, []Reason{{}}); return err },
-		"EachDead":   func() error { return o.EachDead(ctx, func(Dead) error { return nil }) },
-		"Retry":      func() error { _, err := o.Retry(ctx, all, nil); return err },
-		"RemoveDead": func() error { _, err := o.RemoveDead(ctx, all); return err },
+		"EachDead":   func() error { return o.DeadLetters().Each(ctx, AllDead, func(Dead) error { return nil }) },
+		"Retry":      func() error { _, err := o.DeadLetters().Retry(ctx, AllDead, all, nil); return err },
+		"RemoveDead": func() error { _, err := o.DeadLetters().Remove(ctx, AllDead, all); return err },
 	} {
 		if err := call(); !errors.Is(err, spool.ErrClosed) {
 			t.Errorf("%s after Close: %v, want ErrClosed", name, err)

@@ -3,22 +3,9 @@ package outbox
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
-
-// claiming is the state that persists between batches of claims.
-type claiming struct {
-	mu sync.Mutex // held throughout Pick, Adopt and Reroute; guards all fields below
-	// unfinished is a batch that failed partway. It must complete before another batch starts.
-	unfinished *claimBatch
-	// doneRecordsLeft reports that done/ holds records that must be recovered first.
-	doneRecordsLeft bool
-	v1Queues        []*Queue // directories of version 1
-	countsLinks     bool     // the file system is known to count hard links
-	needsCopies     bool     // the file system does not support markers; see copies.go
-}
 
 // Pick claims up to max ready files and makes them available in their queues. It does not wait for
 // files to become ready. See [intake.Finder.Find] for the use of admit.
@@ -27,31 +14,31 @@ type claiming struct {
 // that nothing was claimed or that the claims are not durable yet; a later Pick resumes them. A
 // file that cannot be claimed causes no error. It is counted in Stats with its reason.
 func (o *Outbox) Pick(ctx context.Context, max int, admit func(intake.File) intake.File) (more bool, err error) {
-	if err := o.beginCall(); err != nil {
+	if err := o.calls.enter(); err != nil {
 		return false, err
 	}
-	defer o.endCall()
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
+	defer o.calls.leave()
+	o.claims.mu.Lock()
+	defer o.claims.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return false, err
 	}
-	defer func() { o.finder.ScheduleWake(o.writers.due(o.cfg.Grace)) }()
-	if err := o.retryUnsyncedMoves(); err != nil {
+	defer func() { o.finder.ScheduleWake(o.writers.due()) }()
+	if err := o.mover.retryUnsynced(); err != nil {
 		return false, err
 	}
-	if err := o.finishClaims(); err != nil {
+	if err := o.claims.finishClaims(); err != nil {
 		return false, err
 	}
-	if err := o.finishDoneRecords(ctx); err != nil {
+	if err := o.claims.done.recoverLeftOver(ctx); err != nil {
 		return false, err
 	}
-	o.releaseHeldFiles()
+	o.writers.releaseDone()
 	if o.reserve.used.Load() {
 		o.reserve.fill()
 	}
 	files, more, err := o.finder.Find(ctx, max, admit)
-	return more, errors.Join(err, o.claim(files))
+	return more, errors.Join(err, o.claims.claim(files))
 }
 
 // ScanOnSchedule is Rescan at a scheduled time. See [intake.Finder.ScanOnSchedule].
@@ -59,7 +46,40 @@ func (o *Outbox) ScanOnSchedule() { o.finder.ScanOnSchedule() }
 
 // IsUpToDate reports whether every unclaimed file has been checked since its last change.
 func (o *Outbox) IsUpToDate() bool {
-	o.claiming.mu.Lock()
-	defer o.claiming.mu.Unlock()
+	o.claims.mu.Lock()
+	defer o.claims.mu.Unlock()
 	return o.finder.IsUpToDate()
+}
+
+// Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
+// a call with restart set. Adopt processes at most one batch and reports whether more work is ready.
+func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {
+	if err := o.calls.enter(); err != nil {
+		return false, err
+	}
+	defer o.calls.leave()
+	return o.adopter.adoptNext(ctx, restart, admit)
+}
+
+// Reroute routes items of q that the caller owns as if they were new files. It returns the number
+// of rerouted files and the items that the caller still owns. Those include items without a
+// recipient, and shared items, because the rules do not show which collectors lack them. A file whose
+// claim fails returns to q. An ordered outbox reroutes no file after a file that stays.
+func (o *Outbox) Reroute(ctx context.Context, q *Queue, items []Item, admit func(intake.File) intake.File) (int, []Item, error) {
+	if err := o.calls.enter(); err != nil {
+		return 0, items, err
+	}
+	defer o.calls.leave()
+	return o.mover.reroute(ctx, q, items, admit)
+}
+
+// MayBeCopy reports whether other collectors may have the file of an item that is not shared. That applies
+// to a resent file, and to every file on a file system without markers, where a copy leaves no record.
+func (o *Outbox) MayBeCopy(it Item) bool {
+	if o.links.unsupported || o.calls.enter() != nil {
+		return true
+	}
+	defer o.calls.leave()
+	_, resent := o.resent.originalOf(it.Name, it.stat)
+	return resent
 }

@@ -184,3 +184,13 @@ func TestDescriptorExhaustionHasItsOwnRemedy(t *testing.T) {
 		t.Errorf("%s: %s", reason, got)
 	}
 }
+
+func TestStatsDoesNotWaitForTheCreationOfAQueue(t *testing.T) {
+	d, sim := newOutboxDir(t), disktest.New(t)
+	o := d.mustOpen(withDisk(sim))
+	sim.FailWhen(func(disktest.Op) error { // the disk hangs until Stats has returned
+		o.Stats()
+		return nil
+	})
+	mustQueue(t, o, testQueue)
+}

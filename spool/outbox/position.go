@@ -3,6 +3,8 @@ package outbox
 import (
 	"errors"
 	"io/fs"
+	"log/slog"
+	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -18,8 +20,15 @@ import (
 // order log needs positions, so an outbox without an archive has no records.
 const positionsName = "positions"
 
-// keepsPositions reports whether the outbox records the positions of its files.
-func (o *Outbox) keepsPositions() bool { return o.cfg.Ordered && o.archive != nil }
+// positionStore reads and writes the position records. A missing record makes the order of a resend
+// approximate, but no failure stops a delivery or a move. It is safe for concurrent use.
+type positionStore struct {
+	enabled bool     // the outbox is ordered and has an archive
+	relay   disk.Dir // holds positions/
+	log     *slog.Logger
+	place   string      // names the outbox and its archive in messages
+	failing atomic.Bool // the last attempt to record a position has failed
+}
 
 func (k fileKey) String() string { return bodyName(spool.ID{Epoch: k.epoch, Seq: k.seq}) }
 
@@ -31,12 +40,12 @@ func parseFileKey(text string) (k fileKey, ok bool) {
 // positionRecords is the open directory of the position records. The zero value has no records.
 type positionRecords struct{ dir disk.Dir }
 
-// openPositions opens the position records. The caller must call close.
-func (o *Outbox) openPositions() positionRecords {
-	if !o.keepsPositions() {
+// open opens the position records. The caller must call close.
+func (s *positionStore) open() positionRecords {
+	if !s.enabled {
 		return positionRecords{}
 	}
-	d, err := o.dirs.relay.Sub(positionsName, false)
+	d, err := s.relay.Sub(positionsName, false)
 	if err != nil {
 		return positionRecords{}
 	}
@@ -65,14 +74,14 @@ func (p positionRecords) of(id digestID) fileKey {
 	return id.fileKey
 }
 
-// carryPosition records the position of a file under the id that the file is about to get. A failure
+// carry records the position of a file under the id that the file is about to get. A failure
 // does not stop the move, because a move may be the remedy for a full disk.
-func (o *Outbox) carryPosition(it Item, to digestID) {
+func (s *positionStore) carry(it Item, to digestID) {
 	from := it.digestID()
-	if !o.keepsPositions() || from == to {
+	if !s.enabled || from == to {
 		return
 	}
-	d, err := o.dirs.relay.Sub(positionsName, true)
+	d, err := s.relay.Sub(positionsName, true)
 	if err == nil {
 		text := positionRecords{d}.of(from).String()
 		if err = d.Symlink(text, to.name()); disk.IsUnsupported(err) {
@@ -80,42 +89,39 @@ func (o *Outbox) carryPosition(it Item, to digestID) {
 		}
 		err = errors.Join(err, d.Close())
 	}
-	o.reportPositionError(err)
+	s.report(err)
 }
 
-// syncPositions makes the records of a move durable.
-func (o *Outbox) syncPositions() {
-	if p := o.openPositions(); p.dir != nil {
+// sync makes the records of a move durable.
+func (s *positionStore) sync() {
+	if p := s.open(); p.dir != nil {
 		defer p.close()
-		o.reportPositionError(errors.Join(p.dir.Sync(), o.dirs.relay.Sync()))
+		s.report(errors.Join(p.dir.Sync(), s.relay.Sync()))
 	}
 }
 
-// removePositions removes the records of files that no longer exist under these ids.
-func (o *Outbox) removePositions(ids []digestID) {
+// remove removes the records of files that no longer exist under these ids.
+func (s *positionStore) remove(ids []digestID) {
 	if len(ids) == 0 {
 		return
 	}
-	if p := o.openPositions(); p.dir != nil {
+	if p := s.open(); p.dir != nil {
 		defer p.close()
 		for _, id := range ids {
-			_ = p.dir.Remove(id.name()) // most files have no record, and removeStalePositions removes leftovers
+			_ = p.dir.Remove(id.name()) // most files have no record, and removeAll removes leftovers
 		}
 	}
 }
 
-// removeStalePositions removes all records if no file waits. A crash can leave records without files.
-func (o *Outbox) removeStalePositions() error {
-	if len(o.Queues()) == 0 && len(o.registry.deadQueueNames()) == 0 {
-		_ = o.clearDir(positionsName) // a leftover is harmless
-	}
-	return nil
+// removeAll removes all records. A crash can leave records without files, so Open calls it if no file waits.
+func (s *positionStore) removeAll() {
+	_ = clearDir(s.relay, positionsName) // a leftover is harmless
 }
 
-// reportPositionError logs a failure to record a position, unless the previous attempt failed too.
-func (o *Outbox) reportPositionError(err error) {
-	if failed := err != nil; o.positionsFail.Swap(failed) != failed && failed {
-		o.log.Warn("cannot record the positions of files, so a resend can change their order", "err", err,
-			"remedy", "check that the disks of "+o.String()+" have free space and are writable by the node's user")
+// report logs a failure to record a position, unless the previous attempt failed too.
+func (s *positionStore) report(err error) {
+	if failed := err != nil; s.failing.Swap(failed) != failed && failed {
+		s.log.Warn("cannot record the positions of files, so a resend can change their order", "err", err,
+			"remedy", "check that the disks of "+s.place+" have free space and are writable by the node's user")
 	}
 }

@@ -28,18 +28,21 @@ type preread struct {
 	cleanup    runtime.Cleanup
 }
 
+// prereadBudget limits the read-ahead data of one outbox. It is safe for concurrent use.
+type prereadBudget struct{ bytes atomic.Int64 }
+
 // readAhead reads a small file from the page cache. It never waits for the disk, because Pick
 // checks files sequentially, whereas senders read concurrently. It returns nil if the file is not
 // cached, exceeds a limit or cannot be read.
-func (o *Outbox) readAhead(f disk.File, size int64, queues int) *preread {
-	if size > maxPrereadSize || o.counts.preread.Load()+size > maxPrereadTotal {
+func (b *prereadBudget) readAhead(f disk.File, size int64, queues int) *preread {
+	if size > maxPrereadSize || b.bytes.Load()+size > maxPrereadTotal {
 		return nil
 	}
 	text := make([]byte, size)
 	if size > 0 && !f.ReadCached(text) {
 		return nil
 	}
-	kept := &o.counts.preread
+	kept := &b.bytes
 	p := &preread{tag: f.Tag(), totalBytes: kept}
 	p.content.Store(&text)
 	p.remaining.Store(int32(queues))

@@ -68,7 +68,7 @@ func TestEachQueueUsesPrereadOnce(t *testing.T) {
 	for _, name := range []string{"c@x", "c@y"} {
 		want(t, name, mustReadIn(t, mustQueue(t, o, name), it), "next")
 	}
-	want(t, "bytes kept", o.counts.preread.Load(), 0)
+	want(t, "bytes kept", o.writers.preread.bytes.Load(), 0)
 	want(t, "once more", mustReadIn(t, mustQueue(t, o, "c@x"), it), "text")
 }
 
@@ -79,11 +79,11 @@ func TestReadAheadIsBounded(t *testing.T) {
 	if it := mustPick(t, o, 1)[0]; it.preread != nil {
 		t.Errorf("%d bytes are kept in memory", it.Size)
 	}
-	o.counts.preread.Add(maxPrereadTotal)
+	o.writers.preread.bytes.Add(maxPrereadTotal)
 	d.write("c", "text")
 	o.Rescan()
 	if it := mustPick(t, o, 1)[0]; it.preread != nil {
-		t.Errorf("%d bytes are kept in memory", o.counts.preread.Load())
+		t.Errorf("%d bytes are kept in memory", o.writers.preread.bytes.Load())
 	}
 }
 
@@ -104,7 +104,7 @@ func TestPrereadMemoryIsReleased(t *testing.T) {
 			leave(t, mustQueue(t, o, testQueue), it)
 			nodetest.Eventually(t, "the read-ahead memory to be released", func() (bool, string) {
 				runtime.GC()
-				n := o.counts.preread.Load()
+				n := o.writers.preread.bytes.Load()
 				return n == 0, fmt.Sprint(n, " bytes")
 			})
 		})

@@ -3,7 +3,6 @@ package outbox
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -136,60 +135,10 @@ func CutQueueName(name string) (cluster, collector string, ok bool) {
 	return cluster, collector, ok && validName.MatchString(cluster) && (collector == "" || validName.MatchString(collector))
 }
 
-// Queue returns the named queue and creates it if necessary. Its directory is durable.
-func (o *Outbox) Queue(name string) (*Queue, error) {
-	if err := o.beginCall(); err != nil {
-		return nil, err
-	}
-	defer o.endCall()
-	return o.queue(name)
-}
+// queueMaker is newQueue for one outbox.
+type queueMaker func(name string, d disk.Dir, kind queueKind) *Queue
 
-// Queues returns all queues in unspecified order.
-func (o *Outbox) Queues() []*Queue {
-	o.registry.mu.Lock()
-	defer o.registry.mu.Unlock()
-	qs := make([]*Queue, 0, len(o.registry.queues))
-	for _, q := range o.registry.queues {
-		qs = append(qs, q)
-	}
-	return qs
-}
-
-func (o *Outbox) queue(name string) (*Queue, error) {
-	o.registry.mu.Lock()
-	defer o.registry.mu.Unlock()
-	if q := o.registry.queues[name]; q != nil {
-		return q, nil
-	}
-	if _, _, ok := CutQueueName(name); !ok {
-		return nil, fmt.Errorf("%w: %q", ErrQueueName, name)
-	}
-	var d disk.Dir
-	err := o.reserve.retryIfFull(func() (err error) {
-		d, err = o.dirs.queues.Sub(name, true)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	// Otherwise a power cut could lose the directory together with its files.
-	if err := o.dirs.queues.Sync(); err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
-	q := o.addQueueLocked(name, d)
-	q.scanned, q.unsealed.scan = true, nil // a new directory is empty
-	return q, nil
-}
-
-func (o *Outbox) addQueueLocked(name string, d disk.Dir) *Queue {
-	q := o.newQueue(name, d, deliveryQueue)
-	o.registry.queues[name] = q
-	o.counts.queues.Store(int64(len(o.registry.queues)))
-	return q
-}
-
-func (o *Outbox) newQueue(name string, d disk.Dir, kind queueKind) *Queue {
+func newQueue(o *Outbox, name string, d disk.Dir, kind queueKind) *Queue {
 	q := &Queue{o: o, name: name, dir: disk.NewSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
 	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
 	return q
@@ -200,12 +149,6 @@ func (q *Queue) close() error {
 		return errors.Join(q.scan.list.Close(), q.dir.Close())
 	}
 	return q.dir.Close()
-}
-
-// perQueue returns one queue's share of a limit. The limit is divided among the queues, but each gets
-// at least an eighth.
-func (o *Outbox) perQueue(limit int) int {
-	return max(1, limit/int(min(8, max(1, o.counts.queues.Load()))))
 }
 
 // Name returns the name of the queue's directory.
@@ -242,8 +185,8 @@ func (q *Queue) expect(it Item) {
 	if it.ID.Epoch == q.o.ids.epoch {
 		return
 	}
-	q.o.markerMu.Lock() // keeps removeStaleMarker from removing the new marker as stale
-	defer q.o.markerMu.Unlock()
+	q.o.bodies.markerMu.Lock() // keeps removeStaleMarker from removing the new marker as stale
+	defer q.o.bodies.markerMu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.incoming == nil {
@@ -271,7 +214,7 @@ func (q *Queue) expects(k fileKey) bool {
 // normal file is evicted.
 func (q *Queue) addLocked(w queueEntry) {
 	now := w.epoch == q.o.ids.epoch
-	limit := q.o.perQueue(q.o.cfg.Limits.Names)
+	limit := q.o.queues.share(q.o.cfg.Limits.Names)
 	if w.urgent && q.urgent >= limit || !w.urgent && (!q.scanned && now || q.onDisk.before(w.fileKey, now)) {
 		q.leaveOnDiskLocked(w.onDisk())
 		return
@@ -295,7 +238,7 @@ func (q *Queue) insertLocked(w queueEntry) {
 	if i > 0 && q.loaded[i-1].fileKey == w.fileKey {
 		return
 	}
-	if len(q.loaded) >= q.o.perQueue(q.o.cfg.Limits.Items) {
+	if len(q.loaded) >= q.o.queues.share(q.o.cfg.Limits.Items) {
 		w.item = nil // examined again when it is dequeued
 	}
 	q.loaded = slices.Insert(q.loaded, i, w)
@@ -378,10 +321,10 @@ func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
 // take dequeues up to n items. pop supplies entries from memory, and refill reports whether it has
 // loaded more.
 func (q *Queue) take(ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error)) (items []Item, err error) {
-	if err := q.o.beginCall(); err != nil {
+	if err := q.o.calls.enter(); err != nil {
 		return nil, err
 	}
-	defer q.o.endCall()
+	defer q.o.calls.leave()
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
 	var failed []queueEntry
@@ -489,10 +432,10 @@ func (q *Queue) depthLocked() (d Depth, first fileKey, found bool) {
 // Count is like Depth, but first completes the initial scan of the directory. It blocks Dequeue during
 // the scan, so the caller should keep it from running long.
 func (q *Queue) Count(ctx context.Context) (Depth, error) {
-	if err := q.o.beginCall(); err != nil {
+	if err := q.o.calls.enter(); err != nil {
 		return Depth{}, err
 	}
-	defer q.o.endCall()
+	defer q.o.calls.leave()
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
 	for q.Depth().AtLeast {

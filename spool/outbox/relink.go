@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io/fs"
+	"log/slog"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -22,15 +23,33 @@ const (
 	relinkName = "relink"
 )
 
-// checkMarkers makes sure that the link counts of all markers are correct. It reads the queues only
+// linkCheck is one check of the markers. It runs in Open, when nothing else uses the outbox.
+type linkCheck struct {
+	relay    disk.Dir
+	bodies   *bodyStore
+	queues   []*Queue // including the directories of dead letters
+	epoch    uint64   // of this run
+	hasPlans bool     // some bodies may have a copy plan instead of markers
+	log      *slog.Logger
+
+	result linkState
+}
+
+// linkState is the result of a linkCheck.
+type linkState struct {
+	unsupported bool         // the file system does not support markers
+	orphans     intake.Count // shared files without a marker
+}
+
+// run makes sure that the link counts of all markers are correct. It reads the queues only
 // if the witness is broken or missing. An interrupted repair is repeated by the next Open, because
 // the witness is written last.
-func (o *Outbox) checkMarkers() error {
-	if o.counts.shared.Load() > 0 && !o.hasWitness() {
-		if err := o.removeWitness(); err != nil {
+func (lc *linkCheck) run() error {
+	if lc.bodies.count.Load() > 0 && !lc.hasWitness() {
+		if err := lc.removeWitness(); err != nil {
 			return err
 		}
-		orphans, err := o.repairMarkers()
+		orphans, err := lc.repairMarkers()
 		if err != nil {
 			return fmt.Errorf("restore the hard links between the queues of a copied outbox: %w", err)
 		}
@@ -38,16 +57,16 @@ func (o *Outbox) checkMarkers() error {
 			return nil // without a witness, the next Open reports them again
 		}
 	}
-	err := errors.Join(o.clearDir(relinkName), o.writeWitness())
-	o.lacksLinks = disk.IsUnsupported(err) || err == nil && !o.hasWitness()
+	err := errors.Join(clearDir(lc.relay, relinkName), lc.writeWitness())
+	lc.result.unsupported = disk.IsUnsupported(err) || err == nil && !lc.hasWitness()
 	if err != nil {
-		o.log.Debug("cannot write the hard link witness, so the next start checks all markers", "err", err)
+		lc.log.Debug("cannot write the hard link witness, so the next start checks all markers", "err", err)
 	}
 	return nil
 }
 
-func (o *Outbox) hasWitness() bool {
-	d, err := o.dirs.relay.Sub(linksName, false)
+func (lc *linkCheck) hasWitness() bool {
+	d, err := lc.relay.Sub(linksName, false)
 	if err != nil {
 		return false
 	}
@@ -64,18 +83,18 @@ func (o *Outbox) hasWitness() bool {
 }
 
 // removeWitness removes the witness durably, so that it cannot vouch for a half-finished repair.
-func (o *Outbox) removeWitness() error {
-	if err := o.clearDir(linksName); err != nil {
+func (lc *linkCheck) removeWitness() error {
+	if err := clearDir(lc.relay, linksName); err != nil {
 		return err
 	}
-	return o.dirs.relay.Sync()
+	return lc.relay.Sync()
 }
 
 // writeWitness replaces the witness. Its names change with every run, so that a copy onto an older
 // state of the outbox cannot leave the old witness in place unnoticed. It needs no sync: losing it
 // only causes a check.
-func (o *Outbox) writeWitness() error {
-	d, err := o.dirs.relay.Sub(linksName, true)
+func (lc *linkCheck) writeWitness() error {
+	d, err := lc.relay.Sub(linksName, true)
 	if err != nil {
 		return err
 	}
@@ -83,7 +102,7 @@ func (o *Outbox) writeWitness() error {
 	if err := removeEntries(d); err != nil {
 		return err
 	}
-	name := fmt.Sprintf("%016x", o.ids.epoch)
+	name := fmt.Sprintf("%016x", lc.epoch)
 	if err := d.Symlink("../"+spoolIDName, name+"-1"); err != nil {
 		return err
 	}
@@ -92,34 +111,34 @@ func (o *Outbox) writeWitness() error {
 
 // repairMarkers relinks the markers unless their link counts are correct. It returns the number of
 // shared files that have no marker at all.
-func (o *Outbox) repairMarkers() (orphans int, err error) {
-	if err := o.clearDir(relinkName); err != nil {
+func (lc *linkCheck) repairMarkers() (orphans int, err error) {
+	if err := clearDir(lc.relay, relinkName); err != nil {
 		return 0, err
 	}
-	if correct, err := o.linkCountsAreCorrect(); correct || err != nil {
+	if correct, err := lc.linkCountsAreCorrect(); correct || err != nil {
 		return 0, err
 	}
-	d, err := o.dirs.relay.Sub(relinkName, true)
+	d, err := lc.relay.Sub(relinkName, true)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = d.Close() }()
 	markers := 0
-	err = o.eachMarker(func(q *Queue, name, body string) error {
+	err = lc.eachMarker(func(q *Queue, name, body string) error {
 		markers++
-		return o.relink(d, q, name, body)
+		return lc.relink(d, q, name, body)
 	})
 	if err != nil {
 		return 0, err
 	}
-	if orphans, err = o.reportOrphans(d); err != nil {
+	if orphans, err = lc.reportOrphans(d); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(syncQueues(o.markerQueues()), removeEntries(d), d.Sync()); err != nil {
+	if err := errors.Join(syncQueues(lc.queues), removeEntries(d), d.Sync()); err != nil {
 		return 0, err
 	}
 	if markers > 0 {
-		o.log.Warn("restored the hard links between queues, which were lost when the outbox was copied", "markers", markers)
+		lc.log.Warn("restored the hard links between queues, which were lost when the outbox was copied", "markers", markers)
 	}
 	return orphans, nil
 }
@@ -127,19 +146,19 @@ func (o *Outbox) repairMarkers() (orphans int, err error) {
 // linkCountsAreCorrect reports whether each shared file has as many markers as their link count
 // says. It changes nothing and uses constant memory: each file gets a random weight, and each
 // marker contributes that weight divided by its link count. The totals agree if the counts are correct.
-func (o *Outbox) linkCountsAreCorrect() (bool, error) {
+func (lc *linkCheck) linkCountsAreCorrect() (bool, error) {
 	seed := maphash.MakeSeed()
 	weight := func(body string) uint64 { return maphash.String(seed, body)>>32 + 1 }
 	var total uint64
 	byLinks := map[uint64]uint64{}
-	err := o.eachMarkedBody(func(body string) error {
+	err := lc.eachMarkedBody(func(body string) error {
 		total += weight(body)
 		return nil
 	})
 	if err != nil {
 		return false, err
 	}
-	err = o.eachMarker(func(q *Queue, name, body string) error {
+	err = lc.eachMarker(func(q *Queue, name, body string) error {
 		st, err := q.dir.Stat(name)
 		byLinks[max(1, st.Links)] += weight(body)
 		return err
@@ -155,7 +174,7 @@ func (o *Outbox) linkCountsAreCorrect() (bool, error) {
 
 // relink replaces a marker with a hard link to the new marker of its file in d. It creates new
 // markers because the node may not own the copied ones, and then may not link them.
-func (o *Outbox) relink(d disk.Dir, q *Queue, name, body string) error {
+func (lc *linkCheck) relink(d disk.Dir, q *Queue, name, body string) error {
 	const next = "next"
 	err := d.Symlink(bodyPrefix+body, body)
 	first := err == nil
@@ -175,7 +194,7 @@ func (o *Outbox) relink(d disk.Dir, q *Queue, name, body string) error {
 	case first:
 		err = nil // it becomes the only marker
 	default:
-		err = o.copyInto(q, body, name)
+		err = lc.bodies.copyInto(q, body, name)
 	}
 	// A rename does nothing if the directory scan returned the marker a second time.
 	return errors.Join(err, disk.RemoveIfExists(d, next))
@@ -183,30 +202,30 @@ func (o *Outbox) relink(d disk.Dir, q *Queue, name, body string) error {
 
 // reportOrphans reports the shared files that have no new marker in d. Their names and recipients
 // are unknown, so they stay where they are.
-func (o *Outbox) reportOrphans(d disk.Dir) (orphans int, err error) {
-	err = o.eachMarkedBody(func(body string) error {
+func (lc *linkCheck) reportOrphans(d disk.Dir) (orphans int, err error) {
+	err = lc.eachMarkedBody(func(body string) error {
 		_, err := d.Stat(body)
 		if errors.Is(err, fs.ErrNotExist) {
 			orphans++
-			o.registry.orphans.N, o.registry.orphans.Sample = orphans, relayName+"/"+sharedName+"/"+body
+			lc.result.orphans.N, lc.result.orphans.Sample = orphans, relayName+"/"+sharedName+"/"+body
 		}
 		return ignoreNotExist(err)
 	})
 	if orphans > 0 {
-		o.log.Error("shared files are in no queue, probably because the outbox was copied without its symbolic links",
-			"dir", o.dirs.shared.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
+		lc.log.Error("shared files are in no queue, probably because the outbox was copied without its symbolic links",
+			"dir", lc.bodies.dir.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
 	}
 	return orphans, err
 }
 
 // eachMarkedBody visits the files in shared/ that need a marker. A file with a copy plan needs none.
-func (o *Outbox) eachMarkedBody(visit func(body string) error) error {
-	return disk.Each(o.dirs.shared, func(e disk.Entry) error {
+func (lc *linkCheck) eachMarkedBody(visit func(body string) error) error {
+	return disk.Each(lc.bodies.dir, func(e disk.Entry) error {
 		if !isBody(e.Name) {
 			return nil
 		}
-		if o.claiming.needsCopies {
-			if _, err := o.dirs.shared.Stat(e.Name + planSuffix); !errors.Is(err, fs.ErrNotExist) {
+		if lc.hasPlans {
+			if _, err := lc.bodies.dir.Stat(e.Name + planSuffix); !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
@@ -214,19 +233,16 @@ func (o *Outbox) eachMarkedBody(visit func(body string) error) error {
 	})
 }
 
-// markerQueues returns the queues and the directories of dead letters.
-func (o *Outbox) markerQueues() []*Queue { return append(o.Queues(), o.registry.openDeadQueues()...) }
-
 // eachMarker visits the markers whose files exist.
-func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error {
-	for _, q := range o.markerQueues() {
+func (lc *linkCheck) eachMarker(visit func(q *Queue, name, body string) error) error {
+	for _, q := range lc.queues {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			if w, ok := parseEntry(e); !ok || !w.shared {
 				return nil
 			}
 			body, err := q.bodyOf(e.Name)
 			if err == nil {
-				_, err = o.dirs.shared.Stat(body)
+				_, err = lc.bodies.dir.Stat(body)
 			}
 			if err == nil {
 				return visit(q, e.Name, body)
@@ -244,15 +260,15 @@ func (o *Outbox) eachMarker(visit func(q *Queue, name, body string) error) error
 }
 
 // clearDir removes a directory in .relay with its entries, if it exists.
-func (o *Outbox) clearDir(name string) error {
-	d, err := o.dirs.relay.Sub(name, false)
+func clearDir(relay disk.Dir, name string) error {
+	d, err := relay.Sub(name, false)
 	if err != nil {
 		return ignoreNotExist(err)
 	}
 	if err := errors.Join(removeEntries(d), d.Close()); err != nil {
 		return err
 	}
-	return o.dirs.relay.RemoveSub(name)
+	return relay.RemoveSub(name)
 }
 
 func removeEntries(d disk.Dir) error {

@@ -80,7 +80,7 @@ func wantAllDelivered(t *testing.T, d outboxDir) {
 				deliveries++
 			}
 		}
-		_, err := o.Retry(t.Context(), anyDead, nil)
+		_, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, nil)
 		want(t, "retry", err, nil)
 	}
 	want(t, "deliveries", deliveries, 6)

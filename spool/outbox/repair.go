@@ -3,7 +3,6 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -44,7 +43,7 @@ func (it Item) DeadPath() string {
 // SharedDamage returns the last CorruptError that any queue of an ordered outbox has found in a shared
 // file, or nil. A queue that has not read the file needs it to distinguish a repair from a modification.
 func (it Item) SharedDamage() *CorruptError {
-	found, _ := it.queue.o.damaged.Load(it.body)
+	found, _ := it.queue.o.bodies.damaged.Load(it.body)
 	damage, _ := found.(*CorruptError)
 	return damage
 }
@@ -52,7 +51,7 @@ func (it Item) SharedDamage() *CorruptError {
 // recordDamage stores damage for SharedDamage, and returns it.
 func (it Item) recordDamage(damage *CorruptError) error {
 	if o := it.queue.o; it.Shared() && o.cfg.Ordered {
-		o.damaged.Store(it.body, damage)
+		o.bodies.damaged.Store(it.body, damage)
 	}
 	return damage
 }
@@ -67,10 +66,10 @@ func (it Item) recordDamage(damage *CorruptError) error {
 // Errors: a *CorruptError if damage is set and the content is not restored, ErrChanged if the file has
 // new content or is being written, and disk errors.
 func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Item, error) {
-	if err := q.o.beginCall(); err != nil {
+	if err := q.o.calls.enter(); err != nil {
 		return it, err
 	}
-	defer q.o.endCall()
+	defer q.o.calls.leave()
 	recorded, err := q.recordedDigest(it)
 	if damage != nil { // the sealer may have replaced the record since the file was modified
 		recorded, err = &damage.Recorded, nil
@@ -109,29 +108,9 @@ func (q *Queue) recordedDigest(it Item) (*spool.Digest, error) {
 	if it.rechecked != nil {
 		return it.rechecked, nil
 	}
-	sum, err := q.o.digests().lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
+	sum, err := q.o.digests.lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
 	if err != nil {
 		return nil, fmt.Errorf("read digest record: %w", err)
 	}
 	return sum, nil
-}
-
-// openVerified opens the body of a shared file. It returns a *CorruptError if the content differs from
-// the recorded digest.
-func (o *Outbox) openVerified(ctx context.Context, body string) (disk.File, error) {
-	f, err := o.dirs.shared.Open(body)
-	if err != nil {
-		return nil, err
-	}
-	recorded, err := o.digests().lookup(digestIDOf("", fileKey{}, body), f.Opened().MTime)
-	if recorded != nil {
-		var sum spool.Digest
-		if sum, err = hashWhile(f, ctx.Err); err == nil && sum != *recorded {
-			err = &CorruptError{Recorded: *recorded, Found: sum}
-		}
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }

@@ -65,7 +65,7 @@ func TestResendSurvivesADiskErrorAtEveryStep(t *testing.T) {
 			errs, err := o.Resend(t.Context(), files, admit)
 			reached = len(sim.Ops()) >= step
 			sim.FailWhen(nil)
-			want(t, "error of the retry", o.finishResend(), nil)
+			want(t, "error of the retry", o.resender.finish(), nil)
 			q := mustQueue(t, o, "c@a")
 			items, dequeueErr := q.Dequeue(t.Context(), len(files)+1)
 			var queued []string

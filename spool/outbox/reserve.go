@@ -27,9 +27,9 @@ func (r *reserve) fill() bool {
 	d, err := r.relay.Sub(reserveName, true)
 	is := err == nil
 	for i := 0; i < reserveSlots && err == nil; i++ {
-		var spare disk.Dir
-		if spare, err = d.Sub(fmt.Sprint(i), true); err == nil {
-			_ = spare.Close() // nothing was written to it
+		var slot disk.Dir
+		if slot, err = d.Sub(fmt.Sprint(i), true); err == nil {
+			_ = slot.Close() // nothing was written to it
 		}
 	}
 	if is {

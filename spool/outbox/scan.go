@@ -88,10 +88,10 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	known := len(r.found)
 	for _, e := range es {
 		if w, name, ok := parseNamedEntry(e); ok {
-			w.urgent = q.o.isUrgent(name)
+			w.urgent = q.isUrgent(name)
 			r.found = append(r.found, w)
 		} else if q.kind != v1Claims || !e.Type.IsDir() { // version 1 had directories beside its files
-			q.o.recordForeign(q.dir.Path(), e.Name)
+			q.o.foreign.record(q.dir.Path(), e.Name)
 		}
 	}
 	q.mu.Lock()
@@ -108,7 +108,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	})
 	q.mu.Unlock()
 	r.found = r.found[:known+len(kept)]
-	if limit := q.o.perQueue(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
+	if limit := q.o.queues.share(q.o.cfg.Limits.Names); len(r.found) > r.trimmed+limit {
 		q.trimFound(r, limit)
 	}
 }
@@ -151,7 +151,7 @@ func (q *Queue) trimFound(r *loadScan, limit int) {
 
 // loadFound makes the files found so far available in memory.
 func (q *Queue) loadFound(r *loadScan) {
-	q.trimFound(r, q.o.perQueue(q.o.cfg.Limits.Names))
+	q.trimFound(r, q.o.queues.share(q.o.cfg.Limits.Names))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// A file whose claim an earlier run left unfinished may have been claimed again since it was

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,11 +32,8 @@ const (
 
 // sealing is the state that the sealer shares with the rest of the outbox.
 type sealing struct {
-	// watermark is the highest seq of this run that may have a digest record. Files with a
-	// higher seq are sent and removed without a lookup.
-	watermark atomic.Uint64
-	wake      atomic.Pointer[chan struct{}] // nil until SealLoop runs
-	failure   atomic.Pointer[string]        // the last error; nil once a file was sealed again
+	wake    atomic.Pointer[chan struct{}] // nil until SealLoop runs
+	failure atomic.Pointer[string]        // the last error; nil once a file was sealed again
 }
 
 func (s *sealing) signal() {
@@ -47,15 +45,32 @@ func (s *sealing) signal() {
 	}
 }
 
-// SealLoop syncs the files that have to wait and records their digests, until ctx ends. Dead
-// letters are included. [File.Verify] detects later corruption of these files.
-//
-// Errors are logged and shown in Stats, and the files are tried again later. They never delay a
-// delivery. At most one SealLoop may run for an outbox, and it must return before Close is called.
-func (o *Outbox) SealLoop(ctx context.Context) {
+// sealer seals the files of all queues and dead letters. It never moves or removes a file, and it holds
+// no lock that a delivery needs while it uses the disk.
+type sealer struct {
+	calls        *callGate
+	epoch        uint64 // of this run
+	queues, dead *queueSet
+	digests      *digestStore
+	status       *sealing
+	log          *slog.Logger
+
+	scan  *sealScan    // the scan in progress, or nil
+	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
+
+	syncedAt  time.Time // the time of the last sync for a draining queue
+	noSyncAll bool      // the file system cannot be synced as a whole
+}
+
+func newSealer(o *Outbox) *sealer {
+	return &sealer{calls: &o.calls, epoch: o.ids.epoch, queues: o.queues, dead: o.dead.dirs, digests: o.digests, status: &o.sealing, log: o.log,
+		large: make(chan sealJob, 1024)}
+}
+
+// loop implements [Outbox.SealLoop].
+func (s *sealer) loop(ctx context.Context) {
 	wake := make(chan struct{}, 1)
-	o.sealing.wake.Store(&wake)
-	s := newSealer(o)
+	s.status.wake.Store(&wake)
 	defer s.endScan()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -78,18 +93,6 @@ func (o *Outbox) SealLoop(ctx context.Context) {
 	}
 }
 
-// sealer is the state of SealLoop.
-type sealer struct {
-	o     *Outbox
-	scan  *sealScan    // the scan in progress, or nil
-	large chan sealJob // synced files for largeLoop; a later scan finds files that do not fit
-
-	syncedAt  time.Time // the time of the last sync for a draining queue
-	noSyncAll bool      // the file system cannot be synced as a whole
-}
-
-func newSealer(o *Outbox) *sealer { return &sealer{o: o, large: make(chan sealJob, 1024)} }
-
 // sealJob is a file without a current digest record.
 type sealJob struct {
 	unsealedFile
@@ -98,7 +101,7 @@ type sealJob struct {
 
 func (j sealJob) locate() (disk.Dir, string) {
 	if j.body != "" {
-		return j.queue.o.dirs.shared.Dir, j.body
+		return j.queue.sharedDir(), j.body
 	}
 	return j.queue.dir.Dir, j.name
 }
@@ -116,11 +119,11 @@ type sealScan struct {
 // step seals one batch of each queue. more reports that files are due now, and pending that files
 // will be due later.
 func (s *sealer) step(ctx context.Context, now time.Time) (more, pending bool) {
-	if s.o.beginCall() != nil {
+	if s.calls.enter() != nil {
 		return false, false
 	}
-	defer s.o.endCall()
-	for _, q := range append(s.o.Queues(), s.o.registry.openDeadQueues()...) {
+	defer s.calls.leave()
+	for _, q := range append(s.queues.all(), s.dead.all()...) {
 		if s.syncDraining(q, now) {
 			if s.isScanning(q) { // restart the scan later, so that other queues can have theirs
 				q.requestScan(s.scan.scanRequest)
@@ -169,7 +172,7 @@ func (s *sealer) continueScan(now time.Time) (files []unsealedFile) {
 	}
 	for _, e := range entries {
 		w, ok := parseEntry(e)
-		if !ok || from > 0 && (w.epoch != s.o.ids.epoch || w.seq < from) {
+		if !ok || from > 0 && (w.epoch != s.epoch || w.seq < from) {
 			continue
 		}
 		f := unsealedFile{fileKey: w.fileKey, name: w.name, since: now}
@@ -213,7 +216,7 @@ func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, no
 		})
 	}
 	wg.Wait()
-	err := cmp.Or(append(errs, s.o.digests().sync())...)
+	err := cmp.Or(append(errs, s.digests.sync())...)
 	if s.isScanning(q) && disk.IsFull(err) {
 		s.endScan() // the remaining files would be hashed in vain
 	}
@@ -227,7 +230,7 @@ func (s *sealer) needsSeal(j sealJob) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	sum, _ := s.o.digests().lookup(j.digestID(), st.MTime) // an unreadable record is replaced
+	sum, _ := s.digests.lookup(j.digestID(), st.MTime) // an unreadable record is replaced
 	return sum == nil
 }
 
@@ -289,11 +292,11 @@ func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Ti
 	if err != nil {
 		return ignoreNotExist(err)
 	}
-	if err := s.o.digests().put(j.digestID(), digestRecord{sum, before.MTime.UnixNano()}); err != nil {
+	if err := s.digests.put(j.digestID(), digestRecord{sum, before.MTime.UnixNano()}); err != nil {
 		return err
 	}
 	if errors.Is(j.unchanged(before), fs.ErrNotExist) { // the file left before the record existed
-		s.o.digests().remove(j.digestID())
+		s.digests.remove(j.digestID())
 	}
 	return nil
 }
@@ -342,24 +345,32 @@ func (s *sealer) largeLoop(ctx context.Context) {
 		case j := <-s.large:
 			s.recordLarge(ctx, j, time.Now())
 		case <-cleanup.C:
-			if err := s.o.digests().removeOrphans(ctx); err != nil && ctx.Err() == nil {
-				s.o.log.Warn("cannot remove unused digest records", "err", err)
+			if err := s.removeOrphans(ctx); err != nil && ctx.Err() == nil {
+				s.log.Warn("cannot remove unused digest records", "err", err)
 			}
 		}
 	}
 }
 
+func (s *sealer) removeOrphans(ctx context.Context) error {
+	if err := s.calls.enter(); err != nil {
+		return err
+	}
+	defer s.calls.leave()
+	return s.digests.removeOrphans(ctx, s.queues, s.dead)
+}
+
 func (s *sealer) recordLarge(ctx context.Context, j sealJob, now time.Time) {
-	if s.o.beginCall() != nil {
+	if s.calls.enter() != nil {
 		return
 	}
-	defer s.o.endCall()
+	defer s.calls.leave()
 	if !s.needsSeal(j) {
 		return
 	}
 	f, err := j.open()
 	if f != nil {
-		err = errors.Join(s.record(ctx, j, f, now), f.Close(), s.o.digests().sync())
+		err = errors.Join(s.record(ctx, j, f, now), f.Close(), s.digests.sync())
 	}
 	s.report(ctx, j.queue, err)
 }
@@ -371,14 +382,14 @@ func (s *sealer) report(ctx context.Context, q *Queue, err error) {
 	case err != nil:
 		s.fail(q, err)
 	default:
-		s.o.sealing.failure.Store(nil)
+		s.status.failure.Store(nil)
 	}
 }
 
 // fail shows an error in Stats, logs it unless the previous attempt failed too, and schedules a retry.
 func (s *sealer) fail(q *Queue, err error) {
-	if s.o.sealing.failure.Swap(new(disk.RootCauseText(err))) == nil {
-		s.o.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
+	if s.status.failure.Swap(new(disk.RootCauseText(err))) == nil {
+		s.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
 	}
 	q.requestScan(scanRequest{since: time.Now().Add(sealRetry)})
 }

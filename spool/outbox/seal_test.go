@@ -87,7 +87,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			d := newOutboxDir(t)
 			d.moveIn("a", strings.Repeat("x", c.size))
 			o := d.mustOpen()
-			o.claiming.needsCopies = c.copies
+			o.claims.copier.needed = c.copies
 			items := mustPickWith(t, o, len(c.queues), func(intake.File) intake.File { return routeTo(c.queues...) })
 			sealAt(t, o, time.Minute)
 			for _, it := range items {
@@ -104,7 +104,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			mustClose(t, o)
 			o = d.mustOpen()
 			sealAt(t, o, time.Minute)
-			want(t, "cleanup", o.digests().removeOrphans(t.Context()), nil)
+			want(t, "cleanup", newSealer(o).removeOrphans(t.Context()), nil)
 			items = mustTake(t, o)
 			wantCorrupt(t, "after a restart", items...)
 
@@ -112,8 +112,8 @@ func TestDigestFollowsItsFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			sealAt(t, o, time.Minute)
-			want(t, "cleanup", o.digests().removeOrphans(t.Context()), nil)
-			if _, err := o.Retry(t.Context(), anyDead, nil); err != nil {
+			want(t, "cleanup", newSealer(o).removeOrphans(t.Context()), nil)
+			if _, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, nil); err != nil {
 				t.Fatal(err)
 			}
 			items = mustTake(t, o)
@@ -207,7 +207,7 @@ func TestOrphanedDigestRecordsAreRemoved(t *testing.T) {
 	sealAt(t, o, time.Minute)
 	mustClose(t, o)
 	want(t, "remove", os.Remove(itemPath(it)), nil)
-	want(t, "cleanup", d.mustOpen().digests().removeOrphans(t.Context()), nil)
+	want(t, "cleanup", newSealer(d.mustOpen()).removeOrphans(t.Context()), nil)
 	want(t, "records", d.digestRecords(), 0)
 }
 

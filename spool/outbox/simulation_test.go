@@ -164,7 +164,7 @@ func (m *simulation) run() error {
 			break
 		}
 		if err == nil && !busy && m.isEmpty() {
-			n, err := m.o.Retry(context.Background(), func(Dead) bool { return true }, m.admit)
+			n, err := m.o.DeadLetters().Retry(context.Background(), AllDead, func(Dead) bool { return true }, m.admit)
 			if n == 0 && err == nil {
 				return nil
 			}
@@ -192,11 +192,7 @@ func (m *simulation) isEmpty() bool {
 	return !m.v1Remaining() && !slices.ContainsFunc(des, func(de fs.DirEntry) bool { return de.Name()[0] != '.' })
 }
 
-func (m *simulation) v1Remaining() bool {
-	m.o.registry.mu.Lock()
-	defer m.o.registry.mu.Unlock()
-	return m.o.registry.v1Remaining
-}
+func (m *simulation) v1Remaining() bool { return m.o.adopter.remaining.Load() }
 
 // writeOnClaim lets a producer write to a file at the moment when it is claimed.
 func (m *simulation) writeOnClaim(op disktest.Op) {

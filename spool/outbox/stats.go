@@ -1,9 +1,11 @@
 package outbox
 
 import (
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -17,31 +19,24 @@ type Stats struct {
 	Full bool
 }
 
-// maxForeign bounds the number of unknown names in .relay that are remembered.
-const maxForeign = 16384
-
 // Stats returns the current state of the outbox. It never waits for the disk.
 func (o *Outbox) Stats() Stats {
 	s := Stats{Stats: o.finder.Stats(), Full: o.reserve.used.Load()} // read in the order in which files move, to miss none
-	s.Unclaimed += int(o.counts.claims.Load())
+	s.Unclaimed += int(o.claims.inProgress.Load())
 	if reason := o.sealing.failure.Load(); reason != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*reason+"); check the disk and its free space")
 	}
-	o.registry.mu.Lock()
-	for _, n := range o.registry.deadCount {
-		s.Dead += n
-	}
-	for reason, c := range o.registry.v1Waiting {
+	s.Dead = o.dead.total()
+	for reason, c := range o.adopter.waitingClaims() {
 		s.Waiting[reason+" (claimed)"] = c
 		s.Claimed += c.N
 	}
-	if o.registry.orphans.N > 0 {
-		s.Rejected[intake.Orphaned] = o.registry.orphans
+	if o.links.orphans.N > 0 {
+		s.Rejected[intake.Orphaned] = o.links.orphans
 	}
-	if len(o.registry.foreign) > 0 {
-		s.Rejected[intake.Foreign] = intake.Count{N: len(o.registry.foreign), Sample: slices.Min(slices.Collect(maps.Keys(o.registry.foreign)))}
+	if foreign := o.foreign.count(); foreign.N > 0 {
+		s.Rejected[intake.Foreign] = foreign
 	}
-	o.registry.mu.Unlock()
 	markers, known := 0, true
 	for _, q := range o.Queues() {
 		d := q.Depth()
@@ -51,7 +46,7 @@ func (o *Outbox) Stats() Stats {
 			s.Oldest = d.Oldest
 		}
 	}
-	shared := int(o.counts.shared.Load())
+	shared := int(o.bodies.count.Load())
 	if known {
 		shared = min(shared, markers) // the other bodies belong to dead letters
 	}
@@ -59,18 +54,38 @@ func (o *Outbox) Stats() Stats {
 	return s
 }
 
-// recordForeign records an entry in .relay that the node did not create. The entry stays there.
-func (o *Outbox) recordForeign(dir, name string) {
+// maxForeign bounds the number of unknown names in .relay that are remembered.
+const maxForeign = 16384
+
+// foreignNames remembers the unknown entries below .relay. It is safe for concurrent use.
+type foreignNames struct {
+	log *slog.Logger
+
+	mu    sync.Mutex
+	names map[string]struct{} // guarded by mu
+}
+
+// record records an entry in .relay that the node did not create. The entry stays there.
+func (f *foreignNames) record(dir, name string) {
 	if strings.HasPrefix(name, ".nfs") || strings.HasPrefix(name, ".fuse_hidden") {
 		return // NFS and FUSE keep a removed file under such a name until it is closed
 	}
-	o.registry.mu.Lock()
-	_, known := o.registry.foreign[name]
-	if !known && len(o.registry.foreign) < maxForeign {
-		o.registry.foreign[name] = struct{}{}
+	f.mu.Lock()
+	_, known := f.names[name]
+	if !known && len(f.names) < maxForeign {
+		f.names[name] = struct{}{}
 	}
-	o.registry.mu.Unlock()
+	f.mu.Unlock()
 	if !known {
-		o.log.Debug("ignoring an unknown file in .relay", "dir", dir, "name", name)
+		f.log.Debug("ignoring an unknown file in .relay", "dir", dir, "name", name)
 	}
+}
+
+func (f *foreignNames) count() intake.Count {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.names) == 0 {
+		return intake.Count{}
+	}
+	return intake.Count{N: len(f.names), Sample: slices.Min(slices.Collect(maps.Keys(f.names)))}
 }

@@ -79,13 +79,13 @@ func TestSubdirectoryFileIsDeadLetteredAndRetried(t *testing.T) {
 	mustClose(t, o)
 	o = d.mustOpen(withSubdirectories)
 	var dead []Dead
-	if err := o.FindDead(t.Context(), ParseQuery("sub/a.json"), func(one Dead) error {
+	if err := o.DeadLetters().Find(t.Context(), ParseQuery("sub/a.json"), func(one Dead) error {
 		dead = append(dead, one)
 		return nil
 	}); err != nil || len(dead) != 1 || dead[0].Name != "sub/a.json" || dead[0].Reason.Code != "test" {
 		t.Fatalf("dead letters %+v, %v", dead, err)
 	}
-	if n, err := o.Retry(t.Context(), func(Dead) bool { return true }, admitAll); n != 1 || err != nil {
+	if n, err := o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}
 	if items := mustPick(t, o, 1); items[0].Name != "sub/a.json" {

@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,26 +28,18 @@ var errNoRenameTime = errors.New("the archive's file system does not record when
 // possibly of another node. Such a directory is not swept.
 var errArchiveIsSpool = errors.New("the directory contains " + relayName + ", so it is an outbox or inbox: use a separate directory for the archive")
 
-// SweepArchive removes the regular files that were archived before the given time, and returns
-// their number. With Subdirectories it also removes files in subdirectories, but not the
-// directories. It keeps hidden files and files whose archive time is unknown, and it prunes the order
-// log. It continues after a failed removal and returns the first such error.
-//
-// A sweep of a very large archive takes minutes. It stops early when ctx ends, and with
-// spool.ErrClosed when the outbox is closed. Only one sweep may run per directory, even across
-// outboxes, because a new file may take the name of a file that another sweep has removed.
-func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed int, err error) {
-	top, err := o.openArchiveHandle()
+// sweep implements [Outbox.SweepArchive].
+func (a *archive) sweep(ctx context.Context, calls *callGate, before time.Time) (removed int, err error) {
+	d, err := a.openHandle(calls)
 	if err != nil {
 		return 0, err
 	}
-	d := disk.NewTree(top)
 	s := sweep{dir: d, before: before}
 	var failed error
 	visited := 0
-	err = o.eachArchived(d, func(e disk.Entry) error {
+	err = a.each(d, func(e disk.Entry) error {
 		if visited++; visited%sweepNames == 0 {
-			if err := o.pauseSweep(ctx); err != nil {
+			if err := pauseSweep(ctx, calls); err != nil {
 				return err
 			}
 		}
@@ -65,15 +56,15 @@ func (o *Outbox) SweepArchive(ctx context.Context, before time.Time) (removed in
 		return nil
 	})
 	if err == nil && failed == nil {
-		err = sweepOrderLog(top, before)
+		err = sweepOrderLog(d.Dir, before)
 	}
 	return removed, errors.Join(err, failed, d.Close())
 }
 
-// eachArchived visits the entries of the archive. With Subdirectories it also visits
+// each visits the entries of the archive. With Subdirectories it also visits
 // subdirectories, unless they have become outboxes or inboxes.
-func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error {
-	if !o.cfg.Subdirectories {
+func (a *archive) each(d *disk.Tree, visit func(disk.Entry) error) error {
+	if !a.subdirectories {
 		return disk.Each(d, visit)
 	}
 	var spools []string
@@ -97,32 +88,16 @@ func (o *Outbox) eachArchived(d *disk.Tree, visit func(disk.Entry) error) error 
 	return err
 }
 
-// openArchiveHandle opens a separate handle for the current archive directory.
-func (o *Outbox) openArchiveHandle() (disk.Dir, error) {
-	if err := o.beginCall(); err != nil {
-		return nil, err
-	}
-	defer o.endCall()
-	if err := o.archive.acquire(o.dirs.shared.Dir); err != nil {
-		return nil, err
-	}
-	defer o.archive.mu.RUnlock()
-	if _, err := o.archive.dir.Stat(relayName); !errors.Is(err, fs.ErrNotExist) {
-		return nil, cmp.Or(err, errArchiveIsSpool)
-	}
-	return o.archive.dir.Sub(".", false)
-}
-
-func (o *Outbox) pauseSweep(ctx context.Context) error {
+func pauseSweep(ctx context.Context, calls *callGate) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(sweepPause):
 	}
-	if err := o.beginCall(); err != nil {
+	if err := calls.enter(); err != nil {
 		return err
 	}
-	o.endCall()
+	calls.leave()
 	return nil
 }
 

@@ -40,18 +40,18 @@ type pendingMarker struct {
 
 // unarchivedFiles returns the shared files whose names match, except for the copies of an earlier resend.
 // Their time of archiving is the last change of their markers, which is the claim, a move, or the latest delivery.
-func (o *Outbox) unarchivedFiles(ctx context.Context, archive *disk.Tree, matches func(name string) bool) ([]Archived, error) {
-	if err := o.beginCall(); err != nil {
+func (rs *resender) unarchivedFiles(ctx context.Context, archive *disk.Tree, matches func(name string) bool) ([]Archived, error) {
+	if err := rs.calls.enter(); err != nil {
 		return nil, err
 	}
-	defer o.endCall()
-	positions := o.openPositions()
+	defer rs.calls.leave()
+	positions := rs.positions.open()
 	defer positions.close()
 	// Markers move while they are listed: between pools and queues, and from both to the dead letters.
-	pools := slices.DeleteFunc(o.Queues(), func(q *Queue) bool { return !strings.HasSuffix(q.name, "@") })
+	pools := slices.DeleteFunc(rs.queues.all(), func(q *Queue) bool { return !strings.HasSuffix(q.name, "@") })
 	var files []Archived
 	index := map[string]int{}
-	for _, q := range slices.Concat(pools, o.Queues(), pools, o.registry.openDeadQueues()) {
+	for _, q := range slices.Concat(pools, rs.queues.all(), pools, rs.dead.all()) {
 		err := disk.Each(q.dir, func(e disk.Entry) error {
 			epoch, seq, name, ok := spool.CutFileName(e.Name)
 			if !ok || !isMarker(e) || !matches(name) {
@@ -61,7 +61,7 @@ func (o *Outbox) unarchivedFiles(ctx context.Context, archive *disk.Tree, matche
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errInvalidMarker) {
 				return nil // the marker has left or is stale, or its delivery reports the error
 			}
-			if err != nil || o.isRedundantCopy(archive, name, st) {
+			if err != nil || rs.records.isRedundantCopy(archive, name, st) {
 				return err
 			}
 			if _, known := index[f.Path]; !known {
@@ -87,7 +87,7 @@ func (q *Queue) unarchivedFile(marker, name string, positions positionRecords) (
 	if err != nil {
 		return f, st, err
 	}
-	st, err = q.o.dirs.shared.Stat(body)
+	st, err = q.sharedDir().Stat(body)
 	id := digestIDOf(q.name, fileKey{}, body)
 	f = Archived{Name: name, Path: unarchivedPrefix + body, Size: st.Size, At: link.Changed(), modified: st.MTime, version: st.MTime, position: positions.of(id)}
 	if claimed, ok := claimTime(id.seq); ok {
@@ -98,17 +98,17 @@ func (q *Queue) unarchivedFile(marker, name string, positions positionRecords) (
 
 // withoutListed removes the unarchived files that have entered the archive since they were found, and that
 // the later listing of the archive contains.
-func (o *Outbox) withoutListed(archive *disk.Tree, unarchived, listed []Archived) ([]Archived, error) {
-	if err := o.beginCall(); err != nil {
+func (rs *resender) withoutListed(archive *disk.Tree, unarchived, listed []Archived) ([]Archived, error) {
+	if err := rs.calls.enter(); err != nil {
 		return nil, err
 	}
-	defer o.endCall()
+	defer rs.calls.leave()
 	isListed := map[string]bool{}
 	for _, f := range listed {
 		isListed[f.Path] = true
 	}
 	return slices.DeleteFunc(unarchived, func(f Archived) bool {
-		_, err := o.dirs.shared.Stat(strings.TrimPrefix(f.Path, unarchivedPrefix))
+		_, err := rs.bodies.dir.Stat(strings.TrimPrefix(f.Path, unarchivedPrefix))
 		return errors.Is(err, fs.ErrNotExist) && isListed[f.findIn(archive)]
 	}), nil
 }
@@ -124,9 +124,9 @@ func (f Archived) findIn(archive *disk.Tree) (path string) {
 }
 
 // openOriginal opens the file that a resend copies, and returns its current path.
-func (o *Outbox) openOriginal(ctx context.Context, archive *disk.Tree, f Archived) (src disk.File, path string, err error) {
+func (rs *resender) openOriginal(ctx context.Context, archive *disk.Tree, f Archived) (src disk.File, path string, err error) {
 	if path = f.Path; f.Unarchived() {
-		if src, err = o.openVerified(ctx, strings.TrimPrefix(path, unarchivedPrefix)); !errors.Is(err, fs.ErrNotExist) {
+		if src, err = rs.digests.openVerified(ctx, strings.TrimPrefix(path, unarchivedPrefix)); !errors.Is(err, fs.ErrNotExist) {
 			return src, path, err
 		}
 		if path = f.findIn(archive); path == "" {
@@ -148,10 +148,4 @@ func wasReceived(marker disk.Stat) bool { return marker.MTime.Nanosecond() == re
 // flagReceived records in the markers of a shared file that a collector has received the file.
 func (q *Queue) flagReceived(it Item) {
 	_ = q.dir.SetLinkTime(it.fileName(), time.Unix(time.Now().Unix()-1, receivedNanos)) // not every system can do this
-}
-
-// isIntact reports whether a shared file can be read and is not corrupt.
-func (o *Outbox) isIntact(ctx context.Context, it Item) bool {
-	f, err := o.openVerified(context.WithoutCancel(ctx), it.body)
-	return err == nil && f.Close() == nil
 }

@@ -40,7 +40,7 @@ func Unpack(ctx context.Context, cfg Config) (Unpacked, error) {
 		return Unpacked{}, err
 	}
 	u := unpacker{o: o, ctx: ctx, doneFiles: done}
-	for _, step := range []func() error{u.finishClaims, u.returnFiles, u.convertDeadLetters, u.removeLockout} {
+	for _, step := range []func() error{o.claims.flush, u.returnFiles, u.convertDeadLetters, u.removeLockout} {
 		if err = step(); err != nil {
 			break
 		}
@@ -56,16 +56,9 @@ type unpacker struct {
 	doneFiles bool
 }
 
-// finishClaims completes the unfinished claims of an earlier run.
-func (u *unpacker) finishClaims() error {
-	u.o.claiming.mu.Lock()
-	defer u.o.claiming.mu.Unlock()
-	return u.o.finishClaims()
-}
-
 // returnFiles returns the queued files to the outbox, oldest first.
 func (u *unpacker) returnFiles() error {
-	for _, q := range append(u.o.Queues(), u.o.claiming.v1Queues...) {
+	for _, q := range u.o.claimedQueues() {
 		for {
 			items, err := q.Dequeue(u.ctx, deadBatch)
 			if err != nil {
@@ -175,7 +168,7 @@ func numbered(name string, n int) string {
 func (u *unpacker) convertDeadLetters() error {
 	var all []Dead
 	pending := map[string][]string{} // by body name
-	err := u.o.EachDead(u.ctx, func(d Dead) error {
+	err := u.o.dead.Each(u.ctx, AllDead, func(d Dead) error {
 		if d.Queue == "" {
 			return nil // already in the format of version 1
 		}
@@ -194,7 +187,7 @@ func (u *unpacker) convertDeadLetters() error {
 }
 
 func (u *unpacker) convertDeadLetter(d Dead, pending []string) error {
-	dq, err := u.o.deadQueue(d.Queue, false)
+	dq, err := u.o.dead.dirs.open(d.Queue, false)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (q *Queue) trackLocked(f unsealedFile) {
 	switch {
 	case q.kind == v1Claims:
 		return
-	case len(u.files) < q.o.perQueue(q.o.cfg.Limits.Names):
+	case len(u.files) < q.o.queues.share(q.o.cfg.Limits.Names):
 		if u.files == nil {
 			u.files = map[fileKey]unsealedFile{}
 		}

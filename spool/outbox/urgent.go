@@ -10,18 +10,8 @@ import (
 // to the same number as normal files. It counts the other urgent files, and scans the directory for
 // them when those in memory have left.
 
-// SetUrgent sets the function that selects the names of high priority. nil selects none. Files that
-// are already in memory keep their priority. urgent must not block or call the outbox.
-func (o *Outbox) SetUrgent(urgent func(name string) bool) {
-	if urgent == nil {
-		o.urgent.Store(nil)
-		return
-	}
-	o.urgent.Store(&urgent)
-}
-
-func (o *Outbox) isUrgent(name string) bool {
-	urgent := o.urgent.Load()
+func (q *Queue) isUrgent(name string) bool {
+	urgent := q.o.urgent.Load()
 	return urgent != nil && (*urgent)(name)
 }
 

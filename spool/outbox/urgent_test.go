@@ -74,7 +74,7 @@ func TestRetriedDeadLetterIsUrgentAgain(t *testing.T) {
 	q := mustQueue(t, o, testQueue)
 	_, err := q.DeadLetter(t.Context(), mustTake(t, o), []Reason{{Code: "test"}})
 	want(t, "error", err, nil)
-	_, err = o.Retry(t.Context(), func(Dead) bool { return true }, admitAll)
+	_, err = o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll)
 	want(t, "error", err, nil)
 	want(t, "urgent", q.HasUrgent(), true)
 }

@@ -82,9 +82,9 @@ func TestFileWithWriterIsPutBack(t *testing.T) {
 		}
 		claim := func() []Item {
 			t.Helper()
-			o.claiming.mu.Lock()
-			defer o.claiming.mu.Unlock()
-			if err := o.claim([]*intake.File{{Name: "a", Stat: st, To: routeTo(queues...).To}}); err != nil {
+			o.claims.mu.Lock()
+			defer o.claims.mu.Unlock()
+			if err := o.claims.claim([]*intake.File{{Name: "a", Stat: st, To: routeTo(queues...).To}}); err != nil {
 				t.Fatal(err)
 			}
 			return mustTake(t, o)

@@ -6,10 +6,16 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// writers holds the queued files that are withheld until their writers are done.
+// writers checks claimed files for writers, and withholds a file until its writer is done. A withheld
+// file counts as dequeued in its queue, so no watermark passes it. It is safe for concurrent use.
 type writers struct {
+	finder              *intake.Finder
+	grace, settleUnseen time.Duration // as in intake.Config
+	preread             prereadBudget
+
 	mu    sync.Mutex
 	files []heldFile // guarded by mu
 }
@@ -17,6 +23,20 @@ type writers struct {
 type heldFile struct {
 	Item
 	lastActive time.Time // when the file was last seen open or changed; zero before the first check
+}
+
+// find reports whether a process has a claimed file open for writing. If none has, no writer
+// can appear except as described at Item.exclusive, and a small file is read ahead for its queues.
+func (w *writers) find(f disk.File, it Item, queues int) (_ Item, busy bool, err error) {
+	busy, err = f.Writer()
+	if errors.Is(err, disk.ErrNoLease) {
+		w.finder.ReportNoLease(err)
+		return it, false, nil
+	}
+	if err == nil && !busy && it.stat.Links == 1 {
+		it.exclusive, it.preread = true, w.preread.readAhead(f, it.Size, queues)
+	}
+	return it, busy, err
 }
 
 func (w *writers) add(files ...heldFile) {
@@ -34,38 +54,38 @@ func (w *writers) takeAll() []heldFile {
 }
 
 // due returns the time of the next check, or zero if there are no files.
-func (w *writers) due(grace time.Duration) time.Time {
+func (w *writers) due() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.files) == 0 {
 		return time.Time{}
 	}
-	return time.Now().Add(grace)
+	return time.Now().Add(w.grace)
 }
 
-// holdForWriter withholds a file until a later Pick finds that its writer is done.
-func (o *Outbox) holdForWriter(it Item) {
-	o.writers.add(heldFile{Item: it})
-	o.finder.Signal()
+// hold withholds a file until a later Pick finds that its writer is done.
+func (w *writers) hold(it Item) {
+	w.add(heldFile{Item: it})
+	w.finder.Signal()
 }
 
-// releaseHeldFiles makes the files available whose writers are done.
-func (o *Outbox) releaseHeldFiles() {
-	for _, h := range o.writers.takeAll() {
-		if !o.isWriterDone(&h) {
-			o.writers.add(h)
+// releaseDone makes the files available whose writers are done.
+func (w *writers) releaseDone() {
+	for _, h := range w.takeAll() {
+		if !w.isDone(&h) {
+			w.add(h)
 			continue
 		}
 		h.queue.Return(h.Item)
 		if h.queue.kind == v1Claims {
-			o.finder.Signal() // Adopt takes it
+			w.finder.Signal() // Adopt takes it
 		}
 	}
 }
 
-// isWriterDone reports whether a file that had a writer is now closed and has been unchanged for Grace,
+// isDone reports whether a file that had a writer is now closed and has been unchanged for Grace,
 // or for SettleUnseen where leases do not work.
-func (o *Outbox) isWriterDone(h *heldFile) bool {
+func (w *writers) isDone(h *heldFile) bool {
 	f, st, err := h.queue.open(h.Item)
 	if err != nil {
 		return true // the sender reports why the file cannot be read
@@ -77,9 +97,9 @@ func (o *Outbox) isWriterDone(h *heldFile) bool {
 		h.Item, h.lastActive = h.withStat(st), now
 		return false
 	}
-	need := o.cfg.Grace
+	need := w.grace
 	if errors.Is(err, disk.ErrNoLease) {
-		need = o.cfg.SettleUnseen
+		need = w.settleUnseen
 	}
 	return now.Sub(h.lastActive) >= need
 }

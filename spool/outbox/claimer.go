@@ -1,0 +1,79 @@
+package outbox
+
+import (
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// claimer moves files into their queues, in the steps that claim.go describes.
+//
+// It works on one batch at a time. A batch that fails partway stays unfinished, and must complete before
+// another batch starts. No file of a batch is available in a queue until the whole batch is durable.
+type claimer struct {
+	ordered, checksWriters bool
+	settle                 time.Duration // the delay before a failed step is repeated
+	log                    *slog.Logger
+	root                   *disk.Tree
+	ids                    *idAllocator
+	queues                 *queueSet
+	bodies                 *bodyStore
+	reserve                *reserve
+	writers                *writers
+	inProgress             atomic.Int64 // files that are being claimed from the outbox
+
+	mu          sync.Mutex     // held while a batch is formed and claimed; guards all fields below
+	finder      *intake.Finder // some of its methods are safe for concurrent use
+	unfinished  *claimBatch
+	countsLinks bool // the file system is known to count hard links
+	copier      copier
+	done        doneRecords
+}
+
+// acquire locks mu and completes the unfinished batch. After a nil error, the caller may enqueue a
+// batch, and must call release.
+func (cl *claimer) acquire() error {
+	cl.mu.Lock()
+	err := cl.finishClaims()
+	if err != nil {
+		cl.mu.Unlock()
+	}
+	return err
+}
+
+func (cl *claimer) release() { cl.mu.Unlock() }
+
+// flush completes the unfinished batch, if there is one.
+func (cl *claimer) flush() error {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.finishClaims()
+}
+
+// signalLater signals Wake after a delay, so that Pick repeats a failed step.
+func (cl *claimer) signalLater() { time.AfterFunc(cl.settle, cl.finder.Signal) }
+
+// restoreCopies loads the copy plans of an earlier run. The next Pick executes them. Until then,
+// the queues withhold the copies that already exist.
+func (cl *claimer) restoreCopies() error {
+	plans, err := cl.copier.findPlans()
+	if err != nil || len(plans) == 0 {
+		return err
+	}
+	c := &claimBatch{alloc: cl.ids.begin(), requeued: true, checked: true}
+	for _, body := range plans {
+		if err := cl.copier.restorePlan(c, body); err != nil {
+			return fmt.Errorf("resume copying files into their queues: %w", err)
+		}
+	}
+	if len(c.files) > 0 {
+		cl.copier.needed = true
+	}
+	cl.unfinished = c
+	return nil
+}

@@ -1,0 +1,302 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
+)
+
+// DeadLetters lists, retries and removes the dead letters of an outbox. [Queue.DeadLetter] creates them.
+// All methods are safe for concurrent use. After the outbox is closed, they return spool.ErrClosed.
+//
+// A reason is durable before its dead letter, and is removed only after the dead letter has durably left.
+type DeadLetters struct {
+	calls   *callGate
+	spoolID spool.SpoolID
+	ordered bool
+	dir     disk.Dir // dead/
+	// dirs holds dead/<queue> as a Queue, because it has files and markers in the same format. Every
+	// directory that is not empty is open.
+	dirs   *queueSet
+	queues *queueSet // the targets of a retry
+	claims *claimer  // retries the dead letters of version 1
+
+	changeMu   sync.Mutex   // serializes retries and removals; lock order: changeMu before claims.mu
+	setAsideMu sync.RWMutex // read-locked from a dead letter's timestamp until it is stored
+
+	mu     sync.Mutex     // never held while the disk is used
+	counts map[string]int // guarded by mu: dead letters by queue; "" is version 1
+}
+
+// DeadEntry is the part of a dead letter that is stored in its directory entry.
+type DeadEntry struct {
+	ID    spool.ID
+	Name  string
+	Queue string // "" for a dead letter of version 1
+}
+
+// DeadSelector selects dead letters by their directory entries. Only the selected dead letters
+// and their reasons are read. A selector must not call methods of the outbox.
+type DeadSelector func(DeadEntry) bool
+
+// AllDead selects every dead letter.
+func AllDead(DeadEntry) bool { return true }
+
+// Each calls visit for the selected dead letters, in unspecified order. It stops if visit returns an
+// error.
+func (dl *DeadLetters) Each(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
+	dl.setAsideMu.Lock()
+	//lint:ignore SA2001 waits until earlier calls of DeadLetter have stored their dead letters
+	dl.setAsideMu.Unlock()
+	return dl.eachNoWait(ctx, selects, visit)
+}
+
+// Find calls visit for each dead letter that matches want.
+func (dl *DeadLetters) Find(ctx context.Context, want Query, visit func(Dead) error) error {
+	return dl.eachNoWait(ctx, func(e DeadEntry) bool { return want.Matches(e.ID, e.Name) }, visit)
+}
+
+// eachNoWait is Each without the wait for calls of DeadLetter.
+func (dl *DeadLetters) eachNoWait(ctx context.Context, selects DeadSelector, visit func(Dead) error) error {
+	if err := dl.calls.enter(); err != nil {
+		return err
+	}
+	defer dl.calls.leave()
+	for _, queue := range dl.queueNames() {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := dl.eachIn(ctx, queue, selects, visit); err != nil {
+			return fmt.Errorf("list dead letters: %w", err)
+		}
+	}
+	return nil
+}
+
+func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSelector, visit func(Dead) error) error {
+	if queue == "" {
+		return dl.eachV1(ctx, selects, visit)
+	}
+	dq, err := dl.dirs.open(queue, false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var failed []error // errors that do not stop the listing
+	err = disk.Each(dq.dir, func(e disk.Entry) error {
+		epoch, seq, name, ok := spool.CutFileName(e.Name)
+		if !ok || !isMarker(e) && !e.Type.IsRegular() || !selects(DeadEntry{spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, name, queue}) {
+			return ctx.Err()
+		}
+		it, exists, err := dq.loadItem(queueEntry{fileKey: keyOf(epoch, seq), name: e.Name, shared: isMarker(e)})
+		if !exists {
+			if failed = append(failed, err); err == nil { // only a stale marker was left
+				dq.removeReasons([]Item{it})
+				dl.addCount(queue, -1)
+			}
+			return ctx.Err()
+		}
+		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, MTime: it.MTime, item: it}
+		text, err := disk.ReadSmall(dq.dir, reasonName(it.ID, it.Name), 1<<20)
+		if err == nil {
+			err = json.Unmarshal(text, &dead.Reason)
+		}
+		if err != nil {
+			dead.Reason = Reason{Reason: "cannot read the reason file: " + err.Error()}
+		}
+		return errors.Join(visit(dead), ctx.Err())
+	})
+	return errors.Join(append(failed, err)...)
+}
+
+// deadBatch is how many dead letters are retried or removed together.
+const deadBatch = 512
+
+// Retry returns the selected dead letters that match to their queues under new ids, and returns their
+// number. admit chooses the recipients for dead letters of version 1.
+func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
+	return dl.eachBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
+		if queue == "" {
+			return dl.retryV1(ctx, ds, admit)
+		}
+		to, err := dl.queues.get(queue)
+		if err != nil {
+			return 0, err
+		}
+		dq, err := dl.dirs.open(queue, false)
+		if err != nil {
+			return 0, err
+		}
+		items := itemsOf(ds)
+		for i := range items {
+			items[i].Note = ds[i].Reason // shows the next owner whether the file is in doubt
+		}
+		moved, _, err := dq.Move(ctx, items, to)
+		for i := range moved {
+			it := &moved[i]
+			it.Since, it.AgedFrom = time.Now(), time.Now() // the file may have been dead-lettered for its age
+			it.Urgent = to.isUrgent(it.Name)
+		}
+		to.Return(moved...)
+		return len(moved), err
+	})
+}
+
+// Remove permanently deletes the selected dead letters that match, and returns their number.
+func (dl *DeadLetters) Remove(ctx context.Context, selects DeadSelector, match func(Dead) bool) (int, error) {
+	return dl.eachBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
+		if queue == "" {
+			return dl.removeV1(ds)
+		}
+		dq, err := dl.dirs.open(queue, false)
+		if err != nil {
+			return 0, err
+		}
+		items := itemsOf(ds)
+		errs, err := dq.Drop(ctx, items)
+		var gone []Item
+		for i, it := range items {
+			if errs[i] == nil && err == nil {
+				gone = append(gone, it)
+			}
+		}
+		dl.addCount(queue, -len(gone))
+		dq.removeReasons(gone)
+		return len(gone), errors.Join(append(errs, err)...)
+	})
+}
+
+// eachBatch reads the selected dead letters once and passes the matching ones to do, in batches.
+// The dead letters of a queue are in the order that they had in that queue.
+func (dl *DeadLetters) eachBatch(ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
+	if err := dl.calls.enter(); err != nil {
+		return 0, err
+	}
+	defer dl.calls.leave()
+	dl.changeMu.Lock()
+	defer dl.changeMu.Unlock()
+	total := 0
+	var errs []error
+	for _, queue := range dl.queueNames() {
+		var ds []Dead // collected first: a directory that changes during a scan may return an entry twice
+		err := dl.eachIn(ctx, queue, selects, func(d Dead) error {
+			if match(d) {
+				ds = append(ds, d)
+			}
+			return nil
+		})
+		errs = append(errs, err)
+		slices.SortFunc(ds, func(a, b Dead) int { return cmp.Compare(a.ID.Seq, b.ID.Seq) })
+		for len(ds) > 0 && ctx.Err() == nil {
+			n := min(len(ds), deadBatch)
+			done, err := do(queue, ds[:n])
+			total, errs, ds = total+done, append(errs, err), ds[n:]
+			if err != nil && dl.ordered {
+				break
+			}
+		}
+	}
+	return total, errors.Join(append(errs, ctx.Err())...)
+}
+
+func itemsOf(ds []Dead) []Item {
+	items := make([]Item, len(ds))
+	for i, d := range ds {
+		items[i] = d.item
+	}
+	return items
+}
+
+// load counts the dead letters and cleans up after a crash.
+func (dl *DeadLetters) load() error {
+	return disk.Each(dl.dir, func(e disk.Entry) error {
+		_, _, _, isFile := spool.CutFileName(e.Name)
+		_, _, isQueue := CutQueueName(e.Name)
+		switch {
+		case isFile && !version1.IsReason(dl.dir, e.Name):
+			dl.addCount("", 1)
+		case isFile:
+			return version1.DropOrphan(dl.dir, e.Name)
+		case e.Type.IsDir() && isQueue:
+			return dl.loadQueue(e.Name)
+		}
+		return nil
+	})
+}
+
+// loadQueue counts the dead letters of one queue. It removes the stale markers and orphaned
+// reasons that a crash left, and removes the directory if it is empty.
+func (dl *DeadLetters) loadQueue(queue string) error {
+	if dl.dir.RemoveSub(queue) == nil {
+		return nil
+	}
+	dq, err := dl.dirs.open(queue, false)
+	if err != nil {
+		return err
+	}
+	if err := dq.dir.Sync(); err != nil {
+		return err
+	}
+	files, reasons := map[string]struct{}{}, []string{}
+	err = disk.Each(dq.dir, func(e disk.Entry) error {
+		w, isFile := parseEntry(e)
+		switch {
+		case isFile:
+			_, exists, err := dq.loadItem(w)
+			if exists || err != nil { // an unreadable dead letter still counts
+				files[e.Name] = struct{}{}
+			}
+		case strings.Contains(e.Name, reasonInfix):
+			reasons = append(reasons, e.Name)
+		}
+		return nil
+	})
+	for _, name := range reasons {
+		if _, exists := files[strings.Replace(name, reasonInfix, ".", 1)]; !exists && err == nil {
+			err = disk.RemoveIfExists(dq.dir, name)
+		}
+	}
+	dl.addCount(queue, len(files))
+	return err
+}
+
+// addCount adds n, which may be negative, to the number of dead letters of a queue.
+func (dl *DeadLetters) addCount(queue string, n int) {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	if dl.counts[queue] += n; dl.counts[queue] <= 0 {
+		delete(dl.counts, queue)
+	}
+}
+
+// queueNames returns the names of the queues that have dead letters. "" stands for version 1.
+func (dl *DeadLetters) queueNames() []string {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	return slices.Collect(maps.Keys(dl.counts))
+}
+
+// total returns the number of dead letters.
+func (dl *DeadLetters) total() (n int) {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	for _, count := range dl.counts {
+		n += count
+	}
+	return n
+}

@@ -1,0 +1,131 @@
+package outbox
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// queueSet holds the open directories below queues/ or below dead/. It is safe for concurrent use.
+//
+// A directory is opened at most once, and stays open until the outbox is closed. A new directory is
+// durable before its Queue is returned, because a power cut could otherwise lose it with its files.
+type queueSet struct {
+	parent   disk.Dir
+	kind     queueKind
+	reserve  *reserve // provides the space for a delivery queue on a full disk
+	newQueue queueMaker
+
+	openMu sync.Mutex // held while a directory is opened; lock order: openMu before mu
+
+	mu     sync.Mutex        // never held while the disk is used
+	byName map[string]*Queue // guarded by mu
+	size   atomic.Int64      // the length of byName
+}
+
+// get returns the named queue, and creates it if necessary.
+func (s *queueSet) get(name string) (*Queue, error) { return s.open(name, true) }
+
+// open returns the named queue. Without create, it returns fs.ErrNotExist if the directory is missing.
+func (s *queueSet) open(name string, create bool) (*Queue, error) {
+	if q := s.lookup(name); q != nil {
+		return q, nil
+	}
+	s.openMu.Lock()
+	defer s.openMu.Unlock()
+	if q := s.lookup(name); q != nil {
+		return q, nil
+	}
+	d, err := s.openDir(name, create)
+	if err != nil {
+		return nil, err
+	}
+	q := s.newQueue(name, d, s.kind)
+	if create && s.kind == deliveryQueue { // load has opened all others, so this directory is new and empty
+		q.scanned, q.unsealed.scan = true, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byName[name] = q
+	s.size.Add(1)
+	return q, nil
+}
+
+func (s *queueSet) openDir(name string, create bool) (d disk.Dir, err error) {
+	if !create {
+		return s.parent.Sub(name, false)
+	}
+	if _, _, ok := CutQueueName(name); !ok {
+		return nil, fmt.Errorf("%w: %q", ErrQueueName, name)
+	}
+	makeDir := func() (err error) {
+		d, err = s.parent.Sub(name, true)
+		return err
+	}
+	if s.kind == deliveryQueue {
+		err = s.reserve.retryIfFull(makeDir)
+	} else {
+		err = makeDir()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := s.parent.Sync(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func (s *queueSet) lookup(name string) *Queue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byName[name]
+}
+
+// all returns the open queues in unspecified order. It never waits for the disk.
+func (s *queueSet) all() []*Queue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.AppendSeq(make([]*Queue, 0, len(s.byName)), maps.Values(s.byName))
+}
+
+// share returns one queue's share of a limit. The limit is divided among the queues, but each gets
+// at least an eighth.
+func (s *queueSet) share(limit int) int {
+	return max(1, limit/int(min(8, max(1, s.size.Load()))))
+}
+
+// load opens the queues of earlier runs and makes them durable. It removes empty queues, because their
+// collectors may no longer exist.
+func (s *queueSet) load(foreign *foreignNames) error {
+	var names []string
+	err := disk.Each(s.parent, func(e disk.Entry) error {
+		if _, _, ok := CutQueueName(e.Name); !ok {
+			foreign.record(s.parent.Path(), e.Name)
+			return nil
+		}
+		names = append(names, e.Name)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if s.parent.RemoveSub(name) == nil {
+			continue
+		}
+		q, err := s.open(name, false)
+		if err != nil {
+			return err
+		}
+		if err := q.dir.Sync(); err != nil {
+			return err
+		}
+	}
+	return s.parent.Sync()
+}
