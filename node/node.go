@@ -113,6 +113,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 		return nil, err
 	}
 	n.tunnels.Start(n.life, n.remoteAdmin)
+	n.startSampling()
 	n.startLoops()
 	n.network.StartRegistering()
 	n.inboxes.SaveLedgers()
@@ -125,11 +126,17 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	return n, nil
 }
 
-// startLoops starts the loops that keep credentials, routes, pauses and the log up to date.
+// startSampling starts the sampler, and the log, the chart and the webhooks, which follow it.
+func (n *Node) startSampling() {
+	samples := n.reporter.Sampler()
+	n.loops.Go(func() { samples.Loop(n.life) })
+	n.loops.Go(func() { samples.Follow(n.life, report.NewLog(n.log).Observe) })
+	n.loops.Go(func() { samples.Follow(n.life, n.activity.Observe) })
+	n.loops.Go(func() { n.notifier.Loop(n.life, samples) })
+}
+
+// startLoops starts the loops that keep credentials, routes and pauses up to date.
 func (n *Node) startLoops() {
-	n.loops.Go(func() { n.reporter.LogLoop(n.life) })
-	n.loops.Go(func() { n.activity.Loop(n.life) })
-	n.loops.Go(func() { n.notifier.Loop(n.life) })
 	n.loops.Go(n.outboxes.PauseLoop)
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })

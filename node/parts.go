@@ -28,6 +28,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/overview"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/report"
@@ -93,14 +94,15 @@ func (n *Node) openParts() (err error) {
 func (n *Node) connectReporting() {
 	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
-	n.notifier = n.newNotifier()
+	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
+	n.notifier.Configure(n.cfg.Notify)
 	n.reporter = report.New(report.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
-		History: n.history, HistoryErr: n.historyErr, Logger: n.log,
+		History: n.history, HistoryErr: n.historyErr,
 	})
-	n.activity = activity.New(activity.Config{Spools: n.reporter.Spools, Sites: n.network.Sites})
-	n.network.ReportWith(func() httpapi.SiteReport { return fleet.ReportOf(n.reporter.Status(), n.reporter.Spools().Spools) })
+	n.activity = activity.New()
+	n.network.ReportWith(siteSource{n.reporter.Sampler()})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
@@ -184,6 +186,18 @@ func (n *Node) nodeNames() map[string]string {
 	}
 	return names
 }
+
+// siteSource adapts the node's sampler to fleet.Source.
+type siteSource struct{ samples *report.Sampler }
+
+// Sampled implements fleet.Source.
+func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
+	latest := s.samples.Latest()
+	return fleet.ReportOf(latest.Status, latest.Spools), latest.Outdated()
+}
+
+// Refresh implements fleet.Source.
+func (s siteSource) Refresh() { s.samples.Sample() }
 
 // host adapts a Node to network.Host.
 type host struct{ *Node }

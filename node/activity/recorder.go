@@ -2,34 +2,23 @@ package activity
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 const (
-	readInterval = 5 * time.Second
 	step         = 30 * time.Second
 	span         = time.Hour
-	rateReadings = int(time.Minute / readInterval) // number of readings that a rate averages
+	rateReadings = int(time.Minute / report.Interval) // number of readings that a rate averages
 )
-
-// Config configures a Recorder.
-type Config struct {
-	// Spools returns the node's outboxes and inboxes.
-	Spools func() httpapi.Spools
-	// Sites returns the last reports of the client nodes.
-	Sites func() []httpapi.Site
-}
 
 // Recorder records a node's traffic. Safe for concurrent use.
 type Recorder struct {
-	cfg Config
-
 	mu       sync.Mutex // guards the fields below
 	last     time.Time  // time of the last reading
 	counters map[route]counter
@@ -59,26 +48,17 @@ type reading struct {
 }
 
 // New returns a Recorder for a node whose counters are zero.
-func New(cfg Config) *Recorder {
-	return &Recorder{cfg: cfg, last: time.Now(), counters: map[route]counter{}}
+func New() *Recorder {
+	return &Recorder{last: time.Now(), counters: map[route]counter{}}
 }
 
-// Loop reads the counters until ctx ends.
-func (r *Recorder) Loop(ctx context.Context) {
-	tick := time.NewTicker(readInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		sitesQueued := 0
-		for _, site := range r.cfg.Sites() {
-			sitesQueued += site.Backlog
-		}
-		r.record(time.Now(), r.cfg.Spools().Spools, sitesQueued)
+// Observe reads the counters in a snapshot.
+func (r *Recorder) Observe(s *report.Snapshot) {
+	sitesQueued := 0
+	for _, site := range s.Sites {
+		sitesQueued += site.Backlog
 	}
+	r.record(s.Time, s.Spools, sitesQueued)
 }
 
 // Activity returns the response to GET /v1/activity.

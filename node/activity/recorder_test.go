@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 // spoolsWith returns an outbox that has delivered n files of 100 bytes, and an inbox that has
@@ -31,15 +32,14 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		r := New(Config{
-			Spools: func() httpapi.Spools { // one file a second, for two hours
-				return httpapi.Spools{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds()))}
-			},
-			Sites: func() []httpapi.Site { return []httpapi.Site{{Backlog: 1}, {Backlog: 2}} },
+		r := New()
+		sampler := report.NewSampler(func() report.Snapshot { // one file a second, for two hours
+			return report.Snapshot{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds())), Sites: []httpapi.Site{{Backlog: 1}, {Backlog: 2}}}
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { r.Loop(ctx) })
+		wg.Go(func() { sampler.Loop(ctx) })
+		wg.Go(func() { sampler.Follow(ctx, r.Observe) })
 		defer wg.Wait()
 		defer cancel()
 
@@ -65,7 +65,7 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 
 func TestFilesAreCountedOnce(t *testing.T) {
 	t.Parallel()
-	r, now := New(Config{}), time.Now()
+	r, now := New(), time.Now()
 	for _, step := range []struct {
 		what   string
 		spools []httpapi.Spool
@@ -76,7 +76,7 @@ func TestFilesAreCountedOnce(t *testing.T) {
 		{"the collector has returned", spoolsWith(12), 12},
 		{"the counter has restarted", spoolsWith(3), 15},
 	} {
-		now = now.Add(readInterval)
+		now = now.Add(report.Interval)
 		if r.record(now, step.spools, 0); sent(r) != step.want {
 			t.Errorf("%s: %d files, want %d", step.what, sent(r), step.want)
 		}
@@ -88,7 +88,7 @@ func TestFilesAreCountedOnce(t *testing.T) {
 
 func TestSamplesStaySortedWhenTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	r, now := New(Config{}), time.Now()
+	r, now := New(), time.Now()
 	for _, minutes := range []time.Duration{1, 10, 20, 5} {
 		r.record(now.Add(minutes*time.Minute), nil, 0)
 	}

@@ -103,8 +103,8 @@ func TestSiteIsSilentAfterThreeIntervalsWithALeader(t *testing.T) {
 		time.Sleep(time.Second)
 		b.RecordContact(contactOf("a", "early", ""))
 		wantSites(t, b, "early=a", "late=b silent")
-		if issues := Issues(b.List(Surroundings{})); len(issues) != 1 || !strings.Contains(issues[0].Remedy, "sites rm late") {
-			t.Errorf("the issues are %+v", issues)
+		if late := b.List(Surroundings{})[1]; !strings.Contains(late.Remedy, "sites rm late") {
+			t.Errorf("the silent site is %+v", late)
 		}
 	})
 }

@@ -9,12 +9,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
-
-// kindSite is the kind of a site's issue in the log.
-const kindSite health.Kind = "site"
 
 // Surroundings is what a list of sites needs to know about the rest of the network.
 type Surroundings struct {
@@ -175,16 +171,4 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 		reported = e.Report.Condition(e.Report.At)
 	}
 	return spool.Worst(token, sharedToken, silence, reported)
-}
-
-// Issues returns an issue for each site that is silent or stuck. A site logs its own lesser problems.
-func Issues(sites []httpapi.Site) (issues []health.Issue) {
-	for _, s := range sites {
-		if s.Silent || s.Status == httpapi.StatusStuck {
-			issue := health.Subject{Kind: kindSite, Name: s.Name}.Issue(s.Status, s.Condition())
-			issue.Files = s.Backlog
-			issues = append(issues, issue)
-		}
-	}
-	return issues
 }

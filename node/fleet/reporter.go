@@ -19,13 +19,14 @@ const (
 	// rewordIntervals is the number of heartbeat intervals after which a report is repeated if only a
 	// reason or a remedy has changed. Such texts often contain a duration, so they change all the time.
 	rewordIntervals = 10
-	// ageTolerance is how far the start of an age may move before it counts as a change.
-	ageTolerance = 5 * time.Second
+	// ageTolerance is how far the start of an age may move before it counts as a change. It covers
+	// the age of a sample.
+	ageTolerance = 10 * time.Second
 	// settleTime is how long after a connection the polls are short while the site is not ok. Most
 	// problems of a start or an outage end within seconds, and would otherwise be shown for a whole poll.
 	settleTime = 30 * time.Second
-	// checkInterval is how often a waiting site checks whether it has become stuck or has recovered.
-	checkInterval = 5 * time.Second
+	// minGain is how much sooner a report must arrive to justify ending a poll early.
+	minGain = 5 * time.Second
 	// Ending a poll early costs a TLS handshake. A site does so up to earlyBurst times in quick
 	// succession, and then once per earlyInterval.
 	earlyBurst, earlyInterval = 4, 2 * time.Hour
@@ -38,10 +39,18 @@ const (
 	reportOverhead = 100
 )
 
+// Source provides the state of a site. Its methods must not block.
+type Source interface {
+	// Sampled returns the state at the last sample, and a channel that is closed after the next sample.
+	Sampled() (httpapi.SiteReport, <-chan struct{})
+	// Refresh takes a sample now.
+	Refresh()
+}
+
 // Reporter decides which polls of a site carry its report. It is not safe for concurrent use.
 type Reporter struct {
 	interval time.Duration
-	current  func() httpapi.SiteReport
+	source   Source
 
 	last      httpapi.SiteReport
 	lastAt    time.Time
@@ -53,11 +62,10 @@ type Reporter struct {
 	figures, status allowance
 }
 
-// NewReporter returns a Reporter for a site with the given heartbeat interval. current returns the site's
-// state, and must not block.
-func NewReporter(interval time.Duration, current func() httpapi.SiteReport) *Reporter {
+// NewReporter returns a Reporter for a site with the given heartbeat interval.
+func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
-		interval: interval, current: current, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
 		figures: allowance{perByte: interval / figuresPerInterval, burst: figuresBurst},
 		status:  allowance{perByte: interval / statusPerInterval, burst: statusBurst},
 	}
@@ -73,7 +81,12 @@ func (r *Reporter) Resend() { r.serial = "" }
 // the site's allowance permits it. It shortens the poll to the heartbeat interval. If the poll is lost, the
 // member notices the unknown serial in the next one.
 func (r *Reporter) Attach(w *httpapi.Watch) {
-	now, next := time.Now(), r.current()
+	now := time.Now()
+	young := now.Sub(r.connected)
+	if young < settleTime { // the last sample may be older than the connection
+		r.source.Refresh()
+	}
+	next, _ := r.source.Sampled()
 	elapsed := now.Sub(r.lastAt)
 	same := func(a, b httpapi.SiteState) bool {
 		return sameFigures(a, b, elapsed) && (elapsed < rewordIntervals*r.interval || a.Reason == b.Reason && a.Remedy == b.Remedy)
@@ -83,7 +96,7 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		w.Report = &next
 	}
 	w.Serial, w.Wait = r.serial, min(w.Wait, r.interval)
-	if young := now.Sub(r.connected); young < settleTime && next.Status != httpapi.StatusOK {
+	if young < settleTime && next.Status != httpapi.StatusOK {
 		w.Wait = min(w.Wait, max(time.Second, young.Round(time.Second)))
 	}
 }
@@ -92,16 +105,23 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 // poll that ends at the given time should not delay that news. The next poll then carries a report.
 // AwaitUrgent returns false when ctx ends, or when the poll is about to end anyway.
 func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
-	for time.Until(pollEnds) > 2*checkInterval {
-		if sleep(ctx, checkInterval); ctx.Err() != nil {
+	_, outdated := r.source.Sampled()
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-outdated:
+		}
+		if time.Until(pollEnds) <= minGain {
 			return false
 		}
-		if (r.current().Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck) && r.early.Allow() {
+		var next httpapi.SiteReport
+		next, outdated = r.source.Sampled()
+		if (next.Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck) && r.early.Allow() {
 			r.Resend()
 			return true
 		}
 	}
-	return false
 }
 
 // spend charges a changed report to an allowance. It returns false if the report must wait.

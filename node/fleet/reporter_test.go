@@ -12,6 +12,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+// sampled is a Source whose samples become outdated after five seconds.
+type sampled func() httpapi.SiteReport
+
+func (s sampled) Sampled() (httpapi.SiteReport, <-chan struct{}) {
+	outdated := make(chan struct{})
+	time.AfterFunc(5*time.Second, func() { close(outdated) })
+	return s(), outdated
+}
+
+func (sampled) Refresh() {}
+
 func pollOf(r *Reporter) httpapi.Watch {
 	w := httpapi.Watch{Wait: httpapi.MaxWait}
 	r.Attach(&w)
@@ -21,7 +32,7 @@ func pollOf(r *Reporter) httpapi.Watch {
 func TestReportIsSentOnlyAfterAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := httpapi.SiteState{Status: httpapi.StatusOK}
-		r := NewReporter(time.Minute, func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} })
+		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} }))
 		serial := ""
 		for _, step := range []struct {
 			name   string
@@ -59,7 +70,7 @@ func simulateDay(t *testing.T, spools func(minute int) []httpapi.Spool) (d day) 
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var current httpapi.SiteReport
-		r, outdated := NewReporter(time.Minute, func() httpapi.SiteReport { return current }), 0
+		r, outdated := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return current })), 0
 		for minute := range 24 * 60 {
 			all, st := spools(minute), httpapi.Status{Name: "truck-17", Version: "0.4.0"}
 			st.SetCondition(all[0].Condition())
@@ -124,9 +135,9 @@ func TestDailyBytesOfReports(t *testing.T) {
 func TestGrowingBacklogDoesNotDelayANewStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		status, minute := httpapi.StatusWaiting, 0
-		r := NewReporter(time.Minute, func() httpapi.SiteReport {
+		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport {
 			return ReportOf(httpapi.Status{}, []httpapi.Spool{outboxOf(status, minute+1, minute)})
-		})
+		}))
 		for _, next := range []string{httpapi.StatusStuck, httpapi.StatusWaiting, httpapi.StatusOK} {
 			for end := minute + 60; minute < end; minute++ {
 				pollOf(r)
@@ -141,9 +152,9 @@ func TestGrowingBacklogDoesNotDelayANewStatus(t *testing.T) {
 
 func TestPollsAreShortWhileANewConnectionSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := NewReporter(time.Minute, func() httpapi.SiteReport {
+		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport {
 			return httpapi.SiteReport{SiteState: httpapi.SiteState{Status: httpapi.StatusWaiting}}
-		})
+		}))
 		r.Connected()
 		var waits []time.Duration
 		for range 7 {
@@ -175,7 +186,7 @@ func TestReportSumsAllSpoolsAndKeepsTheWorst(t *testing.T) {
 func TestOnlyStuckAndRecoveredEndAPollEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := httpapi.SiteState{Status: httpapi.StatusOK, Reason: strings.Repeat(".", 400)}
-		r := NewReporter(time.Minute, func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} })
+		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return httpapi.SiteReport{SiteState: state} }))
 		endsEarly := func(status string) bool {
 			end := time.Now().Add(pollOf(r).Wait)
 			state.Status = status

@@ -1,8 +1,7 @@
-// Package health collects the conditions of a node's parts and writes them to the log.
+// Package health says which part of a node a condition affects.
 //
 // An [Issue] is a [spool.Condition] that is not ok, together with its [Subject]: the node, an outbox,
-// an inbox or a queue. A subject's status comes from its [Worst] issue. A [Log] reports each
-// cause once, then hourly, and once more when it ends.
+// an inbox, a queue or a site. A subject's status comes from its [Worst] issue.
 //
-// The package detects nothing. Packages sending, receiving and report create the issues.
+// The package detects nothing. The parts of a node create the issues, and package report collects them.
 package health

@@ -15,9 +15,10 @@ const (
 	KindOutbox Kind = "outbox"
 	KindInbox  Kind = "inbox"
 	KindQueue  Kind = "queue"
+	KindSite   Kind = "site" // only in the log and the notifications of a member
 )
 
-// Subject is the part of a node that an Issue affects.
+// Subject is the part of a node, or the site, that an Issue affects.
 type Subject struct {
 	Kind Kind
 	Name string

@@ -16,11 +16,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// ReportWith sets the function that returns a client node's report. Call it before Open. Without it, the
+// ReportWith sets the source of a client node's reports. Call it before Open. Without it, the
 // node sends no reports.
-func (n *Network) ReportWith(current func() httpapi.SiteReport) {
+func (n *Network) ReportWith(source fleet.Source) {
 	if n.cfg.Kind() == config.KindClient {
-		n.reports = fleet.NewReporter(n.cfg.Network.Heartbeat, current)
+		n.reports = fleet.NewReporter(n.cfg.Network.Heartbeat, source)
 	}
 }
 

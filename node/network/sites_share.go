@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
-	"github.com/bucket-relay/bucket-relay/node/health"
 )
 
 const (
@@ -42,15 +41,11 @@ func (m *member) openSites() {
 
 func (m *member) sitesFile() string { return filepath.Join(m.cfg.DataDir, datadir.SitesFile) }
 
-// sitesLoop saves the sites, logs their problems, and shares them with the members that sharePeers
-// returns.
+// sitesLoop saves the sites, and shares them with the members that sharePeers returns.
 func (m *member) sitesLoop() {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.sites.SaveLoop(m.ctx, m.sitesFile(), func() string { return m.id.Get().NetworkID }) })
-	wg.Go(func() {
-		health.NewLog(m.log).Loop(m.ctx, func() []health.Issue { return fleet.Issues(m.listSites()) })
-	})
 	running := map[sharePeer]context.CancelFunc{}
 	for {
 		raft, gossip := m.peer.Changed(), m.pool.Changed()

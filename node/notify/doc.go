@@ -1,7 +1,7 @@
 // Package notify tells webhooks when a part of a node, or a site, becomes stuck and when it recovers.
 //
-// A [Notifier] runs one goroutine for each webhook. The goroutine polls a [Snapshot] of the node's
-// issues, and posts the changes as a [Message] with one [Event] for each cause. The causes that a
+// A [Notifier] runs one goroutine for each webhook. The goroutine follows the node's sampler,
+// and posts the changes as a [Message] with one [Event] for each cause. The causes that a
 // webhook has been told about are stored in the data directory:
 //
 //	notified.json   {"version":1,"events":{"<digest of the URL> <event id>":{…}}}
@@ -11,5 +11,5 @@
 //
 // format.go adapts a message to the service behind a URL, and post.go sends it.
 //
-// The package detects nothing. Package report and the network provide the conditions.
+// The package detects nothing. The sampler decides when a problem begins and ends.
 package notify

@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 // Message is the JSON body that a webhook receives.
@@ -30,9 +30,6 @@ const (
 	StatusRecovered Status = "recovered"
 )
 
-// kindSite is the kind of the events about sites. The other kinds are those of package health.
-const kindSite = "site"
-
 // Event is the beginning or the end of one problem. A recovery repeats the fields of its problem,
 // without the remedy.
 type Event struct {
@@ -47,57 +44,52 @@ type Event struct {
 	Until  time.Time `json:"until,omitzero"`  // only in a recovery
 }
 
-// Snapshot is the state of a node at one moment.
-type Snapshot struct {
-	Issues []health.Issue // of the node and its spools
-	Sites  []httpapi.Site // empty unless the node is a member
-	// IsLeader and HasLeader determine which member reports the sites.
-	IsLeader, HasLeader bool
-}
-
-// observation is a cause that is present in a snapshot.
+// observation is a problem that the node has, as a webhook would receive it.
 type observation struct {
 	Event
-	// alarming is false for a cause that is only waiting. It is not reported, but a problem that has
-	// been reported does not end while its cause is present.
+	// alarming is false for a problem that is brief or only waiting. It is not reported, but a problem
+	// that has been reported does not end while it is observed.
 	alarming bool
+	absent   time.Time // see report.Problem.Absent
 }
 
-// observations returns the causes in a snapshot by id. silentAfter is how long a silent site must
+// observations returns the problems in a snapshot by id. silentAfter is how long a silent site must
 // have been without contact to be alarming.
-func (s Snapshot) observations(node string, now time.Time, silentAfter time.Duration) map[string]observation {
+func observations(s *report.Snapshot, node string, silentAfter time.Duration) map[string]observation {
 	all := map[string]observation{}
-	for _, issue := range s.Issues {
-		o := observe(node+" "+issue.Cause, string(issue.Kind), issue.Name, issue.Condition)
-		other, shared := all[o.ID] // several queues can have one cause
-		if shared && (other.alarming || !o.alarming) {
-			o = other
+	for cause, p := range s.Problems {
+		if p.Kind != health.KindSite { // all members give a site's problem the same id
+			cause = node + " " + cause
 		}
-		o.Files = other.Files + issue.Files
+		o := observe(cause, p)
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
-		// A site that falls silent may still be stuck.
-		if stuck := observe("site "+site.NodeID, kindSite, site.Name, site.Condition()); stuck.alarming || site.Silent {
-			stuck.Files = site.Backlog
-			all[stuck.ID] = stuck
+		stuckCause, silentCause := report.SiteCauses(site)
+		silent, wasSilent := s.Problems[silentCause]
+		if !wasSilent && !site.Silent {
+			continue
 		}
-		if site.Silent {
-			silent := observe("silent site "+site.NodeID, kindSite, site.Name, site.Condition())
-			silent.alarming = !silent.alarming && now.Sub(site.LastContact) >= silentAfter // a stuck site has its own event
-			silent.Status, silent.Since = StatusSilent, site.LastContact.UTC()
-			all[silent.ID] = silent
-		}
+		// While a site is silent, neither of its problems ends: it may still be stuck.
+		stuck, o := observe(stuckCause, s.Problems[stuckCause]), observe(silentCause, silent)
+		o.Status, o.Since = StatusSilent, site.LastContact.UTC()
+		o.alarming = silent.Lasting && s.Time.Sub(site.LastContact) >= silentAfter
+		all[stuck.ID], all[o.ID] = stuck, o
 	}
 	return all
 }
 
-func observe(cause, kind, name string, c spool.Condition) observation {
+func observe(cause string, p report.Problem) observation {
 	return observation{
-		Event:    Event{ID: digest(cause), Status: StatusStuck, Kind: kind, Name: name, Reason: c.Reason, Remedy: c.Remedy, Since: c.Since.UTC()},
-		alarming: c.Status == spool.StatusStuck,
+		Event: Event{
+			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
+		},
+		alarming: p.Alarming, absent: p.Absent,
 	}
 }
+
+// isOfSite reports whether the event concerns a site instead of a part of this node.
+func (e Event) isOfSite() bool { return e.Kind == string(health.KindSite) }
 
 // digest returns 16 hex digits that identify a text.
 func digest(text string) string {

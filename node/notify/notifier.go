@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 // Config configures a Notifier. All fields but Proxy are required.
@@ -16,9 +17,7 @@ type Config struct {
 	Node    string // the node's name
 	DataDir string
 	Proxy   string // the setting network.proxy
-	// Snapshot returns the node's current state. It must not block, and may be called concurrently.
-	Snapshot func() Snapshot
-	Logger   *slog.Logger
+	Logger  *slog.Logger
 }
 
 // Notifier reports a node's problems to its webhooks. Safe for concurrent use.
@@ -48,7 +47,7 @@ func (n *Notifier) Configure(hooks []config.Webhook) {
 }
 
 // Loop runs the webhooks until ctx ends, and waits until they have stopped. Call it once.
-func (n *Notifier) Loop(ctx context.Context) {
+func (n *Notifier) Loop(ctx context.Context, samples *report.Sampler) {
 	n.store = openStore(n.cfg.DataDir, n.cfg.Logger)
 	for {
 		select {
@@ -58,7 +57,7 @@ func (n *Notifier) Loop(ctx context.Context) {
 			}
 			return
 		case <-n.changed:
-			n.reconfigure(ctx)
+			n.reconfigure(ctx, samples)
 		}
 	}
 }
@@ -80,7 +79,7 @@ func (n *Notifier) webhooks() []*webhook {
 }
 
 // reconfigure stops the webhooks that have changed or moved, and starts the missing ones.
-func (n *Notifier) reconfigure(ctx context.Context) {
+func (n *Notifier) reconfigure(ctx context.Context, samples *report.Sampler) {
 	n.mu.Lock()
 	wanted, running := slices.Clone(n.wanted), n.running
 	n.mu.Unlock()
@@ -100,7 +99,7 @@ func (n *Notifier) reconfigure(ctx context.Context) {
 			next[i] = n.newWebhook(i, settings)
 			life, stop := context.WithCancel(ctx)
 			next[i].stop = stop
-			go next[i].loop(life)
+			go next[i].loop(life, samples)
 		}
 	}
 	n.mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -31,7 +32,7 @@ type fixture struct {
 	stop  func()
 
 	mu       sync.Mutex
-	snapshot Snapshot
+	snapshot report.Snapshot
 	status   int         // of the first webhook's responses
 	header   http.Header // of the first webhook's responses
 	attempts int         // on the first webhook
@@ -49,20 +50,22 @@ func newFixture(t *testing.T, hooks ...config.Webhook) *fixture {
 }
 
 func (f *fixture) start() {
-	n := New(Config{Node: "n1", DataDir: f.dir, Logger: slog.New(slog.DiscardHandler), Snapshot: func() Snapshot {
+	n := New(Config{Node: "n1", DataDir: f.dir, Logger: slog.New(slog.DiscardHandler)})
+	samples := report.NewSampler(func() report.Snapshot {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		s := f.snapshot
-		s.Issues = slices.Concat(s.Issues, f.Issues())
+		s.Issues = slices.Concat(s.Issues, n.Issues())
 		return s
-	}})
+	})
 	f.Notifier, n.transport = n, f
 	n.Configure(f.hooks)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { n.Loop(ctx) })
+	wg.Go(func() { samples.Loop(ctx) })
+	wg.Go(func() { n.Loop(ctx, samples) })
 	f.stop = func() { cancel(); wg.Wait() }
-	time.Sleep(time.Second) // the test acts between polls
+	time.Sleep(time.Second) // the test acts between samples
 }
 
 func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -188,7 +191,7 @@ func TestFailingWebhookIsRetriedAndVisible(t *testing.T) {
 			t.Errorf("got %+v", issue)
 		}
 		f.with(func() {
-			if f.status = http.StatusOK; f.attempts < 12 || f.attempts > 20 {
+			if f.status = http.StatusOK; f.attempts < 12 || f.attempts > 120 {
 				t.Errorf("%d attempts in an hour", f.attempts)
 			}
 		})
@@ -230,7 +233,7 @@ func TestRateLimitDelaysButLosesNothing(t *testing.T) {
 		for i := range 120 {
 			issues = append(issues, stuck(fmt.Sprint(i)))
 			f.set(slices.Clone(issues)...)
-			time.Sleep(pollInterval)
+			time.Sleep(report.Interval)
 		}
 		messages, events := f.after(2*time.Minute), 0
 		for _, m := range messages {
@@ -251,7 +254,14 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 		members := []*fixture{newFixture(t), newFixture(t)}
 		set := func(leader int, sites ...httpapi.Site) {
 			for i, f := range members {
-				f.with(func() { f.snapshot = Snapshot{Sites: sites, IsLeader: i == leader, HasLeader: leader >= 0} })
+				s := report.Snapshot{Sites: sites}
+				if leader >= 0 {
+					s.Status.Leader = "leader"
+				}
+				if i == leader {
+					s.Status.Role = httpapi.RoleLeader
+				}
+				f.with(func() { f.snapshot = s })
 			}
 		}
 		a, b, c := site("a", spool.StatusStuck, false), site("b", spool.StatusWaiting, true), site("c", spool.StatusStuck, true)
@@ -271,7 +281,7 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 func TestManySilentSitesShareAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, config.Webhook{URL: "http://127.0.0.1/first", SilentAfter: 10 * time.Minute})
-		s := Snapshot{IsLeader: true, HasLeader: true}
+		s := report.Snapshot{Status: httpapi.Status{Role: httpapi.RoleLeader}}
 		for i := range maxEvents + 1 {
 			s.Sites = append(s.Sites, site(fmt.Sprint("truck-", i), spool.StatusWaiting, true))
 		}

@@ -34,7 +34,7 @@ func TestNamesStayPlainText(t *testing.T) {
 }
 
 func TestTextStatesTheStatusOnce(t *testing.T) {
-	if text := describe(Event{Status: StatusSilent, Kind: kindSite, Name: "a", Reason: "silent: no contact"}); text != "SILENT site a: no contact\n" {
+	if text := describe(Event{Status: StatusSilent, Kind: "site", Name: "a", Reason: "silent: no contact"}); text != "SILENT site a: no contact\n" {
 		t.Errorf("got %q", text)
 	}
 }

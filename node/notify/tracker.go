@@ -1,18 +1,14 @@
 package notify
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
 const (
-	// alarmDelay is how long a problem must last to be reported.
-	alarmDelay = 10 * time.Second
-	// recoveryDelay is how long a problem must be absent to be over. A problem that returns sooner,
-	// as it does between retries, is reported only once.
-	recoveryDelay = 30 * time.Second
-	// restartGrace replaces recoveryDelay for a problem from before a restart. A node needs time to
-	// find that it is still stuck.
+	// restartGrace is how long a problem from before a restart may be absent. A node needs time to find
+	// that it is still stuck.
 	restartGrace = 3 * time.Minute
 	// leaderDelay is how long a follower waits until it assumes that the leader has reported a change.
 	// It exceeds the longest delay by the rate limit.
@@ -21,18 +17,18 @@ const (
 	maxRecoveryAge = 24 * time.Hour
 )
 
-// phase is the state of one problem for one webhook.
+// phase is the state of one problem for one webhook. The sampler decides when a problem is alarming and
+// when it has ended.
 //
-//	fresh ──alarmDelay──▶ unreported ──delivered──▶ reported
-//	  │ absent                │ absent                 │ absent
-//	  ▼                       ▼                        ▼
-//	forgotten             recovered ◀──────────────────┘
-//	                          └──delivered──▶ forgotten
+//	──alarming──▶ unreported ──delivered──▶ reported
+//	                  │ ended                  │ ended
+//	                  ▼                        │
+//	              recovered ◀──────────────────┘
+//	                  └──delivered──▶ forgotten
 type phase int
 
 const (
-	fresh phase = iota
-	unreported
+	unreported phase = iota
 	reported
 	recovered
 )
@@ -46,7 +42,7 @@ type problem struct {
 	restored bool      // the cause has not been seen since the node started
 }
 
-// tracker holds the problems of one webhook, by event id. It has no clock and does no I/O.
+// tracker holds what one webhook has been told and must be told, by event id. It has no clock and does no I/O.
 type tracker map[string]*problem
 
 // newTracker returns a tracker with the problems that an earlier run reported.
@@ -58,28 +54,25 @@ func newTracker(known []Event) tracker {
 	return t
 }
 
-// observe advances all problems, given the causes that are present now.
-func (t tracker) observe(now time.Time, present map[string]observation) {
-	for id, o := range present {
+// observe advances all problems, given the node's current problems.
+func (t tracker) observe(now time.Time, current map[string]observation) {
+	for id, o := range current {
 		if t[id] == nil && o.alarming {
-			if o.Since.IsZero() {
-				o.Since = now.UTC().Truncate(time.Second)
-			}
 			t[id] = &problem{event: o.Event, entered: now}
 		}
 	}
 	for id, p := range t {
-		if o, ok := present[id]; ok && (o.alarming || p.phase == unreported || p.phase == reported) {
+		if o, lasts := current[id]; lasts && (o.alarming || p.phase != recovered) {
 			p.seen(now, o)
-		} else if !p.missed(now) {
+		} else if !p.ended(now) {
 			delete(t, id)
 		}
 	}
 }
 
-// seen records that the problem's cause is present.
+// seen records that the node still has the problem, or has it again.
 func (p *problem) seen(now time.Time, o observation) {
-	p.absent, p.restored = time.Time{}, false
+	p.absent, p.restored = o.absent, false
 	if !o.alarming {
 		return
 	}
@@ -90,29 +83,20 @@ func (p *problem) seen(now time.Time, o observation) {
 	switch {
 	case p.phase == recovered && p.known:
 		p.phase, p.entered = reported, now
-	case p.phase == recovered, p.phase == fresh && now.Sub(p.entered) >= alarmDelay:
+	case p.phase == recovered:
 		p.phase, p.entered = unreported, now
 	}
 }
 
-// missed records that the problem's cause is absent. It reports whether the problem must be kept.
-func (p *problem) missed(now time.Time) bool {
-	if p.absent.IsZero() {
-		p.absent = now
-	}
-	delay := recoveryDelay
-	if p.restored {
-		delay = restartGrace
-	}
-	switch {
-	case p.phase == recovered:
+// ended records that the node no longer has the problem. It reports whether the problem must be kept.
+func (p *problem) ended(now time.Time) bool {
+	p.absent = cmp.Or(p.absent, now)
+	if p.phase == recovered {
 		return now.Sub(p.entered) < maxRecoveryAge
-	case now.Sub(p.absent) < delay:
-		return true
-	case p.phase == fresh:
-		return false
 	}
-	p.phase, p.entered = recovered, now
+	if !p.restored || now.Sub(p.absent) >= restartGrace {
+		p.phase, p.entered = recovered, now
+	}
 	return true
 }
 

@@ -8,20 +8,19 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
-	// pollInterval is the interval between snapshots.
-	pollInterval = 5 * time.Second
 	// A webhook gets up to messageBurst messages in quick succession, and then one per messageInterval.
 	messageBurst, messageInterval = 5, time.Minute
 	// maxEvents limits the events in a message. The others follow in the next one.
 	maxEvents = 1000
-	// The delay before a retry doubles from pollInterval up to maxBackoff.
-	maxBackoff = 5 * time.Minute
 	// maxRetryAfter limits the delay that a webhook can request.
 	maxRetryAfter = time.Hour
 	// stuckAfter is how long temporary failures may last before they need an operator.
@@ -40,7 +39,7 @@ type webhook struct {
 
 	problems     tracker
 	limiter      *rate.Limiter
-	backoff      time.Duration
+	backoff      retry.Backoff
 	nextAttempt  time.Time
 	failingSince time.Time
 	leaderSince  time.Time // since when another member has been the leader; zero if none is
@@ -53,30 +52,29 @@ func (n *Notifier) newWebhook(position int, settings config.Webhook) *webhook {
 	}
 }
 
-func (w *webhook) loop(ctx context.Context) {
+func (w *webhook) loop(ctx context.Context, samples *report.Sampler) {
 	defer close(w.stopped)
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for {
-		w.poll(ctx, time.Now())
+		s := samples.Latest()
+		w.observe(ctx, time.Now(), s)
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
-			w.nextAttempt, w.backoff = time.Time{}, 0
-		case <-tick.C:
+			w.nextAttempt = time.Time{}
+			w.backoff.Reset()
+		case <-s.Outdated():
 		}
 	}
 }
 
-// poll takes a snapshot and sends one message if there are changes and it is time for an attempt.
-func (w *webhook) poll(ctx context.Context, now time.Time) {
-	s := w.n.cfg.Snapshot()
-	present := s.observations(w.n.cfg.Node, now, w.settings.SilentAfter)
+// observe sends one message if a snapshot has changes and it is time for an attempt.
+func (w *webhook) observe(ctx context.Context, now time.Time, s *report.Snapshot) {
+	present := observations(s, w.n.cfg.Node, w.settings.SilentAfter)
 	delete(present, digest(w.n.cfg.Node+" "+w.issueOf(spool.Condition{}).Cause)) // only other webhooks can report this one
 	w.problems.observe(now, present)
-	w.followLeader(now, s)
-	events := w.problems.due(func(e Event, _ time.Time) bool { return e.Kind != kindSite || s.IsLeader })
+	w.followLeader(now, s.Status)
+	events := w.problems.due(func(e Event, _ time.Time) bool { return !e.isOfSite() || s.Status.Role == httpapi.RoleLeader })
 	switch {
 	case len(events) == 0:
 		w.clearFailure()
@@ -86,14 +84,14 @@ func (w *webhook) poll(ctx context.Context, now time.Time) {
 }
 
 // followLeader treats the changes of sites as delivered once another leader has had time to send them.
-func (w *webhook) followLeader(now time.Time, s Snapshot) {
+func (w *webhook) followLeader(now time.Time, st httpapi.Status) {
 	switch {
-	case s.IsLeader || !s.HasLeader:
+	case st.Role == httpapi.RoleLeader || st.Leader == "":
 		w.leaderSince = time.Time{}
 	case w.leaderSince.IsZero():
 		w.leaderSince = now
 	case now.Sub(w.leaderSince) >= leaderDelay:
-		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.Kind == kindSite && now.Sub(since) >= leaderDelay }))
+		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.isOfSite() && now.Sub(since) >= leaderDelay }))
 	}
 }
 
@@ -122,8 +120,7 @@ func (w *webhook) recordFailure(now time.Time, f *failure) {
 	if w.failingSince.IsZero() {
 		w.failingSince = now
 	}
-	w.backoff = min(max(2*w.backoff, pollInterval), maxBackoff)
-	w.nextAttempt = now.Add(max(w.backoff, min(f.retryAfter, maxRetryAfter)))
+	w.nextAttempt = now.Add(max(w.backoff.Next(retry.Rejected), min(f.retryAfter, maxRetryAfter)))
 	c := spool.Waiting(fmt.Sprintf("notifications do not reach the webhook %s: %v", w.name, f),
 		fmt.Sprintf("check the URL of %s and that this machine can reach it; `bucket-relay notify test` tries it, and `bucket-relay reload` retries at once", w.name))
 	if c.Since = w.failingSince; f.permanent || now.Sub(c.Since) >= stuckAfter {
@@ -133,7 +130,8 @@ func (w *webhook) recordFailure(now time.Time, f *failure) {
 }
 
 func (w *webhook) clearFailure() {
-	w.failingSince, w.nextAttempt, w.backoff = time.Time{}, time.Time{}, 0
+	w.failingSince, w.nextAttempt = time.Time{}, time.Time{}
+	w.backoff.Reset()
 	w.issue.Store(nil)
 }
 

@@ -21,6 +21,7 @@ type Network interface {
 	Registrations() []network.Registration
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
+	Sites() []httpapi.Site
 	Leaving() bool
 	HasLeft() bool
 }
@@ -131,6 +132,6 @@ func (r *Reporter) tunnelIssues(st *httpapi.Status, networkDown bool) []health.I
 
 // hasLasted reports whether an issue has been present for settleTime.
 func (r *Reporter) hasLasted(issue health.Issue) bool {
-	since := r.log.WithSince(issue).Since
+	since := r.sampler.withSince(issue).Since
 	return !since.IsZero() && time.Since(since) >= settleTime
 }

@@ -25,7 +25,7 @@ func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 	} {
 		r := New(Config{IsClient: c.isClient, Inboxes: &receiving.Inboxes{}})
 		first := c.describe(r)
-		r.log.Observe(time.Now().Add(-settleTime), []health.Issue{first})
+		r.sampler.latest.Store(&Snapshot{Problems: advance(nil, time.Now().Add(-settleTime), []health.Issue{first})})
 		later := c.describe(r)
 		if first.Status != spool.StatusWaiting || later.Status != c.later || later.Status == spool.StatusStuck && later.Remedy == remedyPeers {
 			t.Errorf("%s: first %+v, later %+v", name, first, later)

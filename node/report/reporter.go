@@ -2,9 +2,7 @@ package report
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -69,64 +67,36 @@ type Config struct {
 	Webhooks     Webhooks
 	History      *history.Log
 	HistoryErr   error // why the history could not be opened
-	Logger       *slog.Logger
 }
 
-// Reporter reports the status of a node. Safe for concurrent use.
+// Reporter computes the status of a node, for its Sampler and for the admin API. Each method reads the
+// node's parts again, so that a request sees the effect of a command that has just returned. Safe for
+// concurrent use.
 type Reporter struct {
-	cfg  Config
-	node health.Subject
-	log  *health.Log
+	cfg     Config
+	node    health.Subject
+	sampler *Sampler
 }
 
 // New returns a Reporter.
 func New(cfg Config) *Reporter {
-	return &Reporter{cfg: cfg, node: health.Subject{Kind: health.KindNode, Name: cfg.Name}, log: health.NewLog(cfg.Logger)}
+	r := &Reporter{cfg: cfg, node: health.Subject{Kind: health.KindNode, Name: cfg.Name}}
+	r.sampler = NewSampler(r.snapshot)
+	return r
 }
 
-// LogLoop logs the node's issues until ctx ends. It polls the status of every spool, and a spool
-// relies on those periodic calls to detect a hung disk.
-func (r *Reporter) LogLoop(ctx context.Context) {
-	r.log.Loop(ctx, func() []health.Issue {
-		_, issues := r.status()
-		return issues
-	})
-}
+// Sampler returns the sampler of the node.
+func (r *Reporter) Sampler() *Sampler { return r.sampler }
 
 // Status returns the response to GET /v1/status.
 func (r *Reporter) Status() httpapi.Status {
-	st, _ := r.status()
+	st, _ := r.status(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
 	return st
-}
-
-// Issues returns the status together with all issues of the node and its spools.
-func (r *Reporter) Issues() (httpapi.Status, []health.Issue) {
-	st, issues := r.status()
-	for i, issue := range issues {
-		issues[i] = r.log.WithSince(issue)
-	}
-	return st, issues
 }
 
 // Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
 func (r *Reporter) Spools() httpapi.Spools {
-	spools := []httpapi.Spool{}
-	for _, s := range r.cfg.Outboxes.Statuses() {
-		spools = append(spools, outboxSpool(s, r.worst(s.Issues).ForSpool()))
-	}
-	unregistered := r.unregisteredInboxes()
-	for _, s := range r.inboxStatuses() {
-		if issue, found := unregistered[s.Collector.Spool]; found {
-			s.Issues = append(s.Issues, issue.Issue)
-			delete(unregistered, s.Collector.Spool)
-		}
-		spools = append(spools, inboxSpool(s, r.worst(s.Issues).ForSpool()))
-	}
-	for _, path := range slices.Sorted(maps.Keys(unregistered)) { // their collectors do not listen
-		in := unregistered[path]
-		spools = append(spools, closedInboxSpool(in.id, path, r.log.WithSince(in.Issue).ForSpool()))
-	}
-	return httpapi.Spools{Spools: spools}
+	return httpapi.Spools{Spools: r.spools(r.cfg.Outboxes.Statuses(), r.inboxStatuses())}
 }
 
 // Queues returns the response to GET /v1/queues.
@@ -176,10 +146,36 @@ func (r *Reporter) WithoutLeader() []string {
 	return []string{"this node continues to receive and send files, using the last known table"}
 }
 
+// snapshot reads each part of the node once.
+func (r *Reporter) snapshot() Snapshot {
+	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+	st, issues := r.status(outboxes, inboxes)
+	return Snapshot{Status: st, Spools: r.spools(outboxes, inboxes), Sites: r.cfg.Network.Sites(), Issues: issues}
+}
+
+func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
+	spools := []httpapi.Spool{}
+	for _, s := range outboxes {
+		spools = append(spools, outboxSpool(s, r.worst(s.Issues).ForSpool()))
+	}
+	unregistered := r.unregisteredInboxes()
+	for _, s := range inboxes {
+		if issue, found := unregistered[s.Collector.Spool]; found {
+			s.Issues = append(s.Issues, issue.Issue)
+			delete(unregistered, s.Collector.Spool)
+		}
+		spools = append(spools, inboxSpool(s, r.worst(s.Issues).ForSpool()))
+	}
+	for _, path := range slices.Sorted(maps.Keys(unregistered)) { // their collectors do not listen
+		in := unregistered[path]
+		spools = append(spools, closedInboxSpool(in.id, path, r.sampler.withSince(in.Issue).ForSpool()))
+	}
+	return spools
+}
+
 // status returns the status and all issues of the node and its spools. The order of the issues
 // decides which of several equally severe ones the status shows.
-func (r *Reporter) status() (httpapi.Status, []health.Issue) {
-	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status) (httpapi.Status, []health.Issue) {
 	st := r.basicStatus()
 	network := r.cfg.Network.Status(&st)
 	phase := r.cfg.State.Phase()
@@ -257,5 +253,5 @@ func (r *Reporter) basicStatus() httpapi.Status {
 }
 
 func (r *Reporter) worst(issues []health.Issue) health.Issue {
-	return r.log.WithSince(health.Worst(issues))
+	return r.sampler.withSince(health.Worst(issues))
 }

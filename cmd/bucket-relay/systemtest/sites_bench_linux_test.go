@@ -176,13 +176,7 @@ func openSimulatedSite(t testing.TB, file string) (*simulatedSite, error) {
 		return nil, err
 	}
 	s.access.Attach(n)
-	n.ReportWith(func() httpapi.SiteReport {
-		ok := httpapi.SiteState{Status: httpapi.StatusOK}
-		return httpapi.SiteReport{
-			Name: cfg.Name, Version: "simulated", SiteState: ok, Sends: []httpapi.SiteQueue{{Cluster: "centre"}},
-			Spools: []httpapi.SiteSpool{{Name: "out", Kind: httpapi.KindOutbox, SiteState: ok}, {Name: "in", Kind: httpapi.KindInbox, SiteState: ok}},
-		}
-	})
+	n.ReportWith(healthySite(cfg.Name))
 	s.tunnel = tunnel.NewSite(tunnel.SiteConfig{
 		NodeID: id.Get().NodeID, Servers: cfg.Network.Servers, Access: s.access.Outgoing(), Interval: cfg.Network.Heartbeat,
 		Ready: s.access.CertificateErr, Resumed: n.Resumed,
@@ -212,3 +206,16 @@ func (s *simulatedSite) ShownToken(context.Context) string { return "" }
 func (s *simulatedSite) DownChanged()                      {}
 func (s *simulatedSite) Flowing() []string                 { return nil }
 func (s *simulatedSite) Fail(err error)                    { s.t.Error(err) }
+
+// healthySite is the source of reports for a simulated site of that name. Its state never changes.
+type healthySite string
+
+func (name healthySite) Sampled() (httpapi.SiteReport, <-chan struct{}) {
+	ok := httpapi.SiteState{Status: httpapi.StatusOK}
+	return httpapi.SiteReport{
+		Name: string(name), Version: "simulated", SiteState: ok, Sends: []httpapi.SiteQueue{{Cluster: "centre"}},
+		Spools: []httpapi.SiteSpool{{Name: "out", Kind: httpapi.KindOutbox, SiteState: ok}, {Name: "in", Kind: httpapi.KindInbox, SiteState: ok}},
+	}, nil
+}
+
+func (healthySite) Refresh() {}

@@ -1,7 +1,6 @@
-package health
+package report
 
 import (
-	"context"
 	"log/slog"
 	"regexp"
 	"strings"
@@ -9,19 +8,21 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // logOf runs a Log for the duration d and returns its lines without timestamps.
-func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []Issue) []string {
+func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []health.Issue) []string {
 	t.Helper()
 	var log strings.Builder
 	synctest.Test(t, func(t *testing.T) {
 		one := NewLog(slog.New(slog.NewTextHandler(&log, nil)))
-		ctx, cancel := context.WithTimeout(t.Context(), d)
-		defer cancel()
 		begun := time.Now()
-		one.Loop(ctx, func() []Issue { return poll(time.Since(begun)) })
+		sampler := NewSampler(func() Snapshot { return Snapshot{Issues: poll(time.Since(begun))} })
+		for ; time.Since(begun) < d; time.Sleep(Interval) {
+			one.Observe(sampler.Sample())
+		}
 	})
 	lines := strings.Split(strings.TrimSpace(regexp.MustCompile(`(?m)^time=\S+ `).ReplaceAllString(log.String(), "")), "\n")
 	if lines[0] == "" {
@@ -34,12 +35,12 @@ func logOf(t *testing.T, d time.Duration, poll func(since time.Duration) []Issue
 // current numbers, and one when the issue ends.
 func TestLogReportsACauseOnceThenHourly(t *testing.T) {
 	t.Parallel()
-	got := logOf(t, 4*time.Hour, func(since time.Duration) []Issue {
+	got := logOf(t, 4*time.Hour, func(since time.Duration) []health.Issue {
 		if since > 150*time.Minute {
 			return nil
 		}
-		one := Issue{Subject: Subject{KindQueue, "c@a"}, Cause: "a", Condition: spool.Stuck("gone", "start it"), Files: 2, Oldest: since}
-		return []Issue{one, one}
+		one := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "c@a"}, Cause: "a", Condition: spool.Stuck("gone", "start it"), Files: 2, Oldest: since}
+		return []health.Issue{one, one}
 	})
 	want := []string{
 		`level=WARN msg="problem persists" kind=queue name=c@a status=stuck reason=gone remedy="start it" files=4 oldest=10s`,
@@ -54,11 +55,11 @@ func TestLogReportsACauseOnceThenHourly(t *testing.T) {
 
 func TestLogIgnoresBriefIssues(t *testing.T) {
 	t.Parallel()
-	got := logOf(t, time.Hour, func(since time.Duration) []Issue {
-		if since%(5*time.Minute) >= pollInterval {
+	got := logOf(t, time.Hour, func(since time.Duration) []health.Issue {
+		if since%(5*time.Minute) >= Interval {
 			return nil
 		}
-		return []Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
 	})
 	if got != nil {
 		t.Errorf("got %q", got)
@@ -69,11 +70,11 @@ func TestLogIgnoresBriefIssues(t *testing.T) {
 // end of the issue.
 func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 	t.Parallel()
-	got := logOf(t, 50*time.Minute, func(since time.Duration) []Issue {
-		if int(since/pollInterval)%3 == 2 {
+	got := logOf(t, 50*time.Minute, func(since time.Duration) []health.Issue {
+		if int(since/Interval)%3 == 2 {
 			return nil
 		}
-		return []Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
 	})
 	if len(got) != 1 {
 		t.Errorf("got %q", got)
@@ -82,13 +83,11 @@ func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 
 func TestLogReportsOnceThatWaitingBecameStuck(t *testing.T) {
 	t.Parallel()
-	var out strings.Builder
-	log, now := NewLog(slog.New(slog.NewTextHandler(&out, nil))), time.Now()
-	for _, status := range []spool.Status{"waiting", "waiting", "waiting", "stuck", "stuck", "waiting", "stuck"} {
-		log.Observe(now, []Issue{{Cause: "a", Condition: spool.Condition{Status: status}}})
-		now = now.Add(pollInterval)
-	}
-	if strings.Count(out.String(), "status=waiting") != 1 || strings.Count(out.String(), "status=stuck") != 1 {
-		t.Errorf("log:\n%s", &out)
+	statuses := []spool.Status{"waiting", "waiting", "waiting", "stuck", "stuck", "waiting", "stuck"}
+	got := logOf(t, time.Duration(len(statuses))*Interval, func(since time.Duration) []health.Issue {
+		return []health.Issue{{Cause: "a", Condition: spool.Condition{Status: statuses[since/Interval]}}}
+	})
+	if len(got) != 2 || !strings.Contains(got[0], "status=waiting") || !strings.Contains(got[1], "status=stuck") {
+		t.Errorf("got %q", got)
 	}
 }

@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/activity"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/notify"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// countedOutbox is a sending role that counts how often its status is computed.
+type countedOutbox struct {
+	report.Outboxes
+	reads   atomic.Int64
+	isStuck atomic.Bool
+}
+
+func (o *countedOutbox) Statuses() []sending.Status {
+	o.reads.Add(1)
+	s := sending.Status{Name: "out", Queued: 7}
+	if o.isStuck.Load() {
+		s.Issues = []health.Issue{health.Subject{Kind: health.KindOutbox, Name: "out"}.Issue("full", spool.Stuck("the disk is full", "free space"))}
+	}
+	return []sending.Status{s}
+}
+
+func (*countedOutbox) Pauses() []httpapi.Pause { return nil }
+
+// healthyParts stands for the other parts of a node that a report reads.
+type healthyParts struct{ report.Network }
+
+func (healthyParts) Status(*httpapi.Status) spool.Condition { return spool.Condition{} }
+func (healthyParts) Fault() spool.Condition                 { return spool.Condition{} }
+func (healthyParts) Registrations() []network.Registration  { return nil }
+func (healthyParts) Loopback() network.LoopbackCheck        { return network.LoopbackCheck{} }
+func (healthyParts) Sites() []httpapi.Site                  { return nil }
+func (healthyParts) InsecureWarning() string                { return "" }
+func (healthyParts) Guard() *keyring.Guard                  { return nil }
+func (healthyParts) Statuses() []httpapi.TunnelStatus       { return nil }
+func (healthyParts) Condition() spool.Condition             { return spool.Condition{} }
+func (healthyParts) InboxCondition(fsm.CollectorID, time.Time) spool.Condition {
+	return spool.Condition{}
+}
+
+func TestStatusIsComputedOncePerInterval(t *testing.T) {
+	t.Parallel()
+	var log, received nodetest.Log
+	hooks := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "STUCK outbox out") {
+			_, _ = io.WriteString(&received, r.URL.Path+"\n") // a Log does not fail
+		}
+		w.Header().Set("Connection", "close") // an idle connection would stop the simulated clock
+	}))
+	defer hooks.Close()
+	synctest.Test(t, func(t *testing.T) {
+		outbox := &countedOutbox{}
+		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: activity.New()}
+		n.life, n.stop = context.WithCancel(t.Context())
+		n.state = report.NewState("test", n.log)
+		n.state.SetPhase(report.Running)
+		n.notifier = notify.New(notify.Config{Node: "n1", DataDir: t.TempDir(), Logger: n.log})
+		n.notifier.Configure([]config.Webhook{{URL: config.Secret(hooks.URL + "/first")}, {URL: config.Secret(hooks.URL + "/second")}})
+		n.reporter = report.New(report.Config{
+			State: n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,
+		})
+		n.startSampling()
+		defer n.loops.Wait()
+		defer n.stop()
+		var reported atomic.Pointer[httpapi.SiteReport]
+		n.loops.Go(func() {
+			for site := fleet.NewReporter(time.Minute, siteSource{n.reporter.Sampler()}); n.life.Err() == nil; {
+				poll := httpapi.Watch{Wait: time.Minute}
+				if site.Attach(&poll); poll.Report != nil {
+					reported.Store(poll.Report)
+				}
+				ctx, cancel := context.WithTimeout(n.life, poll.Wait)
+				site.AwaitUrgent(ctx, time.Now().Add(2*poll.Wait))
+				cancel()
+			}
+		})
+
+		time.Sleep(time.Second)
+		outbox.isStuck.Store(true)
+		if st := n.reporter.Status(); st.Status != httpapi.StatusStuck {
+			t.Errorf("a request between two samples got the status %q", st.Status)
+		}
+		const intervals = 100
+		outbox.reads.Store(0)
+		time.Sleep(intervals * report.Interval)
+		if reads := outbox.reads.Load(); reads != intervals {
+			t.Errorf("the status was computed %d times in %d intervals", reads, intervals)
+		}
+		if !log.Has("problem persists") || !received.Has("/first") || !received.Has("/second") {
+			t.Error("the log or a webhook has missed the problem")
+		}
+		if chart := n.activity.Activity().Samples; len(chart) == 0 || chart[0].Queued != 7 || reported.Load().Status != httpapi.StatusStuck {
+			t.Errorf("the chart is %+v, and the site's report is %+v", chart, reported.Load())
+		}
+	})
+}
