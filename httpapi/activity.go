@@ -42,7 +42,7 @@ type ActivityRate struct {
 
 func (a *admin) activity(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Activity == nil {
-		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	}
 	return writeJSON(w, a.cfg.Activity())
 }

@@ -154,7 +154,7 @@ func (a *admin) serve(w http.ResponseWriter, r *http.Request, rt route) {
 		a.rejectLegacy(w, r, err)
 		return
 	}
-	p := WriteProblem(w, r, adminProblem(err))
+	p := WriteProblem(w, r, AdminProblem(err))
 	a.logRejectedToken(r, p)
 	if p.Status >= http.StatusInternalServerError && p.Status != http.StatusNotImplemented && !isExpectedFailure(r, err) {
 		a.cfg.Logger.Warn("admin request failed", "request_id", p.RequestID, "path", r.URL.Path, "err", err)
@@ -166,15 +166,15 @@ func (a *admin) admit(w http.ResponseWriter, r *http.Request, right Right) (*htt
 	// Routes without a right skip the Host check, because load balancers and orchestrators use
 	// their own names for a node. Over TLS, the certificate already prevents DNS rebinding.
 	if right != RightNone && r.TLS == nil && !a.isOwnHost(r.Host) {
-		return r, problemf(ErrForbiddenHost,
+		return r, Problemf(ErrForbiddenHost,
 			"this node does not accept the host name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
 	}
-	r, err := forwarded(limitBody(w, r))
+	r, err := ReadForwarded(limitBody(w, r))
 	if err != nil {
 		return r, err
 	}
 	if a.origin.Check(r) != nil {
-		return r, problemf(ErrCrossOrigin, "a web page from another origin (%q) may not make changes", r.Header.Get("Origin"))
+		return r, Problemf(ErrCrossOrigin, "a web page from another origin (%q) may not make changes", r.Header.Get("Origin"))
 	}
 	if Forwarded(r.Context()) {
 		if err := a.cfg.Authorize.Check(r, RightMember, ""); err != nil {

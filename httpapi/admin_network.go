@@ -62,14 +62,14 @@ func (a *admin) putCluster(n Network, w http.ResponseWriter, r *http.Request) er
 	if err := checkIdents(r, "name"); err != nil {
 		return err
 	}
-	var c clusterBody
+	var c ClusterChange
 	if err := readBody(r, &c); err != nil {
 		return err
 	}
 	if err := a.checkClusterReadOnly(r, c); err != nil {
 		return err
 	}
-	if err := n.PutCluster(r.Context(), r.PathValue("name"), ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.portable()); err != nil {
+	if err := n.PutCluster(r.Context(), r.PathValue("name"), ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
 		return err
 	}
 	return a.changed(w, r, "cluster set", r.PathValue("name"))
@@ -86,7 +86,7 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	if err := checkIdents(r, "name", "id"); err != nil {
 		return err
 	}
-	var body collectorBody
+	var body CollectorChange
 	if err := readBody(r, &body); err != nil {
 		return err
 	}
@@ -95,9 +95,9 @@ func (a *admin) putCollector(n Network, w http.ResponseWriter, r *http.Request) 
 	}
 	reg := body.Registration
 	if reg.External && reg.Heartbeat == "" {
-		reg.Heartbeat = maxHeartbeat.String() // no heartbeats were announced, so allow the longest gap
+		reg.Heartbeat = MaxHeartbeat.String() // no heartbeats were announced, so allow the longest gap
 	}
-	if err := reg.check(); err != nil {
+	if err := reg.Check(); err != nil {
 		return err
 	}
 	if err := a.checkOwner(r, r.PathValue("id"), reg.Node, reg.External); err != nil {
@@ -182,7 +182,7 @@ func probe(n Network, w http.ResponseWriter, r *http.Request) error {
 
 // staticNetwork rejects a request that needs a consensus network.
 func staticNetwork(http.ResponseWriter, *http.Request) error {
-	return problemf(ErrStaticNetwork,
+	return Problemf(ErrStaticNetwork,
 		"this node is in a static network, which has no members and reads its clusters from a file; "+
 			"to change the clusters, edit the file named by network.static and send the node a SIGHUP")
 }
@@ -191,18 +191,18 @@ func staticNetwork(http.ResponseWriter, *http.Request) error {
 // a body has read-only fields. They are ignored if they match the current state and rejected
 // otherwise, so that a user who edited one does not believe that it has changed.
 
-// clusterBody is the body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result
+// ClusterChange is the body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result
 // of a GET for the cluster is accepted too.
-type clusterBody struct {
+type ClusterChange struct {
 	Mode          fsm.Mode           `json:"mode,omitempty"`
 	Key           string             `json:"key,omitempty"`                          // in mode key, the regular expression that extracts the routing key
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
 	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
 }
 
-// collectorBody is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from
+// CollectorChange is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from
 // the table is accepted too.
-type collectorBody struct {
+type CollectorChange struct {
 	Registration
 
 	ID          string    `json:"id,omitempty"`          // if present, it must match the path
@@ -212,7 +212,7 @@ type collectorBody struct {
 }
 
 // checkClusterReadOnly rejects a body whose collectors differ from those in the table.
-func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
+func (a *admin) checkClusterReadOnly(r *http.Request, c ClusterChange) error {
 	if c.Collectors == nil {
 		return nil
 	}
@@ -224,17 +224,17 @@ func (a *admin) checkClusterReadOnly(r *http.Request, c clusterBody) error {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
 		return x == y
 	}) {
-		return problemf(ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
+		return Problemf(ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
 	}
 	return nil
 }
 
 // checkCollectorReadOnly rejects a body whose id differs from the path, or whose state differs from
 // the table.
-func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
+func (a *admin) checkCollectorReadOnly(r *http.Request, b CollectorChange) error {
 	id := r.PathValue("id")
 	if b.ID != "" && b.ID != id {
-		return problemf(ErrConflict, "id %.100q differs from the id %s in the path", b.ID, id)
+		return Problemf(ErrConflict, "id %.100q differs from the id %s in the path", b.ID, id)
 	}
 	if b.State == "" {
 		return nil
@@ -250,7 +250,7 @@ func (a *admin) checkCollectorReadOnly(r *http.Request, b collectorBody) error {
 		}
 	}
 	if b.State != current {
-		return problemf(ErrConflict, "the field `state` is read-only and is currently %s: change it with POST …/%s/drain", current, id)
+		return Problemf(ErrConflict, "the field `state` is read-only and is currently %s: change it with POST …/%s/drain", current, id)
 	}
 	return nil
 }

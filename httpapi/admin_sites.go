@@ -148,7 +148,7 @@ func (a *admin) removeSite(s Sites, w http.ResponseWriter, r *http.Request) erro
 func (a *admin) leaveSite(s Sites, w http.ResponseWriter, r *http.Request) error {
 	id := r.PathValue("site")
 	if a.cfg.Authorize.Check(r, RightNode, id) != nil {
-		return problemf(ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
+		return Problemf(ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
 	}
 	if err := s.ForgetSite(id); err != nil {
 		return err
@@ -194,19 +194,19 @@ func (a *admin) caller(r *http.Request) Caller {
 // recordReport records the contact and the report in a site's poll. It reports whether the site must
 // send its report.
 func (a *admin) recordReport(r *http.Request, q url.Values) (wantsReport bool, err error) {
-	c := SiteContact{NodeID: q.Get("site"), Serial: q.Get("report"), Address: remoteIP(r)}
+	c := SiteContact{NodeID: q.Get("site"), Serial: q.Get("report"), Address: RemoteIP(r)}
 	if c.Serial == "" {
 		return false, nil
 	}
 	if err := fsm.CheckIdent(c.Serial); err != nil {
 		return false, badQuery("report %v", err)
 	}
-	if c.Every, err = time.ParseDuration(q.Get("every")); err != nil || c.Every < minHeartbeat || c.Every > maxHeartbeat {
-		return false, badQuery("every=%.40q: want a duration from %v to %v", q.Get("every"), minHeartbeat, maxHeartbeat)
+	if c.Every, err = time.ParseDuration(q.Get("every")); err != nil || c.Every < MinHeartbeat || c.Every > MaxHeartbeat {
+		return false, badQuery("every=%.40q: want a duration from %v to %v", q.Get("every"), MinHeartbeat, MaxHeartbeat)
 	}
 	c.Proven = a.cfg.Authorize.Check(r, RightNode, c.NodeID) == nil
 	if !c.Proven && (r.TLS != nil || a.cfg.Authorize.Check(r, RightLegacy, "") != nil) {
-		return false, problemf(ErrForbidden, "only node %s may report as that node, and it must present its certificate", c.NodeID)
+		return false, Problemf(ErrForbidden, "only node %s may report as that node, and it must present its certificate", c.NodeID)
 	}
 	var report SiteReport
 	present, err := readLenient(r, &report)
@@ -225,11 +225,11 @@ func (a *admin) recordReport(r *http.Request, q url.Values) (wantsReport bool, e
 func (a *admin) recordOlderSite(r *http.Request, wait time.Duration) {
 	const shortestPoll = 20 * time.Second // an older node's next poll may be that long
 	if caller := a.caller(r); caller.Node != "" && caller.Token != "" && wait > 0 && a.cfg.Sites != nil {
-		a.cfg.Sites.RecordContact(SiteContact{NodeID: caller.Node, Proven: true, Caller: caller, Address: remoteIP(r), Every: max(wait, shortestPoll)})
+		a.cfg.Sites.RecordContact(SiteContact{NodeID: caller.Node, Proven: true, Caller: caller, Address: RemoteIP(r), Every: max(wait, shortestPoll)})
 	}
 }
 
-func remoteIP(r *http.Request) string {
+func RemoteIP(r *http.Request) string {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
 		return ""
@@ -243,8 +243,8 @@ type heartbeatKey struct{}
 // table, on behalf of a poll.
 func IsHeartbeat(ctx context.Context) bool { return ctx.Value(heartbeatKey{}) != nil }
 
-// asHeartbeat returns a context for which IsHeartbeat is true.
-func asHeartbeat(ctx context.Context) context.Context {
+// AsHeartbeat returns a context for which IsHeartbeat is true.
+func AsHeartbeat(ctx context.Context) context.Context {
 	return context.WithValue(ctx, heartbeatKey{}, struct{}{})
 }
 

@@ -12,13 +12,13 @@ import (
 // mayChallenge reports whether a 401 response may ask for a password. A browser sends the password on the
 // kind of connection that asked for it, so that connection must be encrypted. The page handles the end of
 // a session itself, without a dialog.
-func mayChallenge(r *http.Request) bool { return isEncrypted(r) && !isSession(r) }
+func mayChallenge(r *http.Request) bool { return IsEncrypted(r) && !isSession(r) }
 
-// isEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP
+// IsEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP
 // proxy gives other hosts such an address. A proxy on this machine that terminates TLS says so in
 // X-Forwarded-Proto.
-func isEncrypted(r *http.Request) bool {
-	from, err := netip.ParseAddr(remoteIP(r))
+func IsEncrypted(r *http.Request) bool {
+	from, err := netip.ParseAddr(RemoteIP(r))
 	return r.TLS != nil || err == nil && from.IsLoopback() && isProxiedTLS(r)
 }
 

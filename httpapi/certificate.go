@@ -7,8 +7,8 @@ import (
 
 const pathCertificate = "/v1/certificate"
 
-// certificateRequest is the body of POST /v1/certificate.
-type certificateRequest struct {
+// CertificateRequest is the body of POST /v1/certificate.
+type CertificateRequest struct {
 	Key []byte `json:"key"` // the public half of a client node's key pair
 }
 
@@ -16,15 +16,15 @@ type certificateRequest struct {
 // AdminConfig.Certify.
 func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Certify == nil {
-		return problemf(ErrNotFound, "this node cannot issue certificates because it has no network key")
+		return Problemf(ErrNotFound, "this node cannot issue certificates because it has no network key")
 	}
-	var req certificateRequest
+	var req CertificateRequest
 	if err := readBody(r, &req); err != nil {
 		return err
 	}
 	credentials, err := a.cfg.Certify(r.Context(), req.Key)
 	if err != nil {
-		return problemf(ErrInvalid, "%v", err)
+		return Problemf(ErrInvalid, "%v", err)
 	}
 	return writeJSON(w, credentials)
 }
@@ -32,5 +32,5 @@ func (a *admin) certificate(w http.ResponseWriter, r *http.Request) error {
 // Certificate asks a member to certify the public key of a client node, and decodes the response
 // into credentials.
 func (c *Client) Certificate(ctx context.Context, key []byte, credentials any) error {
-	return c.call(ctx, http.MethodPost, pathCertificate, certificateRequest{key}, credentials, 0)
+	return c.call(ctx, http.MethodPost, pathCertificate, CertificateRequest{key}, credentials, 0)
 }

@@ -36,7 +36,7 @@ func (c *Client) RemoveDead(ctx context.Context, id string) error {
 // of version 0.2.0 lists only its first thousand dead letters, and sets More if there are others.
 func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error) {
 	if f.IDs != nil {
-		return DeadList{}, problemf(ErrInvalid, "a list of dead letters cannot be filtered by ids")
+		return DeadList{}, Problemf(ErrInvalid, "a list of dead letters cannot be filtered by ids")
 	}
 	list, err := get[DeadList](ctx, c, "/v1/dead?"+deadValues(f, after, limit).Encode())
 	if err == nil && list.Time.IsZero() { // version 0.2.0 silently ignores the filter

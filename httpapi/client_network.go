@@ -21,9 +21,9 @@ type ClusterSpec struct {
 	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"
 }
 
-// portable returns the spec in a form that nodes of every release accept. Version 0.3.0 and earlier
+// Portable returns the spec in a form that nodes of every release accept. Version 0.3.0 and earlier
 // do not know "never", so it is sent as the duration that stands for it.
-func (s ClusterSpec) portable() ClusterSpec {
+func (s ClusterSpec) Portable() ClusterSpec {
 	if s.FailoverAfter == fsm.NeverText {
 		s.FailoverAfter = fsm.FailoverNever.String()
 	}
@@ -47,7 +47,7 @@ func (c *Client) Health(ctx context.Context) (Health, error) {
 
 // SetCluster creates or updates a cluster.
 func (c *Client) SetCluster(ctx context.Context, name string, spec ClusterSpec) error {
-	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec.portable())
+	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec.Portable())
 }
 
 // DeleteCluster removes a cluster that has no collectors.
@@ -110,7 +110,7 @@ func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (s
 	if err != nil {
 		return "", err
 	}
-	if name, _, listed := table.collector(id); listed {
+	if name, _, listed := table.FindCollector(id); listed {
 		return collectorPath(name, id), nil
 	}
 	return "", fmt.Errorf("collector %q: %w", id, ErrNotFound)
@@ -135,7 +135,7 @@ func (c *Client) ConsistentIndex(ctx context.Context) (uint64, error) {
 	if resp.StatusCode != http.StatusOK {
 		return 0, headProblem(resp)
 	}
-	index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64)
+	index, err := strconv.ParseUint(resp.Header.Get(HeaderIndex), 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("HEAD /v1/clusters at %s: %w", c.base, ErrForeign)
 	}

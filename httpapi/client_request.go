@@ -106,7 +106,7 @@ func (c *Client) exchange(ctx context.Context, req clientRequest) (*http.Respons
 	if resp.StatusCode/100 != 2 {
 		return nil, withLocalClock(ReadProblem(resp.StatusCode, resp.Header, data), resp.Header)
 	}
-	if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && req.method != http.MethodGet {
+	if index, err := strconv.ParseUint(resp.Header.Get(HeaderIndex), 10, 64); err == nil && req.method != http.MethodGet {
 		TellIndex(ctx, index)
 	}
 	if req.out == nil || req.mayBeEmpty && resp.StatusCode == http.StatusNoContent {

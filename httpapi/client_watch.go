@@ -38,7 +38,7 @@ type Watch struct {
 }
 
 // AcceptsReports reports whether the node that returned Tag accepts the reports of sites.
-func (w Watch) AcceptsReports() bool { return w.Site != "" && strings.HasPrefix(w.Tag, siteTagPrefix) }
+func (w Watch) AcceptsReports() bool { return w.Site != "" && strings.HasPrefix(w.Tag, SiteTagPrefix) }
 
 // Watched is the result of a [Watch].
 type Watched struct {
@@ -59,11 +59,11 @@ func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 	if err != nil {
 		return Watched{}, err
 	}
-	out := Watched{Table: &change.changedTable, Tag: resp.Header.Get(headerTag), WantsReport: resp.Header.Get(headerReport) != ""}
+	out := Watched{Table: &change.changedTable, Tag: resp.Header.Get(HeaderTag), WantsReport: resp.Header.Get(HeaderReport) != ""}
 	switch {
 	case resp.StatusCode == http.StatusNoContent:
 		out.Table, out.Tag = nil, w.Tag
-		if index, err := strconv.ParseUint(resp.Header.Get(headerIndex), 10, 64); err == nil && w.Base != nil {
+		if index, err := strconv.ParseUint(resp.Header.Get(HeaderIndex), 10, 64); err == nil && w.Base != nil {
 			out.Table = new(*w.Base)
 			out.Table.Index = index
 		}

@@ -125,7 +125,7 @@ func (c *DeadChanged) Fail(id string, err error) {
 	if c.Errors == nil {
 		c.Errors = map[string]string{}
 	}
-	p := adminProblem(OrUnavailable(err))
+	p := AdminProblem(OrUnavailable(err))
 	reason := strings.ReplaceAll(cmp.Or(p.Detail, p.Title), "\n", ": ") // joined errors have a line each
 	c.Errors[id] = fmt.Sprintf("%.200s (%s)", reason, p.Code)
 }
@@ -135,13 +135,13 @@ func (c *DeadChanged) belowLimit() bool {
 	return !c.Cut
 }
 
-// check validates the filter.
-func (f DeadFilter) check() error {
+// Check validates the filter.
+func (f DeadFilter) Check() error {
 	if f.IDs != nil && f.hasCriteria() {
-		return problemf(ErrInvalid, "ids cannot be combined with spool, collector, cluster, code or name")
+		return Problemf(ErrInvalid, "ids cannot be combined with spool, collector, cluster, code or name")
 	}
 	if _, err := path.Match(f.Name, ""); err != nil {
-		return problemf(ErrInvalid, "name %.100q: %v", f.Name, err)
+		return Problemf(ErrInvalid, "name %.100q: %v", f.Name, err)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (f DeadFilter) Matcher() func(DeadFile) bool {
 	}
 	is := func(want, have string) bool { return want == "" || want == have }
 	return func(d DeadFile) bool {
-		matched, _ := path.Match(f.Name, d.Name) // check has validated the pattern
+		matched, _ := path.Match(f.Name, d.Name) // Check has validated the pattern
 		return is(f.Spool, d.Spool) && is(f.Collector, d.Collector) && is(f.Cluster, d.Cluster) && is(f.Code, d.Code) &&
 			(f.Name == "" || matched) && (f.Before.IsZero() || d.At.Before(f.Before))
 	}
@@ -220,7 +220,7 @@ func deadQuery(r *http.Request) (f DeadFilter, after string, limit int, err erro
 			return f, after, limit, badQuery("unknown parameter %.40q", key)
 		}
 	}
-	return f, after, limit, f.check()
+	return f, after, limit, f.Check()
 }
 
 func (a *admin) retryDeadAll(w http.ResponseWriter, r *http.Request) error {
@@ -236,7 +236,7 @@ func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string
 	if err := readBody(r, &f); err != nil {
 		return err
 	}
-	if err := f.check(); err != nil {
+	if err := f.Check(); err != nil {
 		return err
 	}
 	done, err := change(r.Context(), f)

@@ -128,7 +128,7 @@ func listAllDead(t *testing.T, c *Client, f DeadFilter, limit int) []DeadFile {
 func olderAdmin(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {
-			_ = WriteProblem(w, r, problemf(ErrMethod, "this path supports only DELETE"))
+			_ = WriteProblem(w, r, Problemf(ErrMethod, "this path supports only DELETE"))
 			return
 		}
 		if r.URL.Path != "/v1/dead" {
@@ -219,7 +219,7 @@ func TestDeadChangedIsTruncated(t *testing.T) {
 	t.Parallel()
 	var done DeadChanged
 	last := "00000000-0000-4000-8000-000000000000." + deadID(MaxDeadIDs)
-	done.Fail(last, problemf(ErrInvalid, "%s", strings.Repeat("x", 1000)))
+	done.Fail(last, Problemf(ErrInvalid, "%s", strings.Repeat("x", 1000)))
 	for i := range MaxDeadIDs - 2 {
 		done.Errors[last[:len(last)-5]+fmt.Sprintf("%05x", i)] = done.Errors[last]
 		done.Failed++

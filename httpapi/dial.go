@@ -22,10 +22,10 @@ type DialConfig struct {
 	Access Access
 }
 
-// idleTimeout lets a node that sends a file every few minutes keep its connection, because a new TLS
+// IdleTimeout lets a node that sends a file every few minutes keep its connection, because a new TLS
 // handshake costs many times the bytes of a small file. It is shorter than the servers' idle
 // timeout, so that the client usually closes an idle connection first.
-const idleTimeout = 10 * time.Minute
+const IdleTimeout = 10 * time.Minute
 
 // handshakeTimeout limits the time without progress in a TLS handshake, and maxHandshakeTime limits
 // the whole handshake. The transport continues a dial after its request has ended, so without a
@@ -73,7 +73,7 @@ func NewTransport(cfg DialConfig) *http.Transport {
 		DisableKeepAlives:      cfg.MaxIdle == 0,
 		MaxIdleConns:           0,
 		MaxIdleConnsPerHost:    cfg.MaxIdle,
-		IdleConnTimeout:        idleTimeout,
+		IdleConnTimeout:        IdleTimeout,
 		ExpectContinueTimeout:  cfg.Expect,
 		MaxResponseHeaderBytes: maxAnswerHeader,
 		WriteBufferSize:        16 << 10,

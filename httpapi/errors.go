@@ -20,6 +20,10 @@ var (
 var (
 	// ErrBadHeader is returned when a header or the framing of a batch is malformed. It is final.
 	ErrBadHeader = errors.New("bad header")
+	// ErrBadBody is returned when the body of an admin request is not the expected JSON document.
+	ErrBadBody = errors.New("malformed request body")
+	// ErrBadQuery is returned when a query parameter is malformed, repeated or unknown.
+	ErrBadQuery = errors.New("invalid query parameter")
 	// ErrEncodedBody is returned for a body with a Content-Encoding, which is not supported.
 	ErrEncodedBody = errors.New("unsupported content encoding")
 	// ErrWrongCluster is returned when the collector does not serve the intended cluster. The

@@ -20,8 +20,8 @@ import (
 const MaxWait = 5 * time.Minute
 
 const (
-	// headerIndex carries the table's index in a response.
-	headerIndex = "Relay-Index"
+	// HeaderIndex carries the table's index in a response.
+	HeaderIndex = "Relay-Index"
 	// maxPolls limits concurrent long polls. It is below the server's connection limit
 	// (DefaultLimits), so that a node with many polls can still be administered.
 	maxPolls = 3072
@@ -70,7 +70,7 @@ func (a *admin) clusters(w http.ResponseWriter, r *http.Request) error {
 	}
 	setIndex(w, table.Index)
 	if a.cfg.Network != nil {
-		w.Header().Set(headerTag, encoded.tag())
+		w.Header().Set(HeaderTag, encoded.tag())
 	}
 	encoded.write(w, r)
 	return nil
@@ -113,7 +113,7 @@ func (a *admin) await(r *http.Request, index uint64, wait time.Duration) (Cluste
 }
 
 func errTooManyPolls() error {
-	return problemf(ErrBusy, "%d requests are already waiting for a change of the table; use another node", maxPolls)
+	return Problemf(ErrBusy, "%d requests are already waiting for a change of the table; use another node", maxPolls)
 }
 
 // waitQuery parses ?index and ?wait. It caps the wait at MaxWait and adds jitter.
@@ -138,7 +138,7 @@ func waitQuery(q url.Values) (uint64, time.Duration, error) {
 
 // setIndex sets the response header with the table's index.
 func setIndex(w http.ResponseWriter, index uint64) {
-	w.Header().Set(headerIndex, strconv.FormatUint(index, 10))
+	w.Header().Set(HeaderIndex, strconv.FormatUint(index, 10))
 }
 
 type indexKey struct{}
@@ -172,7 +172,7 @@ func (a *admin) cluster(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("name")
 	c, ok := table.Clusters[name]
 	if !ok {
-		return problemf(ErrNotFound, "there is no cluster %q", name)
+		return Problemf(ErrNotFound, "there is no cluster %q", name)
 	}
 	setIndex(w, table.Index)
 	return writeTable(w, r, c)

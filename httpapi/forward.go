@@ -61,16 +61,16 @@ func markForwarded(req *http.Request) {
 	}
 }
 
-// forwarded stores the headerForwarded of an incoming request in its context. It rejects a
+// ReadForwarded stores the Relay-Forwarded header of an incoming request in its context. It rejects a
 // malformed header, because ignoring it would let the request be forwarded again. It returns a
 // request even with an error.
-func forwarded(r *http.Request) (*http.Request, error) {
+func ReadForwarded(r *http.Request) (*http.Request, error) {
 	ids := r.Header.Values(headerForwarded)
 	if len(ids) == 0 {
 		return r, nil
 	}
 	if len(ids) > 1 || len(ids[0]) > maxRequestID || fsm.CheckIdent(ids[0]) != nil {
-		return r, problemf(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
+		return r, Problemf(ErrBadHeader, "%s: want one id of at most %d bytes", headerForwarded, maxRequestID)
 	}
 	ctx := WithSite(r.Context(), r.Header.Get(headerSite))
 	return r.WithContext(context.WithValue(ctx, incomingKey{}, ids[0])), nil

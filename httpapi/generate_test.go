@@ -37,8 +37,7 @@ func wantGenerated(t *testing.T, file, marker, want string) {
 func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	// Schema names are released, because generated clients use them as type names.
 	names := map[string]string{
-		"problemJSON": "Problem", "clusterBody": "ClusterChange", "collectorBody": "CollectorChange",
-		"certificateRequest": "CertificateRequest", "legacyRegistered": "OriginalRegistered", "legacyAddressJSON": "OriginalAddress",
+		"problemJSON": "Problem", "legacyRegistered": "OriginalRegistered", "legacyAddressJSON": "OriginalAddress",
 		"Role": "Role", "Mode": "Mode", "State": "CollectorState",
 	}
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
@@ -46,9 +45,9 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		History{}, HistoryPage{}, Resend{}, Resent{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
-		Clusters{}, clusterBody{}, collectorBody{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
+		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
-		TokenList{}, TokenRequest{}, LoginLink{}, certificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
+		TokenList{}, TokenRequest{}, LoginLink{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -142,7 +142,7 @@ func (f HistoryFilter) values() url.Values {
 // those in others, because a mistyped filter would list everything.
 func (a *admin) historyQuery(r *http.Request, others ...string) (f HistoryFilter, q url.Values, err error) {
 	if a.cfg.History == nil {
-		return f, nil, problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+		return f, nil, Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	}
 	if q, err = query(r); err != nil {
 		return f, nil, err

@@ -81,10 +81,10 @@ func (p *legacyPort) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// legacy converts the table to the legacy format. It omits draining collectors, because the
+// Legacy converts the table to the legacy format. It omits draining collectors, because the
 // Node.js uploader has no such state and would send them files. It also omits absent collectors,
 // and clusters that end up empty, because the uploader hangs on an empty cluster.
-func (c Clusters) legacy() LegacyClusters {
+func (c Clusters) Legacy() LegacyClusters {
 	out := make(LegacyClusters, len(c.Clusters))
 	for name, cluster := range c.Clusters {
 		members := map[string]LegacyAddress{}
@@ -121,7 +121,7 @@ func (c LegacyClusters) Table() (table fsm.Table, leftOut []string, err error) {
 			if ids[id] || fsm.CheckIdent(id) != nil {
 				m.ID = idByAddress(name, m)
 			}
-			if checkHost(m.Address) != nil || m.Port == 0 || ids[m.ID] {
+			if CheckHost(m.Address) != nil || m.Port == 0 || ids[m.ID] {
 				leftOut = append(leftOut, fmt.Sprintf("collector %.100q of cluster %s at %.100q, port %d", id, name, m.Address, m.Port))
 				continue
 			}

@@ -52,7 +52,7 @@ func (a *admin) unregister(n Network, w http.ResponseWriter, r *http.Request) er
 	q, err := query(r)
 	id := legacyParam(q, "id")
 	if err == nil && fsm.CheckIdent(id) != nil {
-		err = problemf(ErrNotFound, "there is no collector %.100q", id)
+		err = Problemf(ErrNotFound, "there is no collector %.100q", id)
 	}
 	if err == nil {
 		err = n.Unregister(r.Context(), id)
@@ -77,7 +77,7 @@ func (a *admin) legacyClusters(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	setIndex(w, table.Index)
-	return writeTable(w, r, table.legacy())
+	return writeTable(w, r, table.Legacy())
 }
 
 // parseLegacyRegistration parses the query. A parameter that is empty or "undefined" counts as
@@ -95,7 +95,7 @@ func parseLegacyRegistration(q url.Values, remote string) (LegacyRegistration, e
 	if ip, err := netip.ParseAddr(reg.Address); reg.Address == "" || err == nil && ip.IsUnspecified() {
 		reg.Address = callerIP(remote)
 	}
-	if err := checkHost(reg.Address); err != nil {
+	if err := CheckHost(reg.Address); err != nil {
 		return reg, err
 	}
 	if text := legacyParam(q, "port"); text != "" {
@@ -134,7 +134,7 @@ func legacyParam(q url.Values, key string) string {
 func rejectWebPages(r *http.Request) error {
 	site := r.Header.Get("Sec-Fetch-Site")
 	if r.Header.Get("Origin") != "" || site != "" && site != "none" {
-		return problemf(ErrCrossOrigin, "a web page may not register or remove collectors")
+		return Problemf(ErrCrossOrigin, "a web page may not register or remove collectors")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Time without a request":         l.IdleTimeout.String(),
 		"Long-polling requests":          fmt.Sprint(maxPolls),
 		"Body of an admin request":       fmt.Sprintf("%d MiB", maxAdminBody>>20),
-		"Snapshot":                       fmt.Sprintf("%d MiB", maxSnapshot>>20),
+		"Snapshot":                       fmt.Sprintf("%d MiB", MaxSnapshotBytes>>20),
 		"Dead letters in one response":   fmt.Sprint(MaxDeadPage),
 		"Pattern of `cluster set --key`": fmt.Sprintf("%d bytes", maxKeyExpr),
 	} {

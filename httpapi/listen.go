@@ -33,7 +33,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		ReadHeaderTimeout: 5 * time.Second,
-		IdleTimeout:       idleTimeout + time.Minute,
+		IdleTimeout:       IdleTimeout + time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ConnsPerPeer:      2048,
 		Conns:             4096,
@@ -224,11 +224,10 @@ func respondAndDrain(conn *net.TCPConn, response []byte) {
 
 // busyResponse returns a raw HTTP response, because no ResponseWriter exists at this point.
 func busyResponse(reason string) []byte {
-	p := problemOf(ErrBusy)
-	p.Detail = reason
+	p := Problemf(ErrBusy, "%s", reason)
 	body, _ := json.Marshal(p) // strings and numbers always marshal
 	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nRetry-After: %d\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s",
-		p.Status, http.StatusText(p.Status), problemType, wholeSeconds(p.RetryAfter), len(body), body)
+		p.Status, http.StatusText(p.Status), ProblemContentType, p.RetryAfter/time.Second, len(body), body)
 }
 
 // countedConn releases its slot in the connection limits when it is closed.

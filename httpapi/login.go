@@ -18,7 +18,7 @@ const (
 	// PathLogin is the path of a login link. The link's fragment is [LoginLink.Code].
 	PathLogin = "/login"
 
-	sessionScheme = "Session " // precedes a session's secret in the Authorization header
+	SessionScheme = "Session " // precedes a session's secret in the Authorization header
 	// cookiePrefix makes browsers accept the cookie only over HTTPS, and send it to no other host.
 	cookiePrefix = "__Host-bucket-relay-"
 	remedyLogin  = "run `bucket-relay page` on the node for a new link"
@@ -51,13 +51,13 @@ func (c *Client) NewLoginLink(ctx context.Context) (LoginLink, error) {
 
 func (a *admin) newLoginLink(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Page == nil {
-		return problemf(ErrNotFound, "this address serves no web page")
+		return Problemf(ErrNotFound, "this address serves no web page")
 	}
 	link, authorization := LoginLink{Address: a.cfg.PublicAddress}, r.Header.Get("Authorization")
 	if authorization != "" && a.cfg.Authorize != nil {
 		code, ok := a.logins.newLink(authorization, a.tokenID(r))
 		if !ok {
-			return problemf(ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
+			return Problemf(ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
 		}
 		link.Code, link.ValidS = code, linkLifetime.Seconds()
 		a.cfg.Logger.Info("login link created", "token", a.tokenID(r), "peer", r.RemoteAddr)
@@ -75,14 +75,14 @@ func (a *admin) startSession(w http.ResponseWriter, r *http.Request) error {
 	}
 	authorization, ok := a.logins.take(linkSecret, body.Code)
 	if !ok {
-		return problemf(ErrForbidden, "this link was already used, has expired or is for another node; %s", remedyLogin)
+		return Problemf(ErrForbidden, "this link was already used, has expired or is for another node; %s", remedyLogin)
 	}
-	if !isEncrypted(r) {
-		return problemf(ErrForbidden, "a login link works only over HTTPS; %s", remedyLogin)
+	if !IsEncrypted(r) {
+		return Problemf(ErrForbidden, "a login link works only over HTTPS; %s", remedyLogin)
 	}
 	r = withAuthorization(r, authorization)
 	if err := a.cfg.Authorize.Check(r, RightRead, ""); err != nil {
-		return problemf(ErrForbidden, "the token that created this link is no longer accepted (%v); %s", err, remedyLogin)
+		return Problemf(ErrForbidden, "the token that created this link is no longer accepted (%v); %s", err, remedyLogin)
 	}
 	secret, cookie := a.logins.newSession(authorization, a.tokenID(r))
 	a.setCookie(w, cookie, sessionLifetime)
@@ -133,10 +133,10 @@ func (a *admin) resolveSession(r *http.Request, rt route) (*http.Request, error)
 	r = r.WithContext(context.WithValue(r.Context(), sessionKey{}, true))
 	authorization, ok := a.logins.find(sessionSecret, secret)
 	if !ok {
-		return r, problemf(ErrNoToken, "the session has ended; %s", remedyLogin)
+		return r, Problemf(ErrNoToken, "the session has ended; %s", remedyLogin)
 	}
 	if !isPage && !slices.Contains(sessionRoutes, rt.method+" "+path) {
-		return r, problemf(ErrForbidden, "a session of the web page does not permit this request; use a token")
+		return r, Problemf(ErrForbidden, "a session of the web page does not permit this request; use a token")
 	}
 	return withAuthorization(r, authorization), nil
 }
@@ -162,7 +162,7 @@ type sessionKey struct{}
 func isSession(r *http.Request) bool { return r.Context().Value(sessionKey{}) != nil }
 
 func sessionOf(r *http.Request) (secret string, ok bool) {
-	return strings.CutPrefix(r.Header.Get("Authorization"), sessionScheme)
+	return strings.CutPrefix(r.Header.Get("Authorization"), SessionScheme)
 }
 
 func withAuthorization(r *http.Request, authorization string) *http.Request {

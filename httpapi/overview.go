@@ -46,7 +46,7 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 		}
 		node := q.Get("node")
 		if a.cfg.Overview == nil {
-			return problemf(ErrNotFound, "this node cannot forward requests to other nodes")
+			return Problemf(ErrNotFound, "this node cannot forward requests to other nodes")
 		}
 		c, err := a.cfg.Overview.At(r.Context(), node, r.Method == http.MethodPost)
 		if err != nil {
@@ -62,20 +62,20 @@ func (a *admin) proxyByNode(serve apiFunc) apiFunc {
 		if r.Method == http.MethodPost {
 			a.cfg.Logger.Info("request forwarded", "path", u.Path, "node", node, "peer", r.RemoteAddr)
 		}
-		return c.proxy(w, &stripped, node)
+		return c.Proxy(w, &stripped, node)
 	}
 }
 
-// proxy forwards r to the client's node and copies the response to w. The argument "node" names
+// Proxy forwards r to the client's node and copies the response to w. The argument "node" names
 // that node in error messages.
-func (c *Client) proxy(w http.ResponseWriter, r *http.Request, node string) error {
+func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) error {
 	var body io.Reader
 	if r.Method == http.MethodPost {
 		body = r.Body
 	}
 	resp, err := c.do(r.Context(), clientRequest{method: r.Method, path: r.URL.RequestURI(), body: body, contentType: "application/json"})
 	if err != nil {
-		return problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
+		return Problemf(ErrUnavailable, "node %s is unreachable (%s)", node, shortCause(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode >= http.StatusBadRequest {

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// PacedBody is a request body that must arrive at a minimum rate of quota bytes per window. Only
+// PacedBody is a request body that must arrive at a minimum rate of quota bytes per interval. Only
 // time spent waiting for the peer counts, so a slow local disk has no effect. Early data earns no
-// credit: a stalled peer is disconnected after one window, however fast it was before.
+// credit: a stalled peer is disconnected after one interval, however fast it was before.
 //
 // PacedBody uses read deadlines on the connection. net/http clears them when the body ends, so that
 // it can detect a disconnect while the file is published.
 type PacedBody struct {
-	r      io.Reader
-	rc     *http.ResponseController
-	window time.Duration
-	quota  int64
+	r        io.Reader
+	rc       *http.ResponseController
+	interval time.Duration
+	quota    int64
 
-	left  time.Duration // time remaining in this window
-	got   int64         // bytes in this window
+	left  time.Duration // time remaining in this interval
+	got   int64         // bytes in this interval
 	ended bool          // nothing is left to read
 
 	mu           sync.Mutex // guards the fields below
@@ -30,12 +30,12 @@ type PacedBody struct {
 	interrupted  bool
 }
 
-// PaceBody wraps the body of r, whose response is w, and requires quota bytes in each window.
-func PaceBody(w http.ResponseWriter, r *http.Request, window time.Duration, quota int64) *PacedBody {
+// PaceBody wraps the body of r, whose response is w, and requires quota bytes in each interval.
+func PaceBody(w http.ResponseWriter, r *http.Request, interval time.Duration, quota int64) *PacedBody {
 	return &PacedBody{
 		r: r.Body, rc: http.NewResponseController(w),
-		window: window, quota: quota,
-		left:  window,
+		interval: interval, quota: quota,
+		left:  interval,
 		ended: r.Body == nil || r.Body == http.NoBody,
 	}
 }
@@ -53,7 +53,7 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	b.setWaiting(time.Time{})
 	b.left -= time.Since(start)
 	if b.got += int64(n); b.got >= b.quota {
-		b.got, b.left = 0, b.window
+		b.got, b.left = 0, b.interval
 	}
 	switch {
 	case errors.Is(err, io.EOF):

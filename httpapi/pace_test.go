@@ -68,7 +68,7 @@ func TestPaceFailsBelowMinimumRate(t *testing.T) {
 }
 
 // A fast start earns no credit for a later stall.
-func TestPaceFailsStallAfterOneWindow(t *testing.T) {
+func TestPaceFailsStallAfterOneInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &slowPeer{n: 1 << 20}
 		b := paced(p)

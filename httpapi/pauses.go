@@ -74,7 +74,7 @@ func (a *admin) pause(w http.ResponseWriter, r *http.Request) error {
 	if c.For != "" {
 		d, err := time.ParseDuration(c.For)
 		if err != nil || d <= 0 {
-			return problemf(ErrInvalid, "for %.40q: want a positive duration such as 2h", c.For)
+			return Problemf(ErrInvalid, "for %.40q: want a positive duration such as 2h", c.For)
 		}
 		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
 	}
@@ -108,13 +108,13 @@ func readPause(r *http.Request) (c PauseChange, err error) {
 		return c, err
 	}
 	if !slices.Contains([]string{PauseOutbox, PauseQueue, PauseCollector}, c.Kind) {
-		return c, problemf(ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
+		return c, Problemf(ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
 	}
 	if c.Name == "" {
-		return c, problemf(ErrInvalid, "the name of the %s is empty", c.Kind)
+		return c, Problemf(ErrInvalid, "the name of the %s is empty", c.Kind)
 	}
 	if max(len(c.By), len(c.Why)) > maxPauseText {
-		return c, problemf(ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
+		return c, Problemf(ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
 	}
 	return c, nil
 }

@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	problemType    = "application/problem+json"
 	problemURN     = "urn:bucket-relay:problem:" // + code
 	maxDetailBytes = 512
 	maxRetryAfter  = time.Hour // caps the Retry-After of a peer
@@ -26,6 +25,9 @@ const (
 	// maxProblemBytes bounds the problem documents that a client reads.
 	maxProblemBytes = 64 << 10
 )
+
+// ProblemContentType is the media type of a problem document.
+const ProblemContentType = "application/problem+json"
 
 // CodeNoProblem is the code of an error response that is not a problem document.
 const CodeNoProblem = "http"
@@ -85,6 +87,8 @@ var problemKinds = []problemKind{
 	{ErrTooLarge, 413, "too-large", "The content exceeds the size limit", 0, true},
 	{ErrEncodedBody, 415, "encoded-body", "Content-Encoding is not supported", 0, true},
 	{ErrBadHeader, 400, "bad-header", "Malformed header or framing", 0, true},
+	{ErrBadBody, 400, "bad-body", "Malformed request body", 0, true},
+	{ErrBadQuery, 400, "bad-query", "Invalid query parameter", 0, true},
 	{spool.ErrFull, 507, "full", "No space left", 2 * time.Second, false},
 	{ErrBusy, 503, "busy", "Too many connections", time.Second, false},
 	{ErrUnavailable, 503, "unavailable", "Temporarily unavailable", time.Second, false},
@@ -182,7 +186,7 @@ func trimSentinel(err, sentinel error) string {
 // Mistaken returns the error for a rejected configuration, with a list of its problems.
 func Mistaken(mistakes ...string) error {
 	const maxListed = 100
-	p := problemf(ErrInvalid, "the configuration has errors; the previous configuration stays in effect")
+	p := Problemf(ErrInvalid, "the configuration has errors; the previous configuration stays in effect")
 	for _, m := range mistakes[:min(len(mistakes), maxListed)] {
 		p.Mistakes = append(p.Mistakes, truncate(m))
 	}
@@ -213,7 +217,7 @@ func ProblemOf(err error) *Problem {
 func WriteProblem(w http.ResponseWriter, r *http.Request, err error) Problem {
 	p := ProblemOf(err)
 	h := w.Header()
-	h.Set("Content-Type", problemType)
+	h.Set("Content-Type", ProblemContentType)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	if p.Status == http.StatusUnauthorized && mayChallenge(r) {
@@ -291,25 +295,9 @@ func ReadProblem(status int, h http.Header, body []byte) *Problem {
 	return &p
 }
 
-// problemf returns the problem for sentinel, with a formatted detail.
-func problemf(sentinel error, format string, args ...any) *Problem {
+// Problemf returns the problem for sentinel, with a formatted detail.
+func Problemf(sentinel error, format string, args ...any) *Problem {
 	p := problemOf(sentinel)
 	p.Detail = truncate(fmt.Sprintf(format, args...))
 	return p
-}
-
-// badBody returns the problem for a malformed body.
-func badBody(format string, args ...any) *Problem {
-	return &Problem{
-		Type: problemURN + "bad-body", Title: "Malformed request body", Status: http.StatusBadRequest,
-		Code: "bad-body", Detail: truncate(fmt.Sprintf(format, args...)),
-	}
-}
-
-// badQuery returns the problem for a malformed parameter.
-func badQuery(format string, args ...any) *Problem {
-	return &Problem{
-		Type: problemURN + "bad-query", Title: "Invalid query parameter",
-		Status: http.StatusBadRequest, Code: "bad-query", Detail: truncate(fmt.Sprintf(format, args...)),
-	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// adminProblem is like problemOf for the admin API, whose callers are operators. It also explains the
+// AdminProblem is like [ProblemOf] for the admin API, whose callers are operators. It also explains the
 // failures of disks and of other nodes, so that only a bug has the code "internal". Collectors do not use
 // it, because a sender decides by the code whether a file may have been published.
-func adminProblem(err error) *Problem {
+func AdminProblem(err error) *Problem {
 	p := problemOf(err)
 	if _, complete := errors.AsType[*Problem](err); complete {
 		return p
@@ -28,11 +28,11 @@ func adminProblem(err error) *Problem {
 	case errors.Is(err, context.Canceled):
 		return p
 	case errors.Is(p, ErrUnavailable), unknown && isPeerFailure(err):
-		return problemf(ErrUnavailable, "%s", withoutPath(err))
+		return Problemf(ErrUnavailable, "%s", withoutPath(err))
 	case errors.Is(p, spool.ErrFull), unknown && (errors.Is(cause, syscall.ENOSPC) || errors.Is(cause, syscall.EDQUOT)):
-		return problemf(spool.ErrFull, "a disk of the node is full: %s; free some space and repeat the request", withoutPath(err))
+		return Problemf(spool.ErrFull, "a disk of the node is full: %s; free some space and repeat the request", withoutPath(err))
 	case errors.Is(p, spool.ErrIO), unknown && cause != nil:
-		return problemf(spool.ErrIO, "a disk operation failed on the node: %s; the node's log names the file", withoutPath(err))
+		return Problemf(spool.ErrIO, "a disk operation failed on the node: %s; the node's log names the file", withoutPath(err))
 	}
 	return p
 }
@@ -40,7 +40,7 @@ func adminProblem(err error) *Problem {
 // OrUnavailable returns err if the admin API has a code for it, and otherwise wraps it in ErrUnavailable.
 // It is for operations on an outbox or inbox, all of whose errors describe the state of that spool.
 func OrUnavailable(err error) error {
-	if err == nil || adminProblem(err).Code != codeInternal {
+	if err == nil || AdminProblem(err).Code != codeInternal {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrUnavailable, err)

@@ -26,7 +26,7 @@ func TestProblemDocument(t *testing.T) {
 	if diff := cmp.Diff(want, w.Body.String()); diff != "" {
 		t.Error(diff)
 	}
-	if w.Code != 507 || w.Header().Get("Retry-After") != "2" || w.Header().Get("Content-Type") != problemType {
+	if w.Code != 507 || w.Header().Get("Retry-After") != "2" || w.Header().Get("Content-Type") != ProblemContentType {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
 	got := ReadProblem(w.Code, w.Header(), w.Body.Bytes())

@@ -96,20 +96,20 @@ type Queues interface {
 	SkipInQueue(ctx context.Context, s QueueSkip) (QueueSkipped, error)
 }
 
-// check validates a change without consulting the node's state.
-func (c QueueChange) check() error {
+// Check validates a change without consulting the node's state.
+func (c QueueChange) Check() error {
 	const want = "want <cluster>@<collector>, or <cluster>@ for files that any collector of the cluster may receive"
 	if c.Queue == "" {
-		return problemf(ErrInvalid, "queue is missing: %s", want)
+		return Problemf(ErrInvalid, "queue is missing: %s", want)
 	}
 	if _, _, ok := CutQueueName(c.Queue); !ok {
-		return problemf(ErrInvalid, "queue %.100q: %s", c.Queue, want)
+		return Problemf(ErrInvalid, "queue %.100q: %s", c.Queue, want)
 	}
 	if _, _, ok := CutQueueName(c.To); !ok && c.To != "" {
-		return problemf(ErrInvalid, "to %.100q: %s; omit it to route the files by the rules again", c.To, want)
+		return Problemf(ErrInvalid, "to %.100q: %s; omit it to route the files by the rules again", c.To, want)
 	}
 	if c.To == c.Queue {
-		return problemf(ErrInvalid, "cannot move queue %s to itself", c.To)
+		return Problemf(ErrInvalid, "cannot move queue %s to itself", c.To)
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func (a *admin) moveQueue(w http.ResponseWriter, r *http.Request) error {
 func (a *admin) dropQueue(w http.ResponseWriter, r *http.Request) error {
 	return a.changeQueue(w, r, "queued files dropped", func(ctx context.Context, c QueueChange) (QueueChanged, error) {
 		if c.To != "" {
-			return QueueChanged{}, problemf(ErrInvalid, "the field to applies only to a move, not to a drop")
+			return QueueChanged{}, Problemf(ErrInvalid, "the field to applies only to a move, not to a drop")
 		}
 		return a.cfg.Node.DropQueue(ctx, c)
 	})
@@ -145,7 +145,7 @@ func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, action strin
 	if err := readBody(r, &c); err != nil {
 		return err
 	}
-	if err := c.check(); err != nil {
+	if err := c.Check(); err != nil {
 		return err
 	}
 	if now := time.Now().UTC(); c.Before.IsZero() || c.Before.After(now) {

@@ -34,54 +34,56 @@ type Registered struct {
 	Index uint64 `json:"index,omitempty"` // index of the first table that includes the registration
 }
 
+const maxSkipPorts = 1000
+
+// The range of the interval between heartbeats.
 const (
-	maxSkipPorts = 1000
-	minHeartbeat = time.Second
-	maxHeartbeat = 24 * time.Hour
+	MinHeartbeat = time.Second
+	MaxHeartbeat = 24 * time.Hour
 )
 
-// check validates a registration without consulting the table. Errors wrap ErrInvalid.
-func (r Registration) check() error {
-	if err := checkHost(r.Address); err != nil {
+// Check validates a registration without consulting the table. Errors wrap ErrInvalid.
+func (r Registration) Check() error {
+	if err := CheckHost(r.Address); err != nil {
 		return err
 	}
 	if r.Node != "" {
 		if err := fsm.CheckIdent(r.Node); err != nil {
-			return problemf(ErrInvalid, "node %v", err)
+			return Problemf(ErrInvalid, "node %v", err)
 		}
 	}
 	switch {
 	case r.Node == "" && !r.External:
-		return problemf(ErrInvalid, "node is required unless external is set")
+		return Problemf(ErrInvalid, "node is required unless external is set")
 	case r.Port < 0 || r.Port > 65535:
-		return problemf(ErrInvalid, "port %d: want 1 to 65535, or omit it to have a port assigned", r.Port)
+		return Problemf(ErrInvalid, "port %d: want 1 to 65535, or omit it to have a port assigned", r.Port)
 	case r.PortStart < 0 || r.PortStart > 65535:
-		return problemf(ErrInvalid, "port_start %d: want 1 to 65535, or omit it", r.PortStart)
+		return Problemf(ErrInvalid, "port_start %d: want 1 to 65535, or omit it", r.PortStart)
 	case len(r.SkipPorts) > maxSkipPorts:
-		return problemf(ErrInvalid, "skip_ports has %d ports: want at most %d", len(r.SkipPorts), maxSkipPorts)
+		return Problemf(ErrInvalid, "skip_ports has %d ports: want at most %d", len(r.SkipPorts), maxSkipPorts)
 	case r.External != (r.Heartbeat != ""):
-		return problemf(ErrInvalid, "external and heartbeat must be set together")
+		return Problemf(ErrInvalid, "external and heartbeat must be set together")
 	}
 	if r.External {
 		every, err := time.ParseDuration(r.Heartbeat)
-		if err != nil || every < minHeartbeat || every > maxHeartbeat {
-			return problemf(ErrInvalid, "heartbeat %.40q: want a duration from %v to %v", r.Heartbeat, minHeartbeat, maxHeartbeat)
+		if err != nil || every < MinHeartbeat || every > MaxHeartbeat {
+			return Problemf(ErrInvalid, "heartbeat %.40q: want a duration from %v to %v", r.Heartbeat, MinHeartbeat, MaxHeartbeat)
 		}
 	}
 	return nil
 }
 
-// checkHost returns an error unless uploaders can dial s. It must be a DNS name or an IP address
+// CheckHost returns an error unless uploaders can dial s. It must be a DNS name or an IP address
 // that is not unspecified, multicast or scoped to a zone.
-func checkHost(s string) error {
+func CheckHost(s string) error {
 	ip, err := netip.ParseAddr(s)
 	switch {
 	case err == nil && (ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != ""):
-		return problemf(ErrInvalid, "address %.100q cannot be used by other hosts: want the address at which uploaders reach the collector", s)
+		return Problemf(ErrInvalid, "address %.100q cannot be used by other hosts: want the address at which uploaders reach the collector", s)
 	case err == nil, isDNSName(s):
 		return nil
 	}
-	return problemf(ErrInvalid, "address %.100q: want an IP address or a DNS name, without a port", s)
+	return Problemf(ErrInvalid, "address %.100q: want an IP address or a DNS name, without a port", s)
 }
 
 // maxHost bounds an address in bytes, as DNS does.

@@ -23,9 +23,9 @@ const (
 	maxAdminBody = 1 << 20
 	// adminBodyTimeout is how long such a body may make no progress.
 	adminBodyTimeout = 10 * time.Second
-	// maxSnapshot limits the body of PUT /v1/snapshot in bytes. It is enough for a million
+	// MaxSnapshotBytes limits the body of PUT /v1/snapshot in bytes. It is enough for a million
 	// collectors.
-	maxSnapshot = 256 << 20
+	MaxSnapshotBytes = 256 << 20
 )
 
 // limitBody returns the request with size and time limits on its body. The connection's deadline
@@ -44,7 +44,7 @@ func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 		bounded.Body = http.MaxBytesReader(w, r.Body, maxAdminBody)
 		return &bounded
 	}
-	bounded.Body = http.MaxBytesReader(w, r.Body, maxSnapshot)
+	bounded.Body = http.MaxBytesReader(w, r.Body, MaxSnapshotBytes)
 	paced := PaceBody(w, &bounded, adminBodyTimeout, dial.MinProgress)
 	paced.GiveUp()
 	bounded.Body = struct {
@@ -134,13 +134,13 @@ func describeJSONValue(value string) string {
 // bodyProblem converts an error from reading a body to a problem.
 func bodyProblem(err error) error {
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return problemf(ErrTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
+		return Problemf(ErrTooLarge, "the body exceeds the limit of %d bytes", large.Limit)
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, ErrTooSlow):
-		return problemf(ErrTooSlow, "the body made no progress for %v", adminBodyTimeout)
+		return Problemf(ErrTooSlow, "the body made no progress for %v", adminBodyTimeout)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return problemf(ErrShort, "the body is truncated")
+		return Problemf(ErrShort, "the body is truncated")
 	}
 	return badBody("cannot read the body: %v", err)
 }
@@ -182,8 +182,14 @@ func flagQuery(q url.Values, key string) (bool, error) {
 func checkIdents(r *http.Request, keys ...string) error {
 	for _, key := range keys {
 		if err := fsm.CheckIdent(r.PathValue(key)); err != nil {
-			return problemf(ErrInvalid, "%s %v", key, err)
+			return Problemf(ErrInvalid, "%s %v", key, err)
 		}
 	}
 	return nil
 }
+
+// badBody returns the problem for a malformed body.
+func badBody(format string, args ...any) error { return Problemf(ErrBadBody, format, args...) }
+
+// badQuery returns the problem for a malformed parameter.
+func badQuery(format string, args ...any) error { return Problemf(ErrBadQuery, format, args...) }

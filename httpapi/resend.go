@@ -93,7 +93,7 @@ const progressInterval = 200 * time.Millisecond
 
 func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Resender == nil {
-		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	}
 	var req Resend
 	if err := readBody(r, &req); err != nil {
@@ -101,14 +101,14 @@ func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
 	}
 	now := time.Now().UTC()
 	if req.Since.After(now) {
-		return problemf(ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
+		return Problemf(ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
 	}
 	unbounded := req.Until.IsZero() || req.Until.After(now)
 	if unbounded {
 		req.Until = now
 	}
 	if err := req.Check(); err != nil {
-		return problemf(ErrInvalid, "%v", err)
+		return Problemf(ErrInvalid, "%v", err)
 	}
 	var written time.Time
 	report := func(state Resent) {

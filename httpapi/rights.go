@@ -21,8 +21,8 @@ const (
 	RightNode    Right = "node"     // act as the client node named in the cluster argument
 )
 
-// everyCluster is the cluster argument that means all clusters.
-const everyCluster = "*"
+// EveryCluster is the cluster argument of [Authorize] that means all clusters.
+const EveryCluster = "*"
 
 // Authorize returns nil if a request has a right, and otherwise [ErrNoToken] or [ErrForbidden].
 // cluster is the cluster concerned, "*" for all clusters, or empty. If it is empty, [RightFollow]
@@ -45,7 +45,7 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 // it returned an empty table instead, the caller would conclude that there are no collectors, and
 // its files would have no destination.
 func (a *admin) visible(r *http.Request, table Clusters) (filtered Clusters, restricted bool, err error) {
-	if a.cfg.Authorize.Check(r, RightFollow, everyCluster) == nil {
+	if a.cfg.Authorize.Check(r, RightFollow, EveryCluster) == nil {
 		return table, false, nil
 	}
 	all := table.Clusters
@@ -68,7 +68,7 @@ func (a *admin) checkOwner(r *http.Request, id, node string, external bool) erro
 		external && node != "" && a.cfg.Authorize.Check(r, RightNode, node) == nil {
 		return nil
 	}
-	return problemf(ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
+	return Problemf(ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
 }
 
 // checkCurrentOwner is like checkOwner, but looks up the owner in the current table.
@@ -88,5 +88,5 @@ func (a *admin) checkCurrentOwner(n Network, r *http.Request, cluster, id string
 			return a.checkOwner(r, id, c.Node, c.External)
 		}
 	}
-	return problemf(ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
+	return Problemf(ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
 }

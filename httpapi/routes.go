@@ -175,13 +175,13 @@ func (a *admin) mux() *http.ServeMux {
 			}
 			a.serve(w, r, route{right: RightRead, serve: func(w http.ResponseWriter, _ *http.Request) error {
 				w.Header().Set("Allow", allowed)
-				return problemf(ErrMethod, "this path supports only %s", allowed)
+				return Problemf(ErrMethod, "this path supports only %s", allowed)
 			}})
 		})
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		a.serve(w, r, route{right: RightRead, serve: func(http.ResponseWriter, *http.Request) error {
-			return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+			return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 		}})
 	})
 	return mux
@@ -189,7 +189,7 @@ func (a *admin) mux() *http.ServeMux {
 
 func (a *admin) page(w http.ResponseWriter, r *http.Request) error {
 	if a.cfg.Page == nil {
-		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	}
 	a.cfg.Page.ServeHTTP(w, r)
 	return nil

@@ -17,8 +17,8 @@ import (
 // table's index, so a change elsewhere in the table does not end the site's poll.
 
 const (
-	// siteTagPrefix starts the tag of a view. It tells a client node that the member accepts reports.
-	siteTagPrefix = "2."
+	// SiteTagPrefix starts the tag of a view. It tells a client node that the member accepts reports.
+	SiteTagPrefix = "2."
 	// snapshotLifetime bounds how long the fields that change without a new index may be stale: the
 	// liveness of members, the presence of a leader and the network keys.
 	snapshotLifetime = time.Second
@@ -156,7 +156,7 @@ type siteScope struct {
 // scopeOf returns the scope of a site's request. It fails if the caller's token is no longer valid.
 func (a *admin) scopeOf(r *http.Request, site string) (siteScope, error) {
 	scope := siteScope{node: site, sends: map[string]bool{}}
-	err := a.cfg.Authorize.Check(r, RightFollow, everyCluster)
+	err := a.cfg.Authorize.Check(r, RightFollow, EveryCluster)
 	if scope.all = err == nil; !errors.Is(err, ErrForbidden) {
 		return scope, err
 	}
@@ -197,7 +197,7 @@ func (s *snapshot) viewOf(scope siteScope) view {
 		}
 		v.table.Clusters[name], v.digests[name], sum = cluster, next, digestOf(sum[:], next[:])
 	}
-	v.tag = siteTagPrefix + base64.RawURLEncoding.EncodeToString(sum[:9])
+	v.tag = SiteTagPrefix + base64.RawURLEncoding.EncodeToString(sum[:9])
 	return v
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// headerReport, in a response to a site's poll, asks the site to repeat the poll with its report.
-const headerReport = "Relay-Report"
+// HeaderReport, in a response to a site's poll, asks the site to repeat the poll with its report.
+const HeaderReport = "Relay-Report"
 
 // isSiteRequest reports whether a request for the table asks for the view of a site.
 func (a *admin) isSiteRequest(q url.Values) bool { return a.cfg.Sites != nil && q.Has("site") }
@@ -31,7 +31,7 @@ func (a *admin) newSitePoll(r *http.Request, q url.Values, index uint64) (*siteP
 		return nil, badQuery("site %v", err)
 	}
 	if caller := a.caller(r); caller.Node != "" && caller.Token == "" {
-		return nil, problemf(ErrNoToken, "a site must send its token, because its certificate does not have its name")
+		return nil, Problemf(ErrNoToken, "a site must send its token, because its certificate does not have its name")
 	}
 	return p, p.refresh()
 }
@@ -101,7 +101,7 @@ func (p *sitePoll) writeView(w http.ResponseWriter) error {
 		return err
 	}
 	setIndex(w, p.current.table.Index)
-	w.Header().Set(headerTag, p.current.tag)
+	w.Header().Set(HeaderTag, p.current.tag)
 	encoded.write(w, p.r)
 	return nil
 }
@@ -135,7 +135,7 @@ func (a *admin) watchSite(n Network, w http.ResponseWriter, r *http.Request, q u
 		clearHeaders(w)
 	}
 	if wantsReport {
-		w.Header().Set(headerReport, "wanted")
+		w.Header().Set(HeaderReport, "wanted")
 	}
 	if !p.isUnchanged() {
 		return p.writeView(w)

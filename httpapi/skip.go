@@ -28,7 +28,7 @@ func (a *admin) skipInQueue(w http.ResponseWriter, r *http.Request) error {
 	if err := readBody(r, &s); err != nil {
 		return err
 	}
-	if err := (QueueChange{Queue: s.Queue}).check(); err != nil {
+	if err := (QueueChange{Queue: s.Queue}).Check(); err != nil {
 		return err
 	}
 	skipped, err := a.cfg.Node.SkipInQueue(r.Context(), s)

@@ -24,10 +24,10 @@ const (
 // An error after the first chunk aborts the connection, so that the client detects the truncation.
 func saveSnapshot(n Network, w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodHead {
-		return problemf(ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
+		return Problemf(ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
 	}
 	if !r.ProtoAtLeast(1, 1) {
-		return problemf(ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
+		return Problemf(ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
 	}
 	started := &startedWriter{w: w}
 	out := bufio.NewWriterSize(started, snapshotBuffer)
@@ -66,8 +66,8 @@ func (a *admin) loadSnapshot(n Network, w http.ResponseWriter, r *http.Request) 
 	if err != nil {
 		return err
 	}
-	if r.ContentLength > maxSnapshot {
-		return bodyProblem(&http.MaxBytesError{Limit: maxSnapshot})
+	if r.ContentLength > MaxSnapshotBytes {
+		return bodyProblem(&http.MaxBytesError{Limit: MaxSnapshotBytes})
 	}
 	body := &trackedReader{r: r.Body}
 	if err := n.LoadSnapshot(r.Context(), body, force); err != nil {
@@ -110,7 +110,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if resp.StatusCode != http.StatusOK {
 		return responseProblem(resp)
 	}
-	if err := copyBounded(w, resp.Body, maxSnapshot); err != nil {
+	if err := copyBounded(w, resp.Body, MaxSnapshotBytes); err != nil {
 		return fmt.Errorf("save snapshot from %s: %w", c.base, err)
 	}
 	return nil

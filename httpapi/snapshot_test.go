@@ -174,18 +174,18 @@ func TestSnapshotsAreBounded(t *testing.T) {
 	}}
 	h := newNetworkAdmin(t, newFakeNode(), n)
 	put := func(length int64) *http.Response {
-		r := httptest.NewRequest(http.MethodPut, pathSnapshot, io.NewSectionReader(zeros{}, 0, maxSnapshot+1))
+		r := httptest.NewRequest(http.MethodPut, pathSnapshot, io.NewSectionReader(zeros{}, 0, MaxSnapshotBytes+1))
 		r.Host, r.ContentLength = "localhost", length
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		return w.Result()
 	}
 	wantRejection(t, "one byte more", put(-1), 413, "too-large")
-	if took != maxSnapshot {
+	if took != MaxSnapshotBytes {
 		t.Errorf("took %d bytes", took)
 	}
 	n.load = nil // fails the test when called
-	wantRejection(t, "one byte more, announced", put(maxSnapshot+1), 413, "too-large")
+	wantRejection(t, "one byte more, announced", put(MaxSnapshotBytes+1), 413, "too-large")
 	for size, want := range map[int]error{8: nil, 9: errResponseTooLarge} {
 		if err := copyBounded(io.Discard, strings.NewReader("123456789"[:size]), 8); !errors.Is(err, want) {
 			t.Errorf("%d bytes of 8: %v, want %v", size, err, want)

@@ -257,6 +257,6 @@ func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, err
 
 var hostForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
 
-// isHost reports whether s could be an IP address or a host name. It is less strict than checkHost,
+// isHost reports whether s could be an IP address or a host name. It is less strict than CheckHost,
 // because one address that an older node accepted would otherwise invalidate the whole table.
 func isHost(s string) bool { return hostForm.MatchString(s) }

@@ -164,12 +164,12 @@ func TestHosts(t *testing.T) {
 		"[::1]": false, "a/b": false, "ä": false, "a\n": false, strings.Repeat("x", 64): false, strings.Repeat("a.", 127) + "a": false,
 	}
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
-		err := checkHost(host)
+		err := CheckHost(host)
 		if (err == nil) != hosts[host] || err != nil && !errors.Is(err, ErrInvalid) {
 			t.Errorf("%q: %v, want valid %t", host, err, hosts[host])
 		}
 		if err == nil && !isHost(host) {
-			t.Errorf("%q passes checkHost but not isHost", host)
+			t.Errorf("%q passes CheckHost but not isHost", host)
 		}
 	}
 }

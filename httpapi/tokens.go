@@ -72,7 +72,7 @@ const (
 func (a *admin) withTokens(f func(t Tokens, w http.ResponseWriter, r *http.Request) error) apiFunc {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if a.cfg.Tokens == nil {
-			return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+			return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 		}
 		return f(a.cfg.Tokens, w, r)
 	}

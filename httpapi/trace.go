@@ -132,7 +132,7 @@ func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
 	case latest && name != "":
 		return badQuery("name and latest cannot be combined")
 	case a.cfg.Overview == nil:
-		return problemf(ErrNotFound, "unknown path %q", r.URL.Path)
+		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
 	case name == "" && !latest || len(name) > maxTracedName:
 		return badQuery("name: want a file name or id")
 	case q.Has("site") && (latest || local || q.Get("site") == ""):

@@ -50,9 +50,9 @@ func (a *admin) withGateway(serve func(Gateway, http.ResponseWriter, *http.Reque
 	return func(w http.ResponseWriter, r *http.Request) error {
 		switch {
 		case a.cfg.Network == nil:
-			return problemf(ErrStaticNetwork, "a static network has no tunnels")
+			return Problemf(ErrStaticNetwork, "a static network has no tunnels")
 		case a.cfg.Gateway == nil:
-			return problemf(ErrClientOnly, "only members are gateways")
+			return Problemf(ErrClientOnly, "only members are gateways")
 		}
 		return serve(a.cfg.Gateway, w, r)
 	}

@@ -10,9 +10,9 @@ import (
 
 const (
 	pathWatch = "/v1/watch"
-	// headerTag carries a digest of the table in a response. Its presence also tells a client that
+	// HeaderTag carries a digest of the table in a response. Its presence also tells a client that
 	// the node serves pathWatch.
-	headerTag = "Relay-Tag"
+	HeaderTag = "Relay-Tag"
 	// MaxWatchHeartbeats limits the number of collectors whose heartbeats one [Watch] carries.
 	MaxWatchHeartbeats = 100
 )
@@ -45,7 +45,7 @@ func (a *admin) watch(n Network, w http.ResponseWriter, r *http.Request) error {
 		}
 		if encoded.tag() != q.Get("tag") {
 			setIndex(w, table.Index)
-			w.Header().Set(headerTag, encoded.tag())
+			w.Header().Set(HeaderTag, encoded.tag())
 			encoded.write(w, r)
 			return nil
 		}
@@ -75,9 +75,9 @@ func (a *admin) recordHeartbeats(n Network, r *http.Request, q url.Values, table
 		return badQuery("alive lists %d collectors: want at most %d", len(ids), MaxWatchHeartbeats)
 	}
 	for _, id := range ids {
-		cluster, c, listed := table.collector(id)
+		cluster, c, listed := table.FindCollector(id)
 		if !listed || a.cfg.Authorize.Check(r, RightFollow, cluster) != nil || !c.External || c.Node == "" {
-			return problemf(ErrNotFound, "no client node has a collector %.100q", id)
+			return Problemf(ErrNotFound, "no client node has a collector %.100q", id)
 		}
 		if err := a.cfg.Authorize.Check(r, RightCollect, cluster); err != nil {
 			return err
@@ -86,18 +86,18 @@ func (a *admin) recordHeartbeats(n Network, r *http.Request, q url.Values, table
 			return err
 		}
 		reg := Registration{Node: c.Node, Address: c.Address, Port: c.Port, External: true, Heartbeat: q.Get("every")}
-		if err := reg.check(); err != nil {
+		if err := reg.Check(); err != nil {
 			return err
 		}
-		if _, err := n.PutCollector(asHeartbeat(r.Context()), cluster, id, reg); err != nil {
+		if _, err := n.PutCollector(AsHeartbeat(r.Context()), cluster, id, reg); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// collector returns the collector with the given id, and the name of its cluster.
-func (c Clusters) collector(id string) (cluster string, found ClusterCollector, listed bool) {
+// FindCollector returns the collector with the given id, and the name of its cluster.
+func (c Clusters) FindCollector(id string) (cluster string, found ClusterCollector, listed bool) {
 	for name, cl := range c.Clusters {
 		if i := slices.IndexFunc(cl.Collectors, func(m ClusterCollector) bool { return m.ID == id }); i >= 0 {
 			return name, cl.Collectors[i], true

@@ -40,7 +40,7 @@ func newWatchFixture(t *testing.T) *watchFixture {
 		}
 		select {
 		case id := <-f.absent:
-			cluster, _, _ := table.collector(id)
+			cluster, _, _ := table.FindCollector(id)
 			table.Clusters[cluster].Collectors[0].Alive = false
 		case <-time.After(wait):
 		}
@@ -65,7 +65,7 @@ func (f *watchFixture) serve(method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-func (f *watchFixture) tag() string { return f.serve("GET", "/v1/clusters").Header().Get(headerTag) }
+func (f *watchFixture) tag() string { return f.serve("GET", "/v1/clusters").Header().Get(HeaderTag) }
 
 func TestThreatWatchRecordsOnlyTheCallersHeartbeats(t *testing.T) {
 	t.Parallel()
