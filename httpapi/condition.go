@@ -22,24 +22,32 @@ const (
 	StatusStuck   = "stuck"   // an operator must act
 )
 
-// SetCondition sets Status, Why, Remedy and Since.
+// The kinds of parts that can be the source of a problem, in addition to [KindOutbox] and [KindInbox].
+const (
+	SourceNode  = "node"
+	SourceQueue = "queue"
+)
+
+// SetCondition sets Status, Code, Why, Remedy and Since.
 func (s *Standing) SetCondition(c spool.Condition) {
 	s.Status, s.Why, s.Remedy, s.Since = conditionFields(c)
+	s.Code = c.Code
 }
 
 // Condition returns the node's condition.
 func (s Standing) Condition() spool.Condition {
-	return newCondition(s.Status, s.Why, s.Remedy, s.Since)
+	return newCondition(s.Status, s.Why, s.Remedy, s.Since).WithCode(s.Code)
 }
 
-// SetCondition sets Status, Reason, Remedy and Since. It does not change State.
+// SetCondition sets Status, Code, Reason, Remedy and Since. It does not change State.
 func (s *Spool) SetCondition(c spool.Condition) {
 	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
+	s.Code = c.Code
 }
 
 // Condition returns the worst condition in the spool.
 func (s Spool) Condition() spool.Condition {
-	return newCondition(s.Status, s.Reason, s.Remedy, s.Since)
+	return newCondition(s.Status, s.Reason, s.Remedy, s.Since).WithCode(s.Code)
 }
 
 // SetCondition sets Status, Reason, Remedy and Since. It does not change State.
@@ -52,14 +60,15 @@ func (t Target) Condition() spool.Condition {
 	return newCondition(t.Status, t.Reason, t.Remedy, t.Since)
 }
 
-// SetCondition sets Status, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy and Since.
 func (q *Queue) SetCondition(c spool.Condition) {
 	q.Status, q.Reason, q.Remedy, q.Since = conditionFields(c)
+	q.Code = c.Code
 }
 
 // Condition returns the queue's condition.
 func (q Queue) Condition() spool.Condition {
-	return newCondition(q.Status, q.Reason, q.Remedy, q.Since)
+	return newCondition(q.Status, q.Reason, q.Remedy, q.Since).WithCode(q.Code)
 }
 
 // SetCondition sets Status, Reason, Remedy and Since.

@@ -1458,6 +1458,7 @@ components:
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         ordered: { type: boolean, description: 'the files are sent in order' }
         blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
     QueueChange:
@@ -1701,6 +1702,8 @@ components:
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        source: { type: string, description: 'the kind of part that has the problem, as in the node''s status' }
         inbox: { $ref: '#/components/schemas/InboxCounts' }
         outbox: { $ref: '#/components/schemas/OutboxCounts' }
         each: { $ref: '#/components/schemas/EachCounts' }
@@ -1743,6 +1746,8 @@ components:
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, unregistered and webhook. Version 0.4.0 and older omit it.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox or queue. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
       type: object

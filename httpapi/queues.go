@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // QueueName returns the name of a queue, which is also the name of its directory. The queue holds
@@ -33,10 +34,11 @@ type Queue struct {
 	// windows and since the last pause. It is 0 during a pause. Version 0.3.0 and older omit it.
 	LateS   *float64   `json:"late_s,omitempty"`
 	Status  string     `json:"status" schema:"Condition"`
-	Reason  string     `json:"reason,omitempty"`  // why the status is not ok
-	Remedy  string     `json:"remedy,omitempty"`  // what an operator can do; for the status waiting, only if it persists
-	Since   *time.Time `json:"since,omitempty"`   // when the status became waiting or stuck, in UTC
-	Ordered bool       `json:"ordered,omitempty"` // the files are sent in order
+	Reason  string     `json:"reason,omitempty"`      // why the status is not ok
+	Remedy  string     `json:"remedy,omitempty"`      // what an operator can do; for the status waiting, only if it persists
+	Since   *time.Time `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
+	Code    spool.Code `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Ordered bool       `json:"ordered,omitempty"`     // the files are sent in order
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
 	BlockedBy string `json:"blocked_by,omitempty"`

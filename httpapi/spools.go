@@ -3,6 +3,8 @@ package httpapi
 import (
 	"net/http"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Spools is the response to GET /v1/spools: every outbox and inbox of the node, in configuration
@@ -45,9 +47,11 @@ type Spool struct {
 	// The worst condition in the spool. Older nodes omit these fields.
 
 	Status string     `json:"status,omitempty" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	Reason string     `json:"reason,omitempty"`      // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"`      // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
+	Code   spool.Code `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Source string     `json:"source,omitempty"`      // the kind of part that has the problem, as in the node's status
 
 	Inbox  *InboxCounts  `json:"inbox,omitempty"`  // inbox only
 	Outbox *OutboxCounts `json:"outbox,omitempty"` // outbox only

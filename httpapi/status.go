@@ -3,6 +3,8 @@ package httpapi
 import (
 	"net/http"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Role is a node's role in its network.
@@ -56,6 +58,12 @@ type Standing struct {
 	Why    string     `json:"why,omitempty"`    // why the status is not ok
 	Remedy string     `json:"remedy,omitempty"` // what an operator can do
 	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	// Code identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked,
+	// unregistered and webhook. Version 0.4.0 and older omit it.
+	Code spool.Code `json:"reason_code,omitempty"`
+	// Source is the kind of part that has the problem: node, outbox, inbox or queue. It is omitted if the
+	// status is ok, and by version 0.4.0 and older.
+	Source string `json:"source,omitempty"`
 }
 
 // Loading describes the state of a node's configuration.

@@ -216,6 +216,7 @@ func (p *Pool) rejectLocked(m Member, reason error) bool {
 	r := Refusal{
 		NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: time.Now(),
 		Reason: reason.Error(), Fatal: errors.Is(reason, errDuplicateNode) && m.NodeID == p.table.self.NodeID,
+		Foreign: errors.Is(reason, errOtherNetwork),
 	}
 	if !p.refused.record(r) {
 		return false

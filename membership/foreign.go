@@ -36,7 +36,7 @@ func (p *Pool) recordForeignLocked(seeds, targets []netip.AddrPort, errs []error
 		p.foreignSeeds = make(map[netip.AddrPort]time.Time)
 	}
 	for i, target := range targets {
-		rejected := errs[i] != nil && namesOtherNetwork(errs[i].Error()) || p.refused.foreignSince(target.String(), began)
+		rejected := errs[i] != nil && namesOtherNetwork(errs[i]) || p.refused.foreignSince(target.String(), began)
 		switch last := p.foreignSeeds[target]; {
 		case rejected && slices.Contains(seeds, target):
 			p.foreignSeeds[target] = time.Now()
@@ -52,14 +52,14 @@ func (p *Pool) recordForeignLocked(seeds, targets []netip.AddrPort, errs []error
 	})
 }
 
-// namesOtherNetwork reports whether a reason contains errOtherNetwork. It compares text, because
+// namesOtherNetwork reports whether a join failed with errOtherNetwork. It compares text, because
 // memberlist does not wrap the error from NotifyMerge.
-func namesOtherNetwork(reason string) bool { return strings.Contains(reason, errOtherNetwork.Error()) }
+func namesOtherNetwork(err error) bool { return strings.Contains(err.Error(), errOtherNetwork.Error()) }
 
 // foreignSince reports whether the node at address was rejected for its network at or after since.
 func (rs refusals) foreignSince(address string, since time.Time) bool {
 	for _, r := range rs {
-		if r.Address == address && !r.At.Before(since) && namesOtherNetwork(r.Reason) {
+		if r.Address == address && !r.At.Before(since) && r.Foreign {
 			return true
 		}
 	}

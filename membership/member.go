@@ -64,4 +64,6 @@ type Refusal struct {
 	Fatal bool
 	// Clash is set for a name clash. At is then the time at which the clash began.
 	Clash bool
+	// Foreign is set if the node belongs to another network.
+	Foreign bool
 }

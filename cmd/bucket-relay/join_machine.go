@@ -276,7 +276,7 @@ func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Pr
 	}
 	obstacles := node.ObstaclesFor(ctx, cfg, account)
 	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user
-		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return strings.Contains(o.Message, "cannot read and write "+cfg.DataDir) })
+		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return o.Inaccessible == cfg.DataDir })
 	}
 	return append(warnings, obstacles...)
 }

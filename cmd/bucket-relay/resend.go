@@ -64,6 +64,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 		}
 		r.Spool, r.DryRun = *outbox, true
 		found, err := c.node.Resend(ctx, r, nil)
+		// Only the detail distinguishes the missing route of an older node from a missing outbox.
 		if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
 			return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
 		}

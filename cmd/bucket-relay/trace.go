@@ -202,9 +202,6 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepMoved:
-		if by, ok := strings.CutPrefix(s.Reason, "moved by "); ok {
-			return fmt.Sprintf("was moved from queue %s to %s by %s", s.Queue, s.To, by)
-		}
 		return fmt.Sprintf("was moved from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
 	case httpapi.StepSetAside:
 		verb, where := "became", "for "+recipient
@@ -220,9 +217,6 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepRetried:
 		return "was requeued for a retry"
 	case httpapi.StepRemoved:
-		if strings.HasPrefix(s.Reason, "dropped by ") {
-			return "was " + s.Reason
-		}
 		return "was removed" + because(s.Reason)
 	case httpapi.StepVanished:
 		return fmt.Sprintf("disappeared from queue %s for an unknown reason", s.Queue)

@@ -59,7 +59,7 @@ func (p laneParts) addNode(n NodeReport) {
 		if n.isDown() {
 			end.worsen(spool.Condition{Status: statusDown, Reason: n.Error})
 		}
-		for _, c := range n.ownConditions(sp) {
+		for _, c := range ownConditions(sp) {
 			end.worsen(c)
 		}
 		if sp.Inbox == nil {

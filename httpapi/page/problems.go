@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -101,8 +100,7 @@ func (s *survey) nodeProblems() (all []Problem) {
 // The problem that a webhook cannot report usually takes that place.
 func (s *survey) webhookProblems() (all []Problem) {
 	for _, n := range s.nodes {
-		isListed := n.Status.Why != "" && slices.ContainsFunc(n.Status.Warnings, func(w string) bool { return strings.HasPrefix(w, n.Status.Why) })
-		if n.Status.FailingWebhooks == 0 || n.Error != "" || isListed {
+		if n.Status.FailingWebhooks == 0 || n.Error != "" || n.Status.Code == spool.CodeWebhook {
 			continue
 		}
 		all = append(all, Problem{
@@ -115,12 +113,8 @@ func (s *survey) webhookProblems() (all []Problem) {
 
 // repeatsSpool reports whether the node's condition equals the condition of one of its spools or queues.
 func (n NodeReport) repeatsSpool() bool {
-	for _, sp := range n.Spools {
-		if strings.HasPrefix(n.Status.Why, string(sp.Kind)+" "+sp.Name+": ") || sp.Reason != "" && strings.HasSuffix(n.Status.Why, sp.Reason) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(n.Queues, func(q httpapi.Queue) bool { return strings.HasPrefix(n.Status.Why, "queue "+q.Queue+": ") })
+	st := n.Status
+	return st.Source != httpapi.SourceNode || st.Code == spool.CodeUnregistered && st.Status == httpapi.StatusStuck
 }
 
 func (s *survey) clusterProblems() (all []Problem) {
@@ -195,7 +189,7 @@ func (s *survey) spoolProblems() (all []Problem) {
 			if sp.Kind == httpapi.KindOutbox {
 				files, oldestS = sp.Queued+sp.InFlight, sp.OldestS
 			}
-			for i, c := range n.ownConditions(sp) {
+			for i, c := range ownConditions(sp) {
 				kind := map[httpapi.Kind]string{httpapi.KindOutbox: "Outbox", httpapi.KindInbox: "Inbox"}[sp.Kind]
 				all = append(all, Problem{
 					ID: fmt.Sprint("spool ", n.id(), " ", sp.Kind, " ", sp.Name, " ", i), Node: n.Name, Condition: conditionOf(c), Files: files, OldestS: oldestS,
@@ -209,26 +203,28 @@ func (s *survey) spoolProblems() (all []Problem) {
 
 // ownConditions returns the problems of a spool, except for its queues, its dead letters and its
 // pause, which have their own entries.
-func (n NodeReport) ownConditions(sp httpapi.Spool) (all []spool.Condition) {
-	add := func(c spool.Condition) {
-		if !c.OK() && !slices.ContainsFunc(all, func(listed spool.Condition) bool { return strings.Contains(listed.Reason, c.Reason) }) {
-			all = append(all, c)
-		}
+func ownConditions(sp httpapi.Spool) (all []spool.Condition) {
+	worst := sp.Condition()
+	if !worst.OK() && sp.Source != httpapi.SourceQueue && sp.Code != spool.CodePaused && sp.Code != spool.CodeDeadLetters {
+		all = append(all, worst)
 	}
-	queue, _, _ := strings.Cut(sp.Reason, ": ")
-	_, _, isOfQueue := httpapi.CutQueueName(queue)
-	isOfPause := slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return strings.Contains(sp.Reason, p.String()) })
-	isOfDead := deadLetters(sp) > 0 && strings.Contains(sp.Remedy, "bucket-relay dead")
-	if !isOfQueue && !isOfPause && !isOfDead {
-		add(sp.Condition())
+	unclaimed := stuckUnclaimed(sp)
+	if sp.Code == spool.CodeUnclaimed && len(unclaimed) > 0 {
+		unclaimed = unclaimed[1:] // the first one is the spool's condition
 	}
+	all = append(all, unclaimed...)
+	if sp.Each != nil && sp.Each.Blocked != "" && sp.Code != spool.CodeEachBlocked {
+		all = append(all, spool.Stuck(sp.Each.Blocked, sp.Each.Remedy))
+	}
+	return all
+}
+
+// stuckUnclaimed returns the conditions of the files that stay in an outbox until an operator acts.
+func stuckUnclaimed(sp httpapi.Spool) (all []spool.Condition) {
 	for _, w := range slices.Concat(sp.Rejected, sp.Waiting) {
-		if w.Status == httpapi.StatusStuck { // the spool's own condition may be a different one
-			add(w.Condition())
+		if w.Status == httpapi.StatusStuck {
+			all = append(all, w.Condition())
 		}
-	}
-	if sp.Each != nil && sp.Each.Blocked != "" {
-		add(spool.Stuck(sp.Each.Blocked, sp.Each.Remedy))
 	}
 	return all
 }

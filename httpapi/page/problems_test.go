@@ -153,3 +153,27 @@ func TestSimilarProblemsAreGrouped(t *testing.T) {
 		t.Errorf("members of the group: %q", titles(members.Rows))
 	}
 }
+
+// The other tests use the reports of older nodes, which have no codes.
+func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		source string
+		code   spool.Code
+		want   []string
+	}{
+		{"outbox", "", []string{"stuck: Outbox camera on n1 is stuck"}},
+		{"outbox", spool.CodePaused, nil},
+		{"outbox", spool.CodeDeadLetters, nil},
+		{httpapi.SourceQueue, "", nil},
+	} {
+		s := newHealthyNetwork()
+		n := &s.nodes[0]
+		n.Spools[0].SetCondition(spool.Stuck("a@b: some words", "").WithCode(c.code))
+		n.Status.SetCondition(spool.Stuck("other words", "").WithCode(c.code))
+		n.Spools[0].Source, n.Status.Source = c.source, c.source
+		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, c.want) {
+			t.Errorf("source %s, code %q: got %q, want %q", c.source, c.code, got, c.want)
+		}
+	}
+}

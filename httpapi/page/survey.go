@@ -110,7 +110,8 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	s.sites = newSiteRows(network.Sites(), s.at)
 	for i, n := range s.nodes {
 		if n.Error == "" {
-			s.lastSeen[n.id()] = seenReport{n, s.at}
+			s.nodes[i].inferCodes()
+			s.lastSeen[n.id()] = seenReport{s.nodes[i], s.at}
 			continue
 		}
 		s.nodes[i].Spools, s.nodes[i].Queues = nil, nil // the response may be incomplete

@@ -46,6 +46,7 @@ func (c Config) checkAccess(ps *Problems, subject, hint string) {
 		for _, path := range managedPaths(u) {
 			if err := checkWritable(path); err != nil {
 				ps.add(u.at, "give the user access; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
+				(*ps)[len(*ps)-1].Inaccessible = u.path
 				break // the other paths most likely have the same cause
 			}
 		}

@@ -21,6 +21,8 @@ type Problem struct {
 	Message string
 	// Remedy says how to correct the problem. It is never empty.
 	Remedy string
+	// Inaccessible is the configured directory if the problem is that a user cannot use it.
+	Inaccessible string
 }
 
 // String formats the problem as "FILE:LINE:COL: MESSAGE; REMEDY", omitting unknown parts.

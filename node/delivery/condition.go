@@ -2,9 +2,9 @@ package delivery
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -166,7 +166,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	switch f.code {
 	case codeUnreadable:
 		remedy := fmt.Sprintf("give the node's user read access to the file, which is in the .relay directory of %s", q.u.outbox)
-		if strings.Contains(f.reason, syscall.EMFILE.Error()) {
+		if errors.Is(f.readErr, syscall.EMFILE) {
 			remedy = intake.RemedyOpenFiles
 		}
 		return spool.Stuck(fmt.Sprintf("file %s cannot be read: %s", f.item.Name, f.reason), remedy)

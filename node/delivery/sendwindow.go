@@ -83,7 +83,7 @@ func (p *sendPeriod) holds(f *file) bool { return p.closed && !f.Urgent() }
 func (p *sendPeriod) condition(ws sendwindow.Windows) spool.Condition {
 	c := spool.Waiting(fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")),
 		fmt.Sprintf("to send earlier, change send_window (%s) and reload", ws))
-	c.Since = p.since
+	c.Code, c.Since = spool.CodeSendWindow, p.since
 	return c
 }
 

@@ -173,7 +173,7 @@ func (t *triage) unreadable(f *file, err error) {
 		f.code, f.reason = outbox.CodeCorrupt, damage.Error()+"; "+corruptDeadLetterRemedy(f.item)
 		t.dead = append(t.dead, f)
 	default:
-		f.code, f.reason = codeUnreadable, err.Error()
+		f.code, f.reason, f.readErr = codeUnreadable, err.Error(), err
 		t.delay(f, 0)
 	}
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// NodeOfPrefix and a collector id form the name of a node that is known only by that collector.
-const NodeOfPrefix = "node of "
-
 // Other is another node of the network.
 type Other struct {
 	Name, NodeID string
@@ -19,6 +16,8 @@ type Other struct {
 	Why          string          // why Client is nil
 	Lost         bool            // gossip cannot reach the node, but it may still respond
 	IsSite       bool            // the node is a client node; see Network.Sites
+	// KnownBy is the id of a collector if nothing else is known about its node. Name then describes the node.
+	KnownBy string
 }
 
 // Others returns the other nodes. A client node knows only its servers. In that case oneIsEnough is
@@ -87,7 +86,11 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 			if !c.Tunneled() { // a tunnel's address names no machine
 				why += ", " + c.Address
 			}
-			others = append(others, Other{Name: cmp.Or(sites[c.Node], NodeOfPrefix+string(c.ID)), NodeID: c.Node, IsSite: sites[c.Node] != "", Why: why})
+			other := Other{Name: sites[c.Node], NodeID: c.Node, IsSite: true, Why: why}
+			if other.Name == "" {
+				other.Name, other.IsSite, other.KnownBy = "node of "+string(c.ID), false, string(c.ID)
+			}
+			others = append(others, other)
 		}
 	}
 	slices.SortFunc(others, func(a, b Other) int { return httpapi.CompareNames(a.Name, b.Name) })

@@ -136,5 +136,5 @@ func (w *webhook) clearFailure() {
 }
 
 func (w *webhook) issueOf(c spool.Condition) health.Issue {
-	return health.Subject{Kind: health.KindNode, Name: w.n.cfg.Node}.Issue(w.name, c)
+	return health.Subject{Kind: health.KindNode, Name: w.n.cfg.Node}.Issue(w.name, c.WithCode(spool.CodeWebhook))
 }

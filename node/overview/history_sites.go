@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -19,7 +18,7 @@ const maxUnnamedSites = 10
 func (h *History) selectNodes(ctx context.Context, others []network.Other, f httpapi.HistoryFilter) (queried []network.Other, omitted []httpapi.HistoryNode) {
 	var collecting []network.Other
 	for _, other := range others {
-		if other.IsSite || other.NodeID != "" && strings.HasPrefix(other.Name, network.NodeOfPrefix) {
+		if other.IsSite || other.NodeID != "" && other.KnownBy != "" {
 			collecting = append(collecting, other)
 		} else {
 			queried = append(queried, other)

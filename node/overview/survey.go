@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
-	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
 // Survey implements page.Network. A client node reports itself and one of its servers.
@@ -24,7 +22,7 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 		}
 		report := resp.value
 		report.Name, report.NodeID = cmp.Or(report.Name, resp.Name), cmp.Or(resp.NodeID, report.NodeID)
-		report.Error, report.NotQueryable = resp.failure(), strings.HasPrefix(resp.Name, network.NodeOfPrefix)
+		report.Error, report.NotQueryable = resp.failure(), resp.KnownBy != ""
 		report.Stopped = resp.Client == nil && !report.NotQueryable
 		all = append(all, report)
 	}

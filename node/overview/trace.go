@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -40,7 +39,12 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 		return c.Search(ctx, httpapi.TraceQuery{Name: name, Local: !o.cfg.IsClient, Before: before})
 	})
 	sites := o.cfg.Network.Sites()
+	var placeholders []network.Other
 	for _, resp := range responses {
+		if resp.KnownBy != "" && resp.NodeID == "" {
+			placeholders = append(placeholders, resp.Other)
+			continue
+		}
 		if o.cfg.IsClient && resp.err == nil {
 			resp.value.Steps = stepsOfOthers(resp.value, o.cfg.NodeID)
 			if name != "" {
@@ -59,10 +63,9 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 		o.traceSites(ctx, &out, httpapi.TraceQuery{Name: name, Local: true, Before: before}, sites, site)
 		addSiteReports(&out, sites, site)
 	}
-	out.Nodes = withInvolvedSites(out, sites, site)
+	out.Nodes = append(withInvolvedSites(out, sites, site), involvedPlaceholders(out.Steps, placeholders)...)
 	nameSites(out.Nodes, sites)
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
-	out.Nodes = involvedNodes(out)
 	namePeers(out)
 	trace.SortSteps(out.Steps)
 	if name == "" {
@@ -130,22 +133,21 @@ func namePeers(t httpapi.Trace) {
 	}
 }
 
-// involvedNodes returns the nodes of a trace. A static table names no nodes, so each of its
-// collectors yields a placeholder, "node of <collector>", that cannot be queried. A placeholder is
-// omitted unless a step mentions its collector.
-func involvedNodes(t httpapi.Trace) []httpapi.TracedNode {
-	if len(t.Steps) == 0 {
-		return t.Nodes // the file may be on any of them
-	}
+// involvedPlaceholders returns the placeholders that a trace lists. A static table names no nodes, so each
+// of its collectors yields a placeholder that cannot be queried. A placeholder is listed if a step mentions
+// its collector, or if there are no steps, because the file may then be on any of them.
+func involvedPlaceholders(steps []httpapi.Step, placeholders []network.Other) (nodes []httpapi.TracedNode) {
 	mentioned := map[string]bool{}
-	for _, s := range t.Steps {
+	for _, s := range steps {
 		for _, queue := range []string{s.Queue, s.To} {
 			_, collector, _ := httpapi.CutQueueName(queue)
 			mentioned[collector] = true
 		}
 	}
-	return slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool {
-		collector, unnamed := strings.CutPrefix(n.Name, network.NodeOfPrefix)
-		return unnamed && n.NodeID == "" && !mentioned[collector]
-	})
+	for _, p := range placeholders {
+		if len(steps) == 0 || mentioned[p.KnownBy] {
+			nodes = append(nodes, httpapi.TracedNode{Name: p.Name, Error: p.Why})
+		}
+	}
+	return nodes
 }

@@ -77,6 +77,7 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 			issue.Status = spool.StatusStuck
 		}
 	}
+	issue.Code = spool.CodeUnregistered
 	return issue
 }
 

@@ -156,7 +156,7 @@ func (r *Reporter) snapshot() Snapshot {
 func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
 	spools := []httpapi.Spool{}
 	for _, s := range outboxes {
-		spools = append(spools, outboxSpool(s, r.worst(s.Issues).ForSpool()))
+		spools = append(spools, outboxSpool(s, r.worst(s.Issues)))
 	}
 	unregistered := r.unregisteredInboxes()
 	for _, s := range inboxes {
@@ -164,11 +164,11 @@ func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status)
 			s.Issues = append(s.Issues, issue.Issue)
 			delete(unregistered, s.Collector.Spool)
 		}
-		spools = append(spools, inboxSpool(s, r.worst(s.Issues).ForSpool()))
+		spools = append(spools, inboxSpool(s, r.worst(s.Issues)))
 	}
 	for _, path := range slices.Sorted(maps.Keys(unregistered)) { // their collectors do not listen
 		in := unregistered[path]
-		spools = append(spools, closedInboxSpool(in.id, path, r.sampler.withSince(in.Issue).ForSpool()))
+		spools = append(spools, closedInboxSpool(in.id, path, r.sampler.withSince(in.Issue)))
 	}
 	return spools
 }
@@ -212,7 +212,9 @@ func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status)
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
 	issues = append(issues, r.webhookIssues(&st)...)
 	st.Ready = st.Reason == ""
-	st.SetCondition(r.worst(issues).ForNode())
+	worst := r.worst(issues)
+	st.SetCondition(worst.ForNode())
+	st.Source = string(worst.Kind)
 	return st, issues
 }
 

@@ -10,22 +10,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/volume"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// outboxSpool returns an outbox's entry in GET /v1/spools. worst is its overall condition.
-func outboxSpool(s sending.Status, worst spool.Condition) httpapi.Spool {
+// outboxSpool returns an outbox's entry in GET /v1/spools. worst is its worst issue.
+func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
 	out := httpapi.Spool{
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
 		Targets: targetsOf(s), Pools: poolsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
 		Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
 	}
-	out.SetCondition(worst)
+	setIssue(&out, worst)
 	if s.Pending {
 		return out
 	}
@@ -116,8 +116,8 @@ func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
 	return waiting
 }
 
-// inboxSpool returns an inbox's entry in GET /v1/spools. worst is its overall condition.
-func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
+// inboxSpool returns an inbox's entry in GET /v1/spools. worst is its worst issue.
+func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 	c, st := s.Collector, s.Stats
 	out := httpapi.Spool{
 		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped,
@@ -134,7 +134,7 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 			Retrying: s.Each.Retries.Files, Backlog: s.Each.Backlog,
 		},
 	}
-	out.SetCondition(worst)
+	setIssue(&out, worst)
 	if st.Unread.Files >= 0 {
 		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: timeOf(st.Oldest)}
 	}
@@ -148,10 +148,15 @@ func inboxSpool(s receiving.Status, worst spool.Condition) httpapi.Spool {
 }
 
 // closedInboxSpool returns the entry of an inbox whose collector has not been opened. It has no counts.
-func closedInboxSpool(id fsm.CollectorID, path string, why spool.Condition) httpapi.Spool {
+func closedInboxSpool(id fsm.CollectorID, path string, why health.Issue) httpapi.Spool {
 	out := httpapi.Spool{Name: string(id), Kind: httpapi.KindInbox, Path: path, State: why.Reason, Targets: []httpapi.Target{}}
-	out.SetCondition(why)
+	setIssue(&out, why)
 	return out
+}
+
+func setIssue(out *httpapi.Spool, worst health.Issue) {
+	out.SetCondition(worst.ForSpool())
+	out.Source = string(worst.Kind)
 }
 
 // setListeners adds the unencrypted requests and the HTTPS certificate to a node's status.

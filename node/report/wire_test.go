@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -47,7 +48,7 @@ func TestOutboxListsThePoolsThatHoldFiles(t *testing.T) {
 	for i := range queues {
 		queues[i].HasDirectory, queues[i].Depth.Files = true, i
 	}
-	if got := outboxSpool(sending.Status{Queues: queues}, spool.Condition{}).Pools; len(got) != 1 || got[0].Queue != "b@" || got[0].Files != 1 {
+	if got := outboxSpool(sending.Status{Queues: queues}, health.Issue{}).Pools; len(got) != 1 || got[0].Queue != "b@" || got[0].Files != 1 {
 		t.Errorf("got %+v, want only b@", got)
 	}
 }

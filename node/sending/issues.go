@@ -40,7 +40,7 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		if u.Condition.OK() {
 			continue
 		}
-		issue := subject.Issue(u.Condition.Reason, u.Condition).Affecting(u.Files, u.Condition.Since)
+		issue := subject.Issue(u.Condition.Reason, u.Condition.WithCode(spool.CodeUnclaimed)).Affecting(u.Files, u.Condition.Since)
 		if u.Sample != "" {
 			issue.Reason += " (example file: " + u.Sample + ")"
 		}
@@ -49,7 +49,7 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	all = append(all, queueIssues(s.Queues)...)
 	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
 		all = append(all, subject.Issue("dead letters", spool.Stuck("the outbox has dead letters",
-			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` sends a file again, and `dead rm ID --yes` deletes it")).Affecting(s.Stats.Dead, time.Time{}))
+			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` sends a file again, and `dead rm ID --yes` deletes it").WithCode(spool.CodeDeadLetters)).Affecting(s.Stats.Dead, time.Time{}))
 	}
 	if s.Space.Shortage != "" {
 		all = append(all, subject.Issue("space", spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
@@ -77,7 +77,7 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
 	for _, p := range o.pauses.all() {
 		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {
-			c := spool.Condition{Status: spool.StatusWaiting, Reason: p.String(), Remedy: resumeRemedy(p), Since: p.Since}
+			c := pauseCondition(p)
 			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Remedy})
 		}
 	}
@@ -118,13 +118,17 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		return c
 	}
 	if fault := loopback.Remote(q.Cluster, q.Collector); !fault.OK() {
-		c.Status, c.Reason, c.Remedy = fault.Status, fault.Reason, fault.Remedy
-	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
+		fault.Since = c.Since
+		return fault
+	}
+	if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
 		if fault := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); !fault.OK() {
-			c.Status, c.Reason, c.Remedy = fault.Status, fault.Reason, fault.Remedy
-		} else if c.Status == spool.StatusWaiting {
+			fault.Since = c.Since
+			return fault
+		}
+		if c.Status == spool.StatusWaiting {
 			c.Remedy = cmp.Or(loopback.GatewayRemedy(), c.Remedy)
 		}
 	}

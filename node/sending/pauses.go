@@ -57,11 +57,15 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 		}
 		for _, one := range all {
 			if names[one.Kind] == one.Name {
-				return spool.Condition{Status: spool.StatusWaiting, Reason: one.String(), Remedy: resumeRemedy(one), Since: one.Since}
+				return pauseCondition(one)
 			}
 		}
 		return spool.Condition{}
 	}
+}
+
+func pauseCondition(p httpapi.Pause) spool.Condition {
+	return spool.Condition{Status: spool.StatusWaiting, Code: spool.CodePaused, Reason: p.String(), Remedy: resumeRemedy(p), Since: p.Since}
 }
 
 func resumeRemedy(p httpapi.Pause) string {

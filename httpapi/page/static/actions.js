@@ -47,7 +47,7 @@ export function queueButtons(q, { brief = false } = {}) {
   if (!state.view.operate) return [];
   const blocked = q.in.find((queue) => queue.blocked_by);
   const isDraining = q.state === 'draining';
-  const awaitsWindow = q.reason?.startsWith('outside the send window'); // the window applies to every destination
+  const awaitsWindow = q.reason_code === 'send-window'; // the window applies to every destination
   return [
     blocked && ['Skip the file …', () => skip(blocked), 'main'],
     q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
