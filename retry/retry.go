@@ -20,6 +20,9 @@ const (
 	Poll Policy = iota
 	// Control is for a request between the members of a network, such as a write that needs a leader.
 	Control
+	// Unavailable is for a cheap request over a link that may be metered, to a server that expects to
+	// recover soon, such as a member without a leader.
+	Unavailable
 	// Work is for an attempt that repeats real work, such as an upload or a write to a full disk.
 	Work
 	// Offline is for a connection that could not be opened over a link that may be metered. An attempt
@@ -37,11 +40,12 @@ type curve struct{ first, plateau, limit time.Duration }
 
 func (p Policy) curve() curve {
 	return [policyCount]curve{
-		Poll:     {150 * time.Millisecond, 150 * time.Millisecond, 900 * time.Millisecond},
-		Control:  {100 * time.Millisecond, 5 * time.Second, 5 * time.Second},
-		Work:     {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
-		Offline:  {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
-		Rejected: {250 * time.Millisecond, 5 * time.Second, meteredLimit},
+		Poll:        {150 * time.Millisecond, 150 * time.Millisecond, 900 * time.Millisecond},
+		Control:     {100 * time.Millisecond, 5 * time.Second, 5 * time.Second},
+		Unavailable: {250 * time.Millisecond, 5 * time.Second, 30 * time.Second},
+		Work:        {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
+		Offline:     {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
+		Rejected:    {250 * time.Millisecond, 5 * time.Second, meteredLimit},
 	}[p]
 }
 

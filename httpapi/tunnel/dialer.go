@@ -53,7 +53,7 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	}
 	if t.Outage != nil {
 		if err := t.Outage(); err != nil {
-			return nil, dialError(errors.New(describe(outageError{err}))) // the cause does not concern the collector
+			return nil, dialError(errors.New(outageError{err}.Error())) // the cause does not concern the collector
 		}
 	}
 	failure, first := &gatewayError{}, int(t.preferred.Load())
@@ -98,7 +98,7 @@ func (e *gatewayError) add(server string, err error) {
 	} else if errors.Is(err, ErrOldServer) && e.rejection == nil {
 		e.rejection = err
 	}
-	e.handshake = e.handshake || !isDialError(err)
+	e.handshake = e.handshake || dial.Connected(err)
 	if !slices.Contains(e.causes, cause) {
 		e.causes = append(e.causes, cause)
 	}

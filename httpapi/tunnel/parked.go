@@ -30,7 +30,7 @@ const (
 	missedPings = 3
 	// maxParkedPerSite exceeds the connections of a working site. The oldest connection gives way, because
 	// a site that has changed its address leaves dead ones behind.
-	maxParkedPerSite = 2 * (1 + maxSpares)
+	maxParkedPerSite = 2 * (1 + maxExtras)
 	// The bounds of the time that a site gets to confirm a request, or to park its next connection.
 	minPatience, maxPatience = 10 * time.Second, 2 * time.Minute
 	// patienceRoundTrips covers the three round trips of a new connection, with lost packets.

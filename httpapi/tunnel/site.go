@@ -6,28 +6,23 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
 	// The bounds of the interval between pings. The upper bound keeps the mappings of most NATs.
 	minPingInterval, maxPingInterval = time.Second, 5 * time.Minute
-	// minShortened is the interval below which pings are not made more frequent automatically, and
-	// shortenedFor is how long a shortened interval lasts.
-	minShortened, shortenedFor = 15 * time.Second, 6 * time.Hour
-	// maxSpares limits the additional connections that a site parks at one gateway during a burst.
-	maxSpares = 7
-
-	// The pause after a failure doubles from minPause to shortPause, and then grows to a tenth of the
-	// outage. Its limit depends on the cost of an attempt, as for the other requests of a client node.
-	minPause, shortPause            = 100 * time.Millisecond, 5 * time.Second
-	unreachablePause, rejectedPause = 50 * time.Second, 15 * time.Minute
+	// maxExtras limits the additional connections that a site parks at one gateway during a burst.
+	maxExtras = 7
+	// stableAfter is how long a connection must last for its loss to count as a new failure.
+	stableAfter = 5 * time.Second
 )
 
 // ErrConnecting is the state of a tunnel before its first attempt has ended.
@@ -43,24 +38,23 @@ type SiteConfig struct {
 	Interval time.Duration
 	// Endpoints gets the connections of callers. Nil rejects them.
 	Endpoints *Endpoints
+	// KeepAlive may shorten Interval. The site shares it with its other idle connections. It is optional.
+	KeepAlive *dial.KeepAlive
 	// Ready returns why the node cannot authenticate yet, or nil. It is optional.
 	Ready func() error
-	// Outage returns an error while no server is usable. The site then does not repeat a failed attempt.
-	// It is optional.
+	// Outage returns an error while no server is usable. The site then makes no connection. It is optional.
 	Outage func() error
 	// Resumed returns a channel that is closed when the link or the credentials may have changed. The
-	// site then tests its tunnels and ends its pauses. It is optional.
+	// site then tests its tunnels and ends its backoffs. It is optional.
 	Resumed func() <-chan struct{}
 	Logger  *slog.Logger // nil discards
 }
 
 // Site keeps the tunnels of a client node open. It is safe for concurrent use.
 type Site struct {
-	cfg       SiteConfig
-	links     []*gatewayLink
-	connected chan struct{}
-	announce  func() // closes connected
-	running   sync.WaitGroup
+	cfg     SiteConfig
+	links   []*gatewayLink
+	running sync.WaitGroup
 }
 
 // State is the state of the tunnel to one gateway.
@@ -84,14 +78,16 @@ func NewSite(cfg SiteConfig) *Site {
 	if cfg.Outage == nil {
 		cfg.Outage = func() error { return nil }
 	}
+	if cfg.KeepAlive == nil {
+		cfg.KeepAlive = new(dial.KeepAlive)
+	}
 	if cfg.Resumed == nil {
 		cfg.Resumed = func() <-chan struct{} { return nil }
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Site{cfg: cfg, connected: make(chan struct{})}
-	s.announce = sync.OnceFunc(func() { close(s.connected) })
+	s := &Site{cfg: cfg}
 	for _, server := range cfg.Servers {
 		s.links = append(s.links, &gatewayLink{site: s, server: server, err: ErrConnecting})
 	}
@@ -107,20 +103,9 @@ func (s *Site) Run(ctx context.Context) {
 	s.running.Wait()
 }
 
-// Connected returns a channel that is closed when a gateway has accepted a tunnel for the first time.
-func (s *Site) Connected() <-chan struct{} { return s.connected }
-
-// IsUnconfirmed reports whether server is one of the gateways, and has not shown that it supports tunnels.
-// A gateway shows that by accepting one.
-func (s *Site) IsUnconfirmed(server string) bool {
-	for _, l := range s.links {
-		if hostPortOf(l.server) == hostPortOf(server) {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			return !l.confirmed
-		}
-	}
-	return false
+// IsOpen reports whether the tunnel to a server is open.
+func (s *Site) IsOpen(server string) bool {
+	return slices.ContainsFunc(s.States(), func(t State) bool { return t.Err == nil && hostPortOf(t.Server) == hostPortOf(server) })
 }
 
 // States returns the state of each tunnel, in the order of SiteConfig.Servers.
@@ -138,66 +123,47 @@ type gatewayLink struct {
 	site   *Site
 	server string
 
-	mu        sync.Mutex // guards the fields below
-	err       error
-	confirmed bool // the gateway has accepted a tunnel, and has not been downgraded since
-	spares    int  // additional connections that are being opened or are parked
+	mu     sync.Mutex // guards the fields below
+	err    error
+	extras int // additional connections that are being opened or are parked
 }
 
 // keepLoop parks a connection, and replaces it when it is used or broken.
 func (l *gatewayLink) keepLoop(ctx context.Context) {
-	var retries backoff
-	pings := pacing{configured: l.site.cfg.Interval}
+	cfg := l.site.cfg
+	var backoff retry.Backoff
 	for ctx.Err() == nil {
-		resumed, interval := l.site.cfg.Resumed(), pings.interval()
-		conn, err := l.park(ctx, interval)
+		resumed := cfg.Resumed()
+		p, err := l.park(ctx)
 		if err == nil {
 			l.setErr(nil)
-			p := &parking{conn: conn, interval: interval, resumed: l.site.cfg.Resumed}
 			began := time.Now()
-			if err = l.await(ctx, p); err == nil || time.Since(began) >= shortPause {
-				retries = backoff{}
+			if err = l.await(ctx, p); err == nil || time.Since(began) >= stableAfter {
+				backoff.Reset()
 			}
-			pings.record(err != nil && !p.answered && time.Since(began) >= minShortened)
-			resumed = l.site.cfg.Resumed()
+			cfg.KeepAlive.Record(l.server, min(time.Since(began), p.interval), err == nil || p.answered)
+			resumed = cfg.Resumed()
 		}
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
 		l.setErr(err)
-		if l.pause(ctx, retries.next(err), resumed) {
-			retries = backoff{}
-		}
-	}
-}
-
-// pause waits for d, and then for the end of an outage. It returns early when resumed is closed, and
-// reports whether that happened.
-func (l *gatewayLink) pause(ctx context.Context, d time.Duration, resumed <-chan struct{}) (woken bool) {
-	for ; ; d = shortPause {
 		select {
 		case <-ctx.Done():
-			return false
 		case <-resumed:
-			return true
-		case <-time.After(d):
+			backoff.Reset()
+		case <-time.After(backoff.Next(dial.RetryPolicy(err))):
 		}
-		err := l.site.cfg.Outage()
-		if err == nil {
-			return false
-		}
-		l.setErr(outageError{err})
 	}
 }
 
 func (l *gatewayLink) setErr(err error) {
 	l.mu.Lock()
 	was := l.err
-	l.err, l.confirmed = err, err == nil || l.confirmed && !errors.Is(err, ErrOldServer)
+	l.err = err
 	l.mu.Unlock()
 	switch log := l.site.cfg.Logger; {
 	case err == nil && was != nil:
-		l.site.announce()
 		log.Info("tunnel is open", "server", l.server)
 	case err != nil && was == nil:
 		log.Warn("tunnel is closed; reconnecting", "server", l.server, "err", describe(err))
@@ -206,28 +172,35 @@ func (l *gatewayLink) setErr(err error) {
 
 // park opens a connection and leaves it with the gateway. It presents only the certificate, so that
 // revoking the token of that certificate closes the connection.
-func (l *gatewayLink) park(ctx context.Context, interval time.Duration) (net.Conn, error) {
+func (l *gatewayLink) park(ctx context.Context) (*parking, error) {
 	cfg := l.site.cfg
-	if err := cfg.Ready(); err != nil {
-		return nil, err
+	if err := cfg.Outage(); err != nil {
+		return nil, dialError(outageError{err})
 	}
+	if err := cfg.Ready(); err != nil {
+		return nil, dialError(err)
+	}
+	interval := cfg.KeepAlive.Interval(cfg.Interval)
 	conn, _, err := upgradeRequest{
 		access: cfg.Access, server: hostPortOf(l.server), timeout: connectTimeout,
 		target: func(roundTrip time.Duration) string {
 			return fmt.Sprintf("%s?node=%s&every=%s&rtt=%dus", pathTunnel, cfg.NodeID, interval, roundTrip.Microseconds())
 		},
 	}.send(ctx)
-	return conn, err
+	if err != nil {
+		return nil, err
+	}
+	return &parking{conn: conn, interval: interval, resumed: cfg.Resumed}, nil
 }
 
 // await waits until the gateway uses a parked connection, and then serves the caller in the
 // background. After an error the connection is closed.
 func (l *gatewayLink) await(ctx context.Context, p *parking) error {
 	request, err := p.await(ctx)
-	if p.spare {
-		l.addSpares(ctx, -1, request.waiting)
+	if p.extra {
+		l.addExtras(ctx, -1, request.waiting)
 	} else {
-		l.addSpares(ctx, 0, request.waiting)
+		l.addExtras(ctx, 0, request.waiting)
 	}
 	if err != nil {
 		return err
@@ -246,21 +219,21 @@ func (l *gatewayLink) await(ctx context.Context, p *parking) error {
 	return nil
 }
 
-// addSpares adds change to the number of spare connections, and parks more of them for waiting callers.
-// keepLoop serves one of these callers. A spare connection is closed if it is not used before its
+// addExtras adds change to the number of extra connections, and parks more of them for waiting callers.
+// keepLoop serves one of these callers. An extra connection is closed if it is not used before its
 // first ping.
-func (l *gatewayLink) addSpares(ctx context.Context, change, waiting int) {
+func (l *gatewayLink) addExtras(ctx context.Context, change, waiting int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.spares += change; l.spares < min(waiting-1, maxSpares); l.spares++ {
+	for l.extras += change; l.extras < min(waiting-1, maxExtras); l.extras++ {
 		l.site.running.Go(func() {
-			interval := l.site.cfg.Interval
-			conn, err := l.park(ctx, interval)
+			p, err := l.park(ctx)
 			if err != nil {
-				l.addSpares(ctx, -1, 0)
+				l.addExtras(ctx, -1, 0)
 				return
 			}
-			_ = l.await(ctx, &parking{conn: conn, interval: interval, resumed: l.site.cfg.Resumed, spare: true}) // keepLoop reports failures
+			p.extra = true
+			_ = l.await(ctx, p) // keepLoop reports failures
 		})
 	}
 }
@@ -270,7 +243,7 @@ type parking struct {
 	conn     net.Conn
 	interval time.Duration
 	resumed  func() <-chan struct{}
-	spare    bool
+	extra    bool
 	answered bool // the gateway has answered a ping; valid after await
 }
 
@@ -312,7 +285,7 @@ func (p *parking) pingLoop(done <-chan struct{}, timer *dial.StallTimer, cancel 
 		case <-tick.C:
 		case <-p.resumed():
 		}
-		if p.spare {
+		if p.extra {
 			cancel(nil)
 			return
 		}
@@ -348,51 +321,4 @@ func (p *parking) read(timer *dial.StallTimer) (connectRequest, error) {
 		return connectRequest{}, err
 	}
 	return connectRequest{string(name), int(message[1])}, nil
-}
-
-// pacing chooses the interval between pings. A proxy or a NAT that drops idle connections sooner would
-// otherwise cost a TLS handshake each time, and leave the site unreachable in between.
-type pacing struct {
-	configured time.Duration
-	shortened  time.Duration
-	until      time.Time // when the shortened interval ends
-	drops      int       // consecutive connections that were dropped
-}
-
-func (p *pacing) interval() time.Duration {
-	if time.Now().Before(p.until) {
-		return p.shortened
-	}
-	return p.configured
-}
-
-// record halves the interval when two connections in a row were dropped before their first ping.
-func (p *pacing) record(dropped bool) {
-	if p.drops++; !dropped {
-		p.drops = 0
-	}
-	if p.drops == 2 {
-		p.drops, p.shortened, p.until = 0, min(p.configured, max(p.interval()/2, minShortened)), time.Now().Add(shortenedFor)
-	}
-}
-
-// backoff computes the pauses between failed attempts. The zero value is ready to use.
-type backoff struct {
-	failures int
-	waited   map[time.Duration]time.Duration // by limit, so that one rejection after an outage causes no long pause
-}
-
-// next returns the pause after err. Jitter spreads the sites that have lost the same gateway.
-func (b *backoff) next(err error) time.Duration {
-	limit := rejectedPause
-	if isDialError(err) {
-		limit = unreachablePause
-	}
-	if b.waited == nil {
-		b.waited = map[time.Duration]time.Duration{}
-	}
-	pause := min(minPause<<min(b.failures, 16), max(shortPause, b.waited[limit]/10), limit)
-	b.failures++
-	b.waited[limit] += pause
-	return pause - rand.N(pause/4)
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -165,33 +164,6 @@ func TestSiteSendsOnePingToASilentGateway(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-func TestPingsBecomeFrequentAfterTwoDrops(t *testing.T) {
-	p := pacing{configured: time.Minute}
-	for i, c := range []struct {
-		dropped bool
-		want    time.Duration
-	}{{true, 60}, {false, 60}, {true, 60}, {true, 30}, {true, 30}, {true, 15}, {true, 15}, {true, 15}} {
-		if p.record(c.dropped); p.interval() != c.want*time.Second {
-			t.Errorf("step %d: %v", i, p.interval())
-		}
-	}
-}
-
-func TestSiteRetriesAnUnreachableGatewayWithinAMinute(t *testing.T) {
-	var b backoff
-	var rejections backoff
-	var last time.Duration
-	for range 1000 {
-		if pause := b.next(dialError(os.ErrDeadlineExceeded)); pause >= time.Minute {
-			t.Fatalf("pause of %v", pause)
-		}
-		last = rejections.next(ErrOldServer)
-	}
-	if last < 10*time.Minute {
-		t.Errorf("a rejection, which costs a handshake, is repeated after %v", last)
-	}
 }
 
 func TestBudgetLimitsEachHostAndTheTotal(t *testing.T) {

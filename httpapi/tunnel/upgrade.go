@@ -185,9 +185,3 @@ func describe(err error) string {
 
 // dialError marks err as a failure to connect, after which nothing was sent.
 func dialError(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
-
-// isDialError reports whether no TCP connection could be opened.
-func isDialError(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "dial"
-}

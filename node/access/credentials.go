@@ -15,8 +15,10 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
@@ -26,9 +28,6 @@ const (
 	// if they have changed or are unknown, and thus learns of a new network key long before the old one is
 	// removed.
 	keyCheckInterval = time.Hour
-	// The bounds of the backoff after a failed renewal. It ends early when a server is reachable again.
-	minBackoff = 100 * time.Millisecond
-	maxBackoff = 15 * time.Minute
 )
 
 // clientCredentials is what a client node of a closed network holds instead of the network key: a
@@ -213,19 +212,21 @@ func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 
 // renewWithRetries renews the certificate. It returns false if ctx ends first.
 func (cc *clientCredentials) renewWithRetries(ctx context.Context, servers Servers) bool {
-	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	var backoff retry.Backoff
+	for {
 		resumed := servers.Resumed()
-		if servers.AtServer(ctx, cc.renew) == nil {
+		err := servers.AtServer(ctx, cc.renew)
+		if err == nil {
 			return true
 		}
 		select {
 		case <-ctx.Done():
 			return false
 		case <-cc.tokenChanged:
-			backoff = minBackoff
+			backoff.Reset()
 		case <-resumed:
-			backoff = minBackoff
-		case <-time.After(backoff):
+			backoff.Reset()
+		case <-time.After(backoff.Next(dial.RetryPolicy(err))):
 		}
 	}
 }

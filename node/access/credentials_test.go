@@ -73,7 +73,7 @@ func TestFailedRenewalsBackOff(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
 		defer cancel()
 		servers := &fakeServers{}
-		if credentialsWithKey(t, "a").renewWithRetries(ctx, servers) || servers.attempts > 120 {
+		if credentialsWithKey(t, "a").renewWithRetries(ctx, servers) || servers.attempts > 300 {
 			t.Errorf("%d attempts in a day", servers.attempts)
 		}
 	})

@@ -6,29 +6,27 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
-const (
-	// maxBatchBytes keeps a request well below the limit for the body of an admin request.
-	maxBatchBytes = 256 << 10
-	// maxSharePause is the longest pause after a failed request.
-	maxSharePause = 5 * time.Second
-)
+// maxBatchBytes keeps a request well below the limit for the body of an admin request.
+const maxBatchBytes = 256 << 10
 
 // ShareLoop sends all records to another member, and then their changes, until ctx ends. It pauses
 // between two requests, so that one request carries the changes of many sites. It repeats what a failed
 // request contained. The caller starts a new loop when that member restarts.
 func (b *Book) ShareLoop(ctx context.Context, pause time.Duration, send func(context.Context, []httpapi.SiteRecord) error) {
-	sent, backoff := uint64(0), pause
+	var sent uint64
+	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		records, serial, changed := b.since(sent)
 		if err := sendInBatches(ctx, records, send); err != nil {
 			b.log.Debug("cannot share the sites with another member", "err", err)
-			sleep(ctx, backoff)
-			backoff = max(pause, min(2*backoff, maxSharePause))
+			sleep(ctx, max(pause, backoff.Next(retry.Control)))
 			continue
 		}
-		if sent, backoff = serial, pause; len(records) > 0 {
+		backoff.Reset()
+		if sent = serial; len(records) > 0 {
 			sleep(ctx, pause)
 		}
 		select {

@@ -13,8 +13,8 @@ const (
 	// missedBeats is how many heartbeats an external collector may miss before it is
 	// absent.
 	missedBeats = 3
-	// absentPause is the interval between checks for the return of an absent collector.
-	absentPause = time.Second
+	// returnCheckInterval is the interval between checks for the return of an absent collector.
+	returnCheckInterval = time.Second
 
 	// A legacy collector's heartbeat is optional, and its interval is arbitrary and not announced.
 	// Until two heartbeats have arrived, the replicated state holds one of these placeholders. Both
@@ -88,7 +88,7 @@ func (w *heartbeatWatch) check(now time.Time, term uint64, beats map[fsm.Collect
 			h.at = at
 		}
 		heard[id] = h
-		wait := absentPause
+		wait := returnCheckInterval
 		if left := limit - now.Sub(h.at); left >= 0 {
 			wait = left + time.Millisecond
 		} else {

@@ -285,9 +285,7 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 // signals its success.
 func (n *Network) Outage() error {
 	if _, c := n.parts(); c != nil {
-		if err := c.follower.outage.Load(); err != nil {
-			return *err
-		}
+		return c.follower.outage.Err()
 	}
 	return nil
 }
@@ -295,8 +293,8 @@ func (n *Network) Outage() error {
 // unlessOffline is like anyServer, for a request that is retried forever. During a long outage it
 // sends nothing, because the follower's attempts are enough to notice its end.
 func (c *client) unlessOffline(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
-	if err := c.follower.outage.Load(); err != nil {
-		return *err
+	if err := c.follower.outage.Err(); err != nil {
+		return err
 	}
 	return c.anyServer(ctx, do)
 }

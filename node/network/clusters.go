@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // clusterCreator creates the configured clusters that the network lacks. It creates a cluster before
@@ -61,7 +62,7 @@ func (m *clusterCreator) create(ctx context.Context, c fsm.Cluster) (httpapi.Clu
 // existing clusters with different settings. It returns when it is done or ctx ends.
 func (m *clusterCreator) loop(ctx context.Context) {
 	for _, c := range m.want {
-		for retries := (backoff{}); ctx.Err() == nil; {
+		for retries := (retry.Backoff{}); ctx.Err() == nil; {
 			resumed := m.resumed.next()
 			actual, err := m.create(ctx, c)
 			if err == nil && actual != specOf(c) {
@@ -76,8 +77,8 @@ func (m *clusterCreator) loop(ctx context.Context) {
 				break
 			}
 			m.log.Debug("cannot create the cluster yet", "cluster", c.Name, "err", err)
-			if sleepUnless(ctx, retries.next(pauseLimit(m.isClient, err)), resumed) {
-				retries = backoff{}
+			if sleepUnless(ctx, retries.Next(retryPolicy(m.isClient, err)), resumed) {
+				retries.Reset()
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
@@ -21,8 +22,6 @@ const (
 	// responseTime is how long a server may take to process a request before the next server is tried.
 	// The HTTP client adds the delay of the link.
 	responseTime = 3 * time.Second
-	// minFutile is the number of failed polls from which an outage may begin.
-	minFutile = 5
 )
 
 // errNoResponseYet is the obstacle of a follower that has never had a table or a response.
@@ -46,19 +45,15 @@ type follower struct {
 	server  string       // the server of the last request
 	known   string       // the server of the last accepted response
 	failed  int          // consecutive failures
-	futile  futileRun
-	backoff backoff
+	backoff retry.Backoff
 	// rejection is why the last server that responded has rejected the token, or nil. It stays the reported
 	// cause while other servers are silent, so that the node's status does not alternate.
 	rejection error
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
-	// outage is the last error once all servers have been unreachable, or have rejected the token, for half
-	// a minute or more. While it is set, requests that are retried forever are skipped to save traffic; see
-	// [Network.Outage].
-	outage    atomic.Pointer[error]
-	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or pause
+	outage    outageDetector
+	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or backoff
 }
 
 func newFollower(s deps, servers func() []string, checkNetwork func(networkID string) error) *follower {
@@ -74,12 +69,12 @@ func (f *follower) status() string {
 
 func (f *follower) report(reason string) { f.obstacle.set(reason, nil) }
 
-// restart abandons the current poll or pause, and resets the backoff. Safe for concurrent use.
+// restart abandons the current poll or backoff, and resets the backoff. Safe for concurrent use.
 func (f *follower) restart() {
 	if interrupt := f.interrupt.Load(); interrupt != nil {
 		(*interrupt)()
 	}
-	f.outage.Store(nil)
+	f.outage.Reset()
 }
 
 // follow polls for newer tables until ctx ends or wanted returns false. It uses the same server
@@ -89,19 +84,20 @@ func (f *follower) follow(ctx context.Context, wanted func() bool) {
 		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, responseTime))
 		f.interrupt.Store(&interrupt)
 		if f.attempt(attempt); attempt.Err() != nil {
-			f.backoff, f.rejection = backoff{}, nil // a reload may have replaced the token
-			f.outage.Store(nil)
+			f.backoff.Reset()
+			f.rejection = nil // a reload may have replaced the token
+			f.outage.Reset()
 		}
 		interrupt()
 	}
 }
 
-// attempt polls one server, and pauses after a failure.
+// attempt polls one server, and backs off after a failure.
 func (f *follower) attempt(ctx context.Context) {
 	servers := f.servers()
 	if len(servers) == 0 {
 		f.report("no reachable member has the table")
-		sleep(ctx, min(minPause<<min(f.failed, 10), shortPause))
+		sleep(ctx, retry.Control.Delay(f.failed, nil))
 		return
 	}
 	f.server = f.next(servers)
@@ -116,33 +112,27 @@ func (f *follower) attempt(ctx context.Context) {
 
 func (f *follower) recordSuccess() {
 	f.report("")
-	f.outage.Store(nil)
+	f.outage.Reset()
 	if f.failed > 0 && f.watcher != nil {
 		f.resumed.fire()
 	}
-	f.failed, f.futile, f.backoff, f.rejection = 0, futileRun{}, backoff{}, nil
+	f.backoff.Reset()
+	f.failed, f.rejection = 0, nil
 }
 
-// recordFailure reports a failed poll and returns the pause before the next one. servers is the number
+// recordFailure reports a failed poll and returns the delay before the next one. servers is the number
 // of candidates.
 func (f *follower) recordFailure(err error, servers int) time.Duration {
 	if f.failed == 0 {
 		f.log.Debug("cannot update the table; using the last known table", "server", f.server, "err", err)
-		f.backoff.failures = 1 // the first pause is twice minPause
 	}
 	f.failed++
 	if f.hasLeader.Load() != nil {
 		f.hasLeader.Store(new(bool))
 	}
 	f.reportFailure(err)
-	limit := pauseLimit(f.watcher != nil, err)
-	pause := f.backoff.next(limit)
-	if f.futile.add(err, limit) >= max(servers, minFutile) && pause > shortPause {
-		f.outage.Store(&err)
-	} else {
-		f.outage.Store(nil)
-	}
-	return pause
+	f.outage.Record(err, servers)
+	return f.backoff.Next(retryPolicy(f.watcher != nil, err))
 }
 
 // reportFailure records why the table cannot be followed.
@@ -161,29 +151,6 @@ func (f *follower) reportFailure(err error) {
 		err = fmt.Errorf("cannot update the table: %w", err)
 	}
 	f.obstacle.set(err.Error(), err)
-}
-
-// futileRun counts the consecutive failed polls that any other request would have had too.
-type futileRun struct {
-	count int
-	limit time.Duration // the longest pause after these failures; 0 if all were rejections of the token
-}
-
-// add records a failure with the given longest pause, and returns the length of the run. A different pause
-// starts a new run. Otherwise the long pause for one server would delay all connections to another.
-// A rejected token continues any run, because another server would accept it only if their clocks differed.
-func (r *futileRun) add(err error, limit time.Duration) int {
-	switch {
-	case errors.Is(err, httpapi.ErrNoToken):
-		r.count++
-	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode):
-		*r = futileRun{} // the server may still accept other requests
-	case r.limit != 0 && limit != r.limit:
-		r.count, r.limit = 1, limit
-	default:
-		r.count, r.limit = r.count+1, limit
-	}
-	return r.count
 }
 
 // next returns the server to poll. It keeps the last server while that server responds and is

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // startFollower runs a follower of the servers until the test ends. It returns the follower's table
@@ -112,7 +113,7 @@ func TestFollowerDoesNotSpin(t *testing.T) {
 		})
 		least := time.Duration(0)
 		for failed := 1; failed < n; failed++ {
-			least += min(minPause<<min(failed, 10), shortPause)
+			least += retry.Control.Delay(failed, nil) * 3 / 4 // less than the delay with any jitter
 		}
 		if took := time.Since(began); took < least {
 			t.Errorf("server %s was polled %d times in %v, but the backoff requires at least %v", what, n, took, least)

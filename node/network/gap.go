@@ -11,8 +11,8 @@ import (
 
 const (
 	// memberGap is how long a replaced member may take to register a collector again after an
-	// older leader has deleted it.
-	memberGap = shortPause + time.Second
+	// older leader has deleted it. It exceeds the limit of retry.Control.
+	memberGap = 6 * time.Second
 	// clientGap is the same for a client node, whose registration follows the deletion at once.
 	clientGap = time.Second
 )

@@ -15,8 +15,8 @@ import (
 
 const (
 	// claimLifetime is how long a rejected registration counts as waiting. A registrar that is
-	// still waiting repeats it sooner.
-	claimLifetime = 2*shortPause + time.Second
+	// still waiting repeats it twice in that time, by retry.Control.
+	claimLifetime = 11 * time.Second
 	// inheritedClaimLifetime replaces claimLifetime if the leader's term began less than claimLifetime
 	// ago, because a registrar cannot repeat its claim while there is no leader.
 	inheritedClaimLifetime = 10 * time.Minute

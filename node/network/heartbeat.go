@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 const (
@@ -23,7 +24,8 @@ const (
 // heartbeat itself whenever the poll does not, for example because the server is too old. Safe for
 // concurrent use.
 type heartbeats struct {
-	interval time.Duration // network.heartbeat
+	interval  time.Duration // network.heartbeat
+	keepAlive dial.KeepAlive
 
 	mu      sync.Mutex
 	by      map[fsm.CollectorID]*heartbeat // the registered collectors

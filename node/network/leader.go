@@ -18,8 +18,9 @@ const (
 	// usually takes less time, and the caller gets a response within a second. An attempt at a known
 	// leader may take network.raft_multiplier times as long.
 	writeBudget = 700 * time.Millisecond
-	// writePause is the delay between two attempts to reach the leader.
-	writePause = 25 * time.Millisecond
+	// leaderCheckInterval is how often a waiting write looks for the leader. It does not grow, because the
+	// whole wait is shorter than the first few delays of a backoff.
+	leaderCheckInterval = 25 * time.Millisecond
 )
 
 // write submits one command to the leader. If another node is the leader, call forwards the command
@@ -70,7 +71,7 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
 			last = err
 		}
-		if sleep(retries, writePause); retries.Err() != nil {
+		if sleep(retries, leaderCheckInterval); retries.Err() != nil {
 			return m.noLeader(ctx, last)
 		}
 	}

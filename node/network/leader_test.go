@@ -15,7 +15,7 @@ func TestRaftMultiplierGivesASlowCommitMoreTime(t *testing.T) {
 	eventually(t, "a leader", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
 	m, _ := n.parts()
 	slowCommit := func(ctx context.Context) error {
-		sleep(ctx, writeBudget+writePause)
+		sleep(ctx, writeBudget+leaderCheckInterval)
 		return ctx.Err()
 	}
 	if err := m.atLeader(t.Context(), "slow", slowCommit, nil); err != nil {
@@ -24,7 +24,7 @@ func TestRaftMultiplierGivesASlowCommitMoreTime(t *testing.T) {
 
 	attempts := 0
 	err := m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
-	if most := int(writeBudget/writePause) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
+	if most := int(writeBudget/leaderCheckInterval) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
 		t.Errorf("without a leader: got %v after %d attempts, want ErrNoLeader after at most %d", err, attempts, most)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // leaveTime bounds how long a leaving node tries to get itself removed.
@@ -100,6 +101,7 @@ func (m *member) leave(ctx context.Context) error {
 // awaitRemoval asks the leader to remove this node. A leader first transfers its leadership.
 func (m *member) awaitRemoval(ctx context.Context, self string) error {
 	var last error
+	var backoff retry.Backoff
 	for {
 		err := m.requestRemoval(ctx, self)
 		if err == nil {
@@ -112,7 +114,7 @@ func (m *member) awaitRemoval(ctx context.Context, self string) error {
 		if errors.Is(err, httpapi.ErrQuorumRisk) && m.peer.Status().Role != consensus.RoleLeader {
 			return err
 		}
-		if sleep(ctx, 200*time.Millisecond); ctx.Err() != nil {
+		if sleep(ctx, backoff.Next(retry.Poll)); ctx.Err() != nil {
 			return last
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // closeTime bounds the leadership transfer and the gossip announcement during Close.
@@ -151,9 +152,6 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	return nil
 }
 
-// openRetryDelay is the delay before a member tries again to open raft on a full disk.
-const openRetryDelay = time.Second
-
 // tryMember makes one attempt to open the member, and records the result for the status.
 func (n *Network) tryMember(ctx context.Context, http string) error {
 	var m *member
@@ -168,7 +166,11 @@ func (n *Network) tryMember(ctx context.Context, http string) error {
 // openLoop opens the member as soon as its disk allows it. Any other error stops the node, as it would
 // have stopped the start.
 func (n *Network) openLoop(http string) {
-	for sleep(n.lifetime, openRetryDelay); n.lifetime.Err() == nil; sleep(n.lifetime, openRetryDelay) {
+	var backoff retry.Backoff
+	for {
+		if sleep(n.lifetime, backoff.Next(retry.Poll)); n.lifetime.Err() != nil {
+			return
+		}
 		err := n.tryMember(n.lifetime, http)
 		if lacksDisk(err) {
 			continue

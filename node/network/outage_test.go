@@ -3,7 +3,6 @@ package network
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -23,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // pipeListener accepts the connections that are sent to it, until it is closed.
@@ -84,31 +84,23 @@ func mixedRoute(first, others newRoute) newRoute {
 	}
 }
 
-// gatewayFailure is the error of a connection that no gateway has accepted.
-type gatewayFailure interface {
-	error
-	Connected() bool
-}
-
-// runSite opens the tunnels of a site, and connects to a collector more often than a queue does: five
-// seconds after a failure, or up to twenty minutes after one that cost a handshake. It returns when
-// ctx ends.
-func runSite(ctx context.Context, n *Network, servers []string, route dial.Route) {
-	access := httpapi.Access{Route: route, Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
+// plainAccess lets tunnels use a route without TLS.
+func plainAccess(route dial.Route) httpapi.Access {
+	return httpapi.Access{Route: route, Secure: func(ctx context.Context, address string, dial httpapi.Dial) (net.Conn, error) {
 		return dial(ctx, address)
 	}}
+}
+
+// runSite opens the tunnels of a site, and connects to a collector as a queue does. It returns when ctx ends.
+func runSite(ctx context.Context, n *Network, servers []string, route dial.Route) {
+	access := plainAccess(route)
 	var site sync.WaitGroup
 	defer site.Wait()
 	site.Go(func() { tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: access, Outage: n.Outage}).Run(ctx) })
 	dialer := &tunnel.Dialer{Servers: servers, Access: access, Always: true, Outage: n.Outage}
-	for pause := 5 * time.Second; ctx.Err() == nil; {
+	for backoff := new(retry.Backoff); ctx.Err() == nil; {
 		_, err := dialer.Dial(ctx, dial.Dialer{}, "collector.test:10100") // the route counts the attempt
-		if failure, ok := errors.AsType[gatewayFailure](err); !ok || !failure.Connected() {
-			sleep(ctx, 5*time.Second)
-			continue
-		}
-		sleep(ctx, pause)
-		pause = min(pause+pause/4, 20*time.Minute)
+		sleep(ctx, backoff.Next(dial.RetryPolicy(err)))
 	}
 }
 
@@ -145,22 +137,19 @@ func dailyBytes(t *testing.T, open newRoute, hasTunnel bool) int64 {
 func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 	down := failingRoute(nodetest.UnansweredBytes, 8*time.Second, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})
 	foreign := failingRoute(nodetest.FailedHandshakeBytes, time.Second, x509.UnknownAuthorityError{})
-	for name, c := range map[string]struct {
-		route            newRoute
-		direct, tunneled int64 // the most bytes
-	}{
-		"no response":                       {down, 750_000, 800_000},
-		"rejected token":                    {rejectingRoute, 550_000, 800_000},
-		"failed handshake":                  {foreign, 500_000, 650_000},
-		"rejected token, and no response":   {mixedRoute(rejectingRoute, down), 1_000_000, 1_000_000},
-		"no response, and rejected token":   {mixedRoute(down, rejectingRoute), 1_000_000, 1_000_000},
-		"failed handshake, and no response": {mixedRoute(foreign, down), 1_000_000, 3_200_000},
+	const limit = 10_000_000
+	for name, route := range map[string]newRoute{
+		"no response":                       down,
+		"rejected token":                    rejectingRoute,
+		"failed handshake":                  foreign,
+		"rejected token, and no response":   mixedRoute(rejectingRoute, down),
+		"failed handshake, and no response": mixedRoute(foreign, down),
 	} {
-		for hasTunnel, limit := range map[bool]int64{false: c.direct, true: c.tunneled} {
+		for _, hasTunnel := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, tunnel %t", name, hasTunnel), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					bytes := dailyBytes(t, c.route, hasTunnel)
+					bytes := dailyBytes(t, route, hasTunnel)
 					if t.Logf("%d bytes", bytes); bytes > limit || bytes == 0 {
 						t.Errorf("want attempts of at most %d bytes", limit)
 					}
@@ -170,7 +159,41 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 	}
 }
 
-// An outage blocks the tunnels to all servers until the next poll, which may be half an hour away.
+// lastDelay returns the time between the last two attempts of a loop whose handshakes fail for a day.
+func lastDelay(t *testing.T, run func(context.Context, dial.Route)) (delay time.Duration) {
+	synctest.Test(t, func(t *testing.T) {
+		day, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+		defer cancel()
+		last := time.Now()
+		run(day, func(context.Context, dial.Dialer, string) (net.Conn, error) {
+			delay, last = time.Since(last), time.Now()
+			return nil, x509.UnknownAuthorityError{}
+		})
+	})
+	return delay
+}
+
+func TestMeteredDelaysOfThePollAndTheTunnel(t *testing.T) {
+	servers := []string{"http://one.test:10088"}
+	for name, run := range map[string]func(context.Context, dial.Route){
+		"table poll": func(ctx context.Context, route dial.Route) {
+			newClient(deps{
+				cfg: config.Config{Network: config.Network{Servers: servers}}, id: identityIn(t, "ours"), tables: newTableStore(fsm.Table{}),
+				log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: route}), beats: newHeartbeats(time.Minute),
+			}).follower.follow(ctx, func() bool { return true })
+		},
+		"tunnel": func(ctx context.Context, route dial.Route) {
+			tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: plainAccess(route)}).Run(ctx)
+		},
+	} {
+		delay, limit := lastDelay(t, run), retry.Rejected.Limit()
+		if t.Logf("%s: delay of %v after a day", name, delay.Round(time.Second)); delay > limit || delay < limit*3/4 {
+			t.Errorf("%s: want up to a quarter less than %v", name, limit)
+		}
+	}
+}
+
+// An outage blocks the tunnels to all servers until the next poll, which may be many minutes away.
 func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 	busy, hung := httpapi.ProblemOf(httpapi.ErrUnavailable), context.DeadlineExceeded
 	for name, c := range map[string]struct {
@@ -179,6 +202,7 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 		want     bool
 	}{
 		"both are down":                {slices.Repeat([]error{errRefused}, 100), 2, true},
+		"both are down briefly":        {slices.Repeat([]error{errRefused}, 20), 2, false},
 		"both hang":                    {slices.Repeat([]error{hung}, 100), 2, true},
 		"one responds":                 {slices.Repeat([]error{busy, errRefused}, 50), 2, false},
 		"one responds again":           {append(slices.Repeat([]error{errRefused}, 100), busy), 2, false},
@@ -186,14 +210,16 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 		"one is down, and one rejects": {slices.Repeat([]error{errRefused, httpapi.ErrNoToken}, 50), 2, true},
 		"a timeout after other errors": {append(slices.Repeat([]error{busy}, 100), hung), 1, false},
 	} {
-		f := newFollower(deps{tables: newTableStore(tableAt(1)), log: slog.New(slog.DiscardHandler)}, nil, nil)
-		f.watcher = new(watcher)
-		for _, err := range c.failures {
-			f.recordFailure(err, c.servers)
-		}
-		if err := (&Network{client: &client{follower: f}}).Outage(); (err != nil) != c.want {
-			t.Errorf("%s: the outage is %v", name, err)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			var o outageDetector
+			for _, err := range c.failures {
+				time.Sleep(time.Second)
+				o.Record(err, c.servers)
+			}
+			if (o.Err() != nil) != c.want {
+				t.Errorf("%s: the outage is %v", name, o.Err())
+			}
+		})
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
@@ -154,7 +155,7 @@ func (r *registrar) close(ctx context.Context) error {
 // loop registers the collector, and registers it again whenever the table disagrees or a heartbeat
 // is due. It returns when ctx ends.
 func (r *registrar) loop(ctx context.Context) {
-	var retries backoff
+	var retries retry.Backoff
 	for ctx.Err() == nil {
 		resumed := r.resumed.next()
 		index, err := r.register(ctx)
@@ -163,19 +164,19 @@ func (r *registrar) loop(ctx context.Context) {
 		}
 		if err != nil {
 			r.fail(err)
-			if r.backOff(ctx, retries.next(pauseLimit(r.beats != nil, err)), err, resumed) {
-				retries = backoff{}
+			if r.backOff(ctx, retries.Next(retryPolicy(r.beats != nil, err)), err, resumed) {
+				retries.Reset()
 			}
 			continue
 		}
 		r.obstacle.set("", nil)
 		began := time.Now()
 		lost := r.awaitMismatch(ctx, index)
-		if !lost || time.Since(began) >= shortPause {
-			retries = backoff{}
+		if !lost || time.Since(began) >= retry.Control.Limit() {
+			retries.Reset()
 		}
 		if lost { // back off, because the table may never match the registration
-			sleep(ctx, retries.next(shortPause))
+			sleep(ctx, retries.Next(retry.Control))
 		}
 	}
 }
@@ -183,11 +184,11 @@ func (r *registrar) loop(ctx context.Context) {
 // backOff waits before the next attempt. After a conflict it returns as soon as the table no
 // longer has the id under another node, because files bypass the collector from then on. Otherwise
 // it returns early when resumed is closed, and reports whether that happened.
-func (r *registrar) backOff(ctx context.Context, pause time.Duration, cause error, resumed <-chan struct{}) (woken bool) {
+func (r *registrar) backOff(ctx context.Context, delay time.Duration, cause error, resumed <-chan struct{}) (woken bool) {
 	if !errors.Is(cause, httpapi.ErrConflict) || !r.isListedForOther() {
-		return sleepUnless(ctx, pause, resumed)
+		return sleepUnless(ctx, delay, resumed)
 	}
-	ctx, cancel := context.WithTimeout(ctx, pause)
+	ctx, cancel := context.WithTimeout(ctx, delay)
 	defer cancel()
 	r.tables.await(ctx, func(fsm.Table) bool { return !r.isListedForOther() })
 	return false

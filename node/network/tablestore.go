@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // tableStore holds the node's current table and tracks which collectors are down. Safe for
@@ -261,18 +262,18 @@ func (s *tableStore) saveOrRemove() error {
 	return err
 }
 
-// saveRetryDelay is the delay before a failed save is retried.
-const saveRetryDelay = 10 * time.Second
-
 // saveLoop saves the table after changes, coalescing rapid ones. When stop is closed, it saves any
 // unsaved table and returns. A failure does not affect the running node, so saveLoop logs it once
 // and retries.
 func (s *tableStore) saveLoop(stop <-chan struct{}) {
+	var backoff retry.Backoff
 	failing := false
 	for stopped := false; !stopped; {
 		var again <-chan time.Time
 		if failing {
-			again = time.After(saveRetryDelay)
+			again = time.After(backoff.Next(retry.Work))
+		} else {
+			backoff.Reset()
 		}
 		select {
 		case <-stop:

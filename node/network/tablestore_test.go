@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 func TestTableStoreAcceptsOnlyNewerTables(t *testing.T) {
@@ -125,7 +126,7 @@ func TestLastTableIsSaved(t *testing.T) {
 		if err := os.Remove(obstacle); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(saveRetryDelay)
+		time.Sleep(retry.Work.Limit())
 		synctest.Wait()
 		if got := openTableStore(dir, log).index(); got != 1 {
 			t.Errorf("index %d on disk", got)

@@ -11,14 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-)
-
-const (
-	// maxCuts is the number of consecutive long polls that must break before the polls are shortened.
-	// A single one may be a restart of the server.
-	maxCuts = 2
-	// shortenFor is how long the polls then stay shorter.
-	shortenFor = 6 * time.Hour
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // watcher makes the polls of a client node. While nothing changes, they are the node's only traffic:
@@ -36,14 +29,10 @@ type watcher struct {
 	hasLeft atomic.Bool       // the node has left, and a report would list it again
 	// reconnected is set while a rejected report is repeated on a new connection.
 	reconnected bool
-	// reportPause limits the poll that follows a rejected report, because that poll carries none. It
-	// doubles with each rejection, and is 0 after an accepted report.
-	reportPause time.Duration
-
-	// A proxy or a NAT may break connections that are idle for less than the duration of a poll.
-	cuts       int           // consecutive polls that broke after more than followWait
-	limit      time.Duration // the longest poll until limitUntil
-	limitUntil time.Time
+	// reportDelay limits the poll that follows a rejected report, because that poll carries none. It is 0
+	// after an accepted report.
+	reportDelay   time.Duration
+	reportBackoff retry.Backoff
 }
 
 // poll waits for a table that differs from current, for at most wait. It returns nil and no error if
@@ -53,10 +42,7 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 		w.tag = ""
 	}
 	began := time.Now()
-	if began.Before(w.limitUntil) {
-		wait = min(wait, w.limit)
-	}
-	req := httpapi.Watch{Index: current.Index, Tag: w.tag, Wait: wait, Site: w.site, Base: w.base}
+	req := httpapi.Watch{Index: current.Index, Tag: w.tag, Wait: w.beats.keepAlive.Interval(wait), Site: w.site, Base: w.base}
 	if wait > 0 {
 		w.beats.attach(&req, current)
 	}
@@ -67,14 +53,15 @@ func (w *watcher) poll(ctx context.Context, c *httpapi.Client, current fsm.Table
 		return nil, nil
 	}
 	took := time.Since(began)
-	if ctx.Err() == nil && took > followWait && req.Wait > followWait {
-		w.recordLongPoll(min(took, req.Wait), err)
+	if ctx.Err() == nil {
+		w.beats.keepAlive.Record("poll", min(took, req.Wait), err == nil)
 	}
 	if err != nil {
 		return nil, w.recordFailure(c, req, err)
 	}
 	if w.reconnected = false; req.Serial != "" {
-		w.reportPause = 0
+		w.reportDelay = 0
+		w.reportBackoff.Reset()
 	}
 	w.beats.recordDelay(took - req.Wait - req.Wait/16) // the server adds up to a sixteenth
 	if w.tag = got.Tag; got.Table != nil {
@@ -116,8 +103,8 @@ func (w *watcher) attachReport(req *httpapi.Watch) {
 	switch {
 	case w.reports == nil:
 	case req.Tag == "":
-		if w.reports.Connected(); w.reportPause > 0 {
-			req.Wait = min(req.Wait, w.reportPause)
+		if w.reports.Connected(); w.reportDelay > 0 {
+			req.Wait = min(req.Wait, w.reportDelay)
 		}
 	case req.AcceptsReports() && (w.guard == nil || w.guard.HasCertificate(w.guard.Now())) && !w.hasLeft.Load():
 		w.reports.Attach(req)
@@ -142,20 +129,9 @@ func (w *watcher) recordFailure(c *httpapi.Client, req httpapi.Watch, err error)
 		return nil
 	}
 	if w.tag = ""; req.Serial != "" {
-		w.reportPause = min(max(2*w.reportPause, time.Second), httpapi.MaxWait)
+		w.reportDelay = w.reportBackoff.Next(retry.Rejected)
 	}
 	return nil
-}
-
-// recordLongPoll halves the duration of polls if they keep breaking. idle is how long this one waited.
-func (w *watcher) recordLongPoll(idle time.Duration, err error) {
-	if err == nil {
-		w.cuts = 0
-		return
-	}
-	if w.cuts++; w.cuts >= maxCuts {
-		w.cuts, w.limit, w.limitUntil = 0, max(followWait, (idle/2).Truncate(time.Second)), time.Now().Add(shortenFor)
-	}
 }
 
 // ServerKeys returns the ids of the network keys of a client node's server, as of the last poll. It

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // A registrar is silent while polls carry its heartbeats, and takes over when they do not.
@@ -118,31 +118,18 @@ func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 
 func TestRejectedReportIsRepeatedWithBackoff(t *testing.T) {
 	w := watcher{beats: newHeartbeats(time.Minute), reports: fleet.NewReporter(time.Minute, nil)}
-	for _, want := range []time.Duration{1, 2, 4, 8, 16, 32, 60, 60} {
+	for _, want := range []time.Duration{250, 500, 1000, 2000} {
 		if err := w.recordFailure(nil, httpapi.Watch{Tag: "t", Serial: "r1"}, httpapi.ProblemOf(httpapi.ErrUnavailable)); err != nil {
 			t.Fatal(err)
 		}
 		next := httpapi.Watch{Tag: w.tag, Wait: time.Minute}
-		if w.attachReport(&next); next.Wait != want*time.Second {
-			t.Errorf("the next poll waits for %v, want %v", next.Wait, want*time.Second)
+		if w.attachReport(&next); next.Wait > want*time.Millisecond || next.Wait <= want*time.Millisecond/2 {
+			t.Errorf("the next poll waits for %v, want about %v", next.Wait, want*time.Millisecond)
 		}
 	}
 }
 
-func TestPollsBecomeShorterBehindAnImpatientProxy(t *testing.T) {
-	var w watcher
-	for _, err := range []error{io.EOF, nil, io.EOF} {
-		w.recordLongPoll(50*time.Second, err)
-	}
-	if w.limit != 0 {
-		t.Errorf("single failures limited polls to %v", w.limit)
-	}
-	if w.recordLongPoll(50*time.Second, io.EOF); w.limit != 25*time.Second || !w.limitUntil.After(time.Now()) {
-		t.Errorf("polls are limited to %v until %v, want 25s", w.limit, w.limitUntil)
-	}
-}
-
-// After a long outage only the follower sends requests. A reload ends its pause, and its success
+// After a long outage only the follower sends requests. A reload ends its backoff, and its success
 // resumes the others.
 func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	t.Parallel()
@@ -160,11 +147,13 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	}
 	d.cfg.Network.Servers = []string{server.url}
 	c := newClient(d)
-	c.follower.failed, c.follower.futile = 1, futileRun{minFutile, rejectedPause}
-	attemptsUntil(&c.follower.backoff, true, httpapi.ErrNoToken, 24*time.Hour)
+	c.follower.failed, c.follower.outage.run = 1, failureRun{since: time.Now().Add(-time.Hour), count: minFailures}
+	for range 1000 {
+		c.follower.backoff.Next(retry.Rejected)
+	}
 	c.start()
 	t.Cleanup(func() { c.close(); c.clients.close() })
-	eventually(t, "the outage is recorded", func() (bool, string) { return c.follower.outage.Load() != nil, c.follower.status() })
+	eventually(t, "the outage is recorded", func() (bool, string) { return c.follower.outage.Err() != nil, c.follower.status() })
 	if _, err := c.PutCollector(t.Context(), "c", "c1", httpapi.Registration{}); !errors.Is(err, httpapi.ErrNoToken) || server.count("") != 1 {
 		t.Errorf("got %v after %d requests, want the follower's error and no further request", err, server.count(""))
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
-	// A test costs up to two TLS handshakes. The pause after a failure doubles from minRetest to
-	// maxRetest, and a reachable collector is tested at every retestInterval.
-	minRetest, maxRetest, retestInterval = time.Second, time.Hour, 6 * time.Hour
+	// retestInterval is how often a reachable collector is tested. A test costs up to two TLS handshakes.
+	retestInterval = 6 * time.Hour
 	// failuresToReport is how many tests in a row must fail, because a bad link fails some.
 	failuresToReport = 3
 	// testTime is how long a server may take for a test.
@@ -74,21 +74,23 @@ func (r *reachability) keepOnly(addresses map[fsm.CollectorID]string) {
 func (t *Tunnels) reachLoop(ctx context.Context) {
 	var tested map[fsm.CollectorID]string
 	var resumed <-chan struct{}
-	pause, due := minRetest, time.NewTimer(retestInterval)
+	var backoff retry.Backoff
+	due := time.NewTimer(retestInterval)
 	defer due.Stop()
 	for retest := false; ; {
 		table, changed := t.cfg.Network.Table()
 		if own := ownAddresses(table, t.cfg.NodeID); !maps.Equal(own, tested) {
-			tested, pause, retest = own, minRetest, true
+			tested, retest = own, true
+			backoff.Reset()
 			t.reach.keepOnly(own)
 		}
 		if retest {
 			if resumed = t.cfg.Network.Resumed(); t.testAll(ctx, tested) {
-				resumed, pause = nil, minRetest
+				resumed = nil
+				backoff.Reset()
 				due.Reset(retestInterval)
 			} else {
-				due.Reset(pause)
-				pause = min(2*pause, maxRetest)
+				due.Reset(backoff.Next(retry.Rejected))
 			}
 		}
 		select {

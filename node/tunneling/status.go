@@ -64,22 +64,14 @@ func remedyFor(err error) string {
 	return ""
 }
 
-// RegistrationErr returns why a site may not register its collectors at a server yet, or nil. An older
-// server would list a collector that it cannot reach, so the site uses only servers that have accepted a
-// tunnel.
+// RegistrationErr returns why a site may not register its collectors at a server now, or nil. The tunnel to
+// that server must be open, for two reasons. An older server would list a collector that it cannot reach.
+// And the registration of an absent collector ends the backoff of its senders, which then connect at once.
 func (t *Tunnels) RegistrationErr(server string) error {
-	if t.site == nil {
-		return nil
+	if t.site != nil && !t.site.IsOpen(server) {
+		return fmt.Errorf("waiting for a tunnel to %s", server)
 	}
-	select {
-	case <-t.site.Connected():
-		if t.site.IsUnconfirmed(server) {
-			return fmt.Errorf("%s has not accepted a tunnel", server)
-		}
-		return nil
-	default:
-		return errors.New("waiting for the first tunnel")
-	}
+	return nil
 }
 
 // InboxCondition reports a collector of this node that senders cannot reach. contacted is when a

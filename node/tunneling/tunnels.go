@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -27,7 +26,7 @@ type Network interface {
 	AtServer(ctx context.Context, do func(context.Context, *httpapi.Client) error) error
 	Outage() error
 	Resumed() <-chan struct{}
-	Reconnect()
+	KeepAlive() *dial.KeepAlive
 }
 
 // Config configures Tunnels. All fields are required.
@@ -74,7 +73,8 @@ func New(cfg Config) *Tunnels {
 	if settings.Tunnel {
 		t.site = tunnel.NewSite(tunnel.SiteConfig{
 			NodeID: cfg.NodeID, Servers: settings.Servers, Access: cfg.Outgoing, Interval: settings.Heartbeat, Endpoints: t.endpoints,
-			Ready: cfg.Access.CertificateErr, Outage: cfg.Network.Outage, Resumed: cfg.Network.Resumed, Logger: cfg.Logger.With("component", "tunnel"),
+			KeepAlive: cfg.Network.KeepAlive(), Ready: cfg.Access.CertificateErr, Outage: cfg.Network.Outage, Resumed: cfg.Network.Resumed,
+			Logger: cfg.Logger.With("component", "tunnel"),
 		})
 	}
 	return t
@@ -133,22 +133,8 @@ func (t *Tunnels) Start(base context.Context, admin func(httpapi.Authorize) http
 		t.remote = access.NewServer(base, admin(t.authorizeRemote), t.cfg.Logger)
 		t.remote.Start(t.cfg.Access.Guard().ListenAll(t.endpoints.Listen(tunnel.AdminName)), func(error) {}) // this listener cannot fail
 		t.running.Go(func() { t.site.Run(ctx) })
-		t.running.Go(func() { t.resumeRegistration(ctx) })
 	case t.dialer != nil:
 		t.running.Go(func() { t.reachLoop(base) })
-	}
-}
-
-// resumeRegistration ends the backoff of the registrars if they have waited long for the first tunnel.
-func (t *Tunnels) resumeRegistration(ctx context.Context) {
-	const promptly = 3 * time.Second
-	began := time.Now()
-	select {
-	case <-ctx.Done():
-	case <-t.site.Connected():
-		if time.Since(began) > promptly {
-			t.cfg.Network.Reconnect()
-		}
 	}
 }
 

@@ -1,0 +1,68 @@
+package network
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+)
+
+// An outage begins when polls have failed for outageAfter, at least minFailures times, and at every server.
+const outageAfter, minFailures = 30 * time.Second, 5
+
+// outageDetector decides from the polls of a client node whether any server is usable. During an outage the
+// node sends only polls, so its traffic does not grow with its tunnels, queues and collectors. The zero value
+// is ready to use. It is safe for concurrent use.
+type outageDetector struct {
+	mu    sync.Mutex
+	run   failureRun
+	cause error // nil unless there is an outage
+}
+
+// failureRun describes consecutive failures of polls that any other request would have had too.
+type failureRun struct {
+	since            time.Time
+	count            int
+	offline, aborted bool // a server has accepted no connection; a server has accepted one and not responded
+}
+
+// Err returns the last error of a server during an outage, and otherwise nil.
+func (o *outageDetector) Err() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.cause
+}
+
+// Record records a failed poll. servers is the number of servers that the polls visit in turn.
+func (o *outageDetector) Record(err error, servers int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	connected, r := dial.Connected(err), &o.run
+	switch o.cause = nil; {
+	case errors.Is(err, httpapi.ErrNoToken): // another server would accept the token only if their clocks differed
+	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode): // the server may still accept other requests
+		*r = failureRun{}
+		return
+	case connected && r.offline, !connected && r.aborted:
+		// The long delay after a failed handshake would keep the tunnel to the other server closed too.
+		*r = failureRun{}
+		fallthrough
+	default:
+		r.offline, r.aborted = !connected, connected
+	}
+	if r.count++; r.count == 1 {
+		r.since = time.Now()
+	}
+	if r.count >= max(servers, minFailures) && time.Since(r.since) >= outageAfter {
+		o.cause = err
+	}
+}
+
+// Reset ends an outage, after a successful poll or a reload.
+func (o *outageDetector) Reset() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.run, o.cause = failureRun{}, nil
+}
