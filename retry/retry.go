@@ -45,7 +45,7 @@ func (p Policy) curve() curve {
 		Unavailable: {250 * time.Millisecond, 5 * time.Second, 30 * time.Second},
 		Work:        {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
 		Offline:     {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
-		Rejected:    {250 * time.Millisecond, 5 * time.Second, meteredLimit},
+		Rejected:    {250 * time.Millisecond, time.Second, meteredLimit},
 	}[p]
 }
 

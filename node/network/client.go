@@ -280,7 +280,7 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 	return c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
 }
 
-// Outage returns the cause if no server of a client node has been usable for half a minute or more, and
+// Outage returns the cause if no server of a client node has been usable for 20 s or more, and
 // otherwise nil. Callers should then make no connection to a server. The node keeps trying, and Resumed
 // signals its success.
 func (n *Network) Outage() error {

@@ -131,8 +131,9 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 		f.hasLeader.Store(new(bool))
 	}
 	f.reportFailure(err)
-	f.outage.Record(err, servers)
-	return f.backoff.Next(retryPolicy(f.watcher != nil, err))
+	delay := f.backoff.Next(retryPolicy(f.watcher != nil, err))
+	f.outage.Record(err, delay, servers)
+	return delay
 }
 
 // reportFailure records why the table cannot be followed.

@@ -9,8 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
-// An outage begins when polls have failed for outageAfter, at least minFailures times, and at every server.
-const outageAfter, minFailures = 30 * time.Second, 5
+// An outage begins when at least minFailures polls have failed, one at every server, and the delay between
+// them exceeds outageDelay. Until then a tunnel opens sooner by itself than after a successful poll.
+const minFailures, outageDelay = 5, time.Second
 
 // outageDetector decides from the polls of a client node whether any server is usable. During an outage the
 // node sends only polls, so its traffic does not grow with its tunnels, queues and collectors. The zero value
@@ -23,7 +24,6 @@ type outageDetector struct {
 
 // failureRun describes consecutive failures of polls that any other request would have had too.
 type failureRun struct {
-	since            time.Time
 	count            int
 	offline, aborted bool // a server has accepted no connection; a server has accepted one and not responded
 }
@@ -35,8 +35,8 @@ func (o *outageDetector) Err() error {
 	return o.cause
 }
 
-// Record records a failed poll. servers is the number of servers that the polls visit in turn.
-func (o *outageDetector) Record(err error, servers int) {
+// Record records a failed poll and the delay after it. servers is the number of servers that the polls visit in turn.
+func (o *outageDetector) Record(err error, delay time.Duration, servers int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	connected, r := dial.Connected(err), &o.run
@@ -52,10 +52,7 @@ func (o *outageDetector) Record(err error, servers int) {
 	default:
 		r.offline, r.aborted = !connected, connected
 	}
-	if r.count++; r.count == 1 {
-		r.since = time.Now()
-	}
-	if r.count >= max(servers, minFailures) && time.Since(r.since) >= outageAfter {
+	if r.count++; r.count >= max(servers, minFailures) && delay > outageDelay {
 		o.cause = err
 	}
 }

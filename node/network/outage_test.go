@@ -210,16 +210,13 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 		"one is down, and one rejects": {slices.Repeat([]error{errRefused, httpapi.ErrNoToken}, 50), 2, true},
 		"a timeout after other errors": {append(slices.Repeat([]error{busy}, 100), hung), 1, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			var o outageDetector
-			for _, err := range c.failures {
-				time.Sleep(time.Second)
-				o.Record(err, c.servers)
-			}
-			if (o.Err() != nil) != c.want {
-				t.Errorf("%s: the outage is %v", name, o.Err())
-			}
-		})
+		var o outageDetector
+		for i, err := range c.failures {
+			o.Record(err, time.Duration(i)*time.Second/20, c.servers)
+		}
+		if (o.Err() != nil) != c.want {
+			t.Errorf("%s: the outage is %v", name, o.Err())
+		}
 	}
 }
 

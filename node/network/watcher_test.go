@@ -118,7 +118,7 @@ func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 
 func TestRejectedReportIsRepeatedWithBackoff(t *testing.T) {
 	w := watcher{beats: newHeartbeats(time.Minute), reports: fleet.NewReporter(time.Minute, nil)}
-	for _, want := range []time.Duration{250, 500, 1000, 2000} {
+	for _, want := range []time.Duration{250, 500, 1000} {
 		if err := w.recordFailure(nil, httpapi.Watch{Tag: "t", Serial: "r1"}, httpapi.ProblemOf(httpapi.ErrUnavailable)); err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	}
 	d.cfg.Network.Servers = []string{server.url}
 	c := newClient(d)
-	c.follower.failed, c.follower.outage.run = 1, failureRun{since: time.Now().Add(-time.Hour), count: minFailures}
+	c.follower.failed, c.follower.outage.run = 1, failureRun{count: minFailures}
 	for range 1000 {
 		c.follower.backoff.Next(retry.Rejected)
 	}
