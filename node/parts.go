@@ -66,9 +66,9 @@ func (n *Node) openParts() (err error) {
 	}
 	n.access.Attach(n.network)
 	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
-	spare := func() int64 { return volume.SpaceAt(dir).SpareBytes() }
+	usable := func() int64 { return volume.SpaceAt(dir).UsableBytes() }
 	if n.history, n.historyErr = history.Open(history.Config{
-		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: spare,
+		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
 		FirstStart: n.id.Get().Generation == 1, Logger: n.log,
 	}); n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)

@@ -31,10 +31,10 @@ func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
 	}
 	out.Outbox = &httpapi.OutboxCounts{
 		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
-		HeldByRate: s.ThrottledTo > 0, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
+		HeldByRate: s.Throttled, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
 	}
-	if s.ThrottledTo > 0 {
-		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(s.ThrottledTo)+" for the whole outbox")
+	if s.Throttled {
+		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/volume"
@@ -14,8 +15,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Status is a snapshot of one outbox. A pending outbox has only Name, Path, Stopped and one issue.
+// Status is a snapshot of one outbox. A pending outbox has only Config, Name, Path, Stopped and one issue.
 type Status struct {
+	Config     config.Uploader // as when the outbox was opened; only its rules can change without reopening it
 	Name, Path string
 	Pending    bool
 	Stopped    string         // why no files are claimed; "" if they are
@@ -31,9 +33,8 @@ type Status struct {
 	// WireBytes is the traffic with each collector, by the name of its queue.
 	WireBytes map[string]uint64
 	Swept     uint64 // files that were removed from the archive
-	// ThrottledTo is the configured rate in bytes per second while that rate slows deliveries, else 0.
-	ThrottledTo int64
-	Space       volume.Space
+	Throttled bool   // Config.Rate slows deliveries
+	Space     volume.Space
 }
 
 // Unclaimed describes the files that stay in an outbox for one reason.
@@ -83,7 +84,7 @@ func Exists(q delivery.QueueStatus) bool {
 func (o *Outboxes) statusOf(r *role) Status {
 	claims := r.claimCondition()
 	s := Status{
-		Name: r.name, Path: r.path(), Stopped: claims.Reason,
+		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
 		Stats: r.outbox.Stats(), Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
@@ -92,9 +93,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	token := ownToken{o.maySend, o.network.TokenRejection()}
 	token.explainUnclaimed(s.Waiting)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
-	if r.rate != nil && r.rate.Delaying() {
-		s.ThrottledTo = int64(r.cfg.Rate)
-	}
+	s.Throttled = r.rate != nil && r.rate.Delaying()
 	if space := r.space.Load(); space != nil {
 		s.Space = *space
 	}
@@ -129,7 +128,7 @@ func (o *Outboxes) pendingStatuses() (all []Status) {
 		if p == nil {
 			continue
 		}
-		s := Status{Name: c.Name, Path: c.Spool, Pending: true}
+		s := Status{Config: c, Name: c.Name, Path: c.Spool, Pending: true}
 		issue := volume.ErrorIssue(s.subject(), s.Path, p.cause, p.since)
 		if volume.IsStalled(&p.monitor) {
 			issue = volume.StallIssue(s.subject(), outboxDirs(c))

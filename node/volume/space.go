@@ -22,8 +22,8 @@ func SpaceAt(path string) Space {
 	return Space{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(), Shortage: sp.Shortage(sp.Reserve(), 0)}
 }
 
-// SpareBytes returns the free bytes beyond the reserve, or math.MaxInt64 if the space is unknown.
-func (s Space) SpareBytes() int64 {
+// UsableBytes returns the free bytes beyond the reserve, or math.MaxInt64 if the space is unknown.
+func (s Space) UsableBytes() int64 {
 	if s.SizeBytes == 0 {
 		return math.MaxInt64
 	}
