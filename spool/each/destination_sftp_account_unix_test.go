@@ -140,7 +140,7 @@ func TestSFTPWriteOnlyAccountNamesAMissingDirectory(t *testing.T) {
 		d := newDelivery(t, s)
 		d.put("a", "1")
 		d.start()
-		d.awaitBlocker(remote.Missing, "correct --to")
+		d.awaitBlocker(remote.Missing, "correct the URL")
 	}, writeOnlyServers)
 }
 
@@ -286,7 +286,7 @@ func TestSFTPWriteOnlyAccountWithATemporaryDirectorySurvivesAMissingDirectory(t 
 		d.put("a", "1")
 		d.start()
 		d.awaitRetries(1)
-		d.awaitBlocker(remote.Missing, "correct --to")
+		d.awaitBlocker(remote.Missing, "correct the URL")
 		must(t, os.Mkdir(s.Dir, 0o777))
 		d.awaitDone(1)
 		d.wantOnServer(map[string]string{"a": "1"})

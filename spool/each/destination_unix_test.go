@@ -135,7 +135,7 @@ func TestDestinationHoldsFilesWhileUnreachable(t *testing.T) {
 
 func TestDestinationHoldsFilesWhileMissing(t *testing.T) {
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
-		holdsAllFiles(t, s, remote.Missing, "correct --to", func() func() {
+		holdsAllFiles(t, s, remote.Missing, "correct the URL", func() func() {
 			must(t, os.Rename(s.Root, s.Root+"-gone"))
 			return func() { must(t, os.Rename(s.Root+"-gone", s.Root)) }
 		})

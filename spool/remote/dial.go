@@ -67,7 +67,7 @@ func Describe(server string, err error) *Failure {
 	}
 	return &Failure{
 		Cause: Unexpected, Reason: fmt.Sprintf("unexpected error from %s: %.300s", server, disk.RootCauseText(err)),
-		Remedy: "check that --to names the right server and protocol, and ask the server's operator to check its log",
+		Remedy: "check that the URL names the right server and protocol, and ask the server's operator to check its log",
 	}
 }
 

@@ -36,7 +36,7 @@ const (
 // IsTransient reports whether a cause usually ends without an operator.
 func (c Cause) IsTransient() bool { return c == Unreachable || c == ServerError || c == Busy }
 
-// Failure is an error of a Destination. Every client of the node may read it, so it contains no secret.
+// Failure is an error of a Destination or a Source. Every client of the node may read it, so it contains no secret.
 type Failure struct {
 	Cause  Cause
 	Reason string

@@ -2,8 +2,11 @@ package remote
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"time"
 )
 
@@ -17,6 +20,8 @@ import (
 //   - Any other *Failure. The server is blocked, and all files must wait.
 //   - An error of the caller's function, reader or writer, unchanged.
 type Source interface {
+	// Location identifies the directory. It is a canonical URL without a secret.
+	Location() string
 	// List calls page with the entries of the directory, in no particular order and up to about 1,000 at
 	// a time. It sends no request per file. The slice is valid only during the call, which must not use
 	// the Source. A name can appear twice if the directory changes meanwhile.
@@ -32,8 +37,8 @@ type Source interface {
 	// Read writes the content of v to w, in order. It omits the start of the file that an earlier call has
 	// written, which the caller passes as have; nil means nothing. It reads have only to compute a checksum.
 	//
-	// A nil error means that have and the written bytes are the whole of v, that v was still the current
-	// version, and that the content matches the store's checksum if there is one. After ErrChanged or a
+	// A nil error means that have and the written bytes are the whole of v, that v did not change
+	// meanwhile, and that the content matches the store's checksum if there is one. After ErrChanged or a
 	// Failure with the cause Damaged, the caller must discard the content. After any other error it may resume.
 	Read(ctx context.Context, v Version, have *io.SectionReader, w io.Writer) error
 	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
@@ -75,6 +80,27 @@ func (v Version) Same(other Version) bool {
 	return v.Name == other.Name && v.Size == other.Size && v.ETag == other.ETag && (v.ETag != "" || v.ModTime.Equal(other.ModTime))
 }
 
+// Fingerprint identifies the version by all its fields. It has 64 hexadecimal digits.
+func (v Version) Fingerprint() string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %q", v.Name, v.Size, v.ModTime.Unix(), v.ETag)))
+}
+
+// MoveNames returns the names that Source.Move tries, in order. They follow the rule of File.Names.
+func (v Version) MoveNames() []string {
+	return (&File{Name: v.Name, Fingerprint: v.Fingerprint()}).Names()
+}
+
+// IsRelativePath reports whether a name stays below a directory on the server. Unlike fs.ValidPath, it
+// accepts any encoding.
+func IsRelativePath(name string) bool {
+	for element := range strings.SplitSeq(name, "/") {
+		if element == "" || element == "." || element == ".." {
+			return false
+		}
+	}
+	return true
+}
+
 // Entry is an element of a listing. Directories that can be listed have no Entry.
 type Entry struct {
 	Version // only Name is set unless Kind is Regular
@@ -100,4 +126,19 @@ func (f *Failure) ConcernsFile() bool {
 		return true
 	}
 	return f.MayConcernFile
+}
+
+// NotARelativePath describes a name that fails IsRelativePath.
+func NotARelativePath() *Failure {
+	return &Failure{Cause: Rejected, Reason: `the name has an empty, "." or ".." component`, Remedy: "ask the partner to rename the file"}
+}
+
+// MovesOntoItself describes a Move into the Source's own directory.
+func MovesOntoItself() *Failure {
+	return &Failure{Cause: Unsupported, Reason: "--move-to names the directory from which the files are fetched", Remedy: "choose another directory"}
+}
+
+// MoveNamesTaken describes a Move for which none of Version.MoveNames is free.
+func MoveNamesTaken() *Failure {
+	return &Failure{Cause: Conflict, Reason: "other files below --move-to have the name and all its alternatives", Remedy: "remove some of them"}
 }

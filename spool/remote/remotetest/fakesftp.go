@@ -25,17 +25,19 @@ const (
 	SFTPNoSuchFile = sftp.ErrSSHFxNoSuchFile
 )
 
-// SFTPOptions change the behaviour of a fake SFTP server. Each function may be nil.
+// SFTPOptions change the behaviour of a fake SFTP server. Each field may be nil.
 type SFTPOptions struct {
 	// SSH changes the settings of the SSH server.
 	SSH func(*ssh.ServerConfig)
 	// Session replaces the SFTP subsystem. The channel is closed when it returns.
 	Session func(ssh.Channel)
-	// Request can fail a request about a name. Its Method is Put, Get, Stat, Lstat, Rename, PosixRename,
+	// Request can fail a request about a name. Its Method is Put, Get, List, Stat, Lstat, Rename, PosixRename,
 	// Remove, Rmdir or Mkdir.
 	Request func(*SFTPRequest) error
 	// Closed is called with the path of each written file that the client closes, before the server responds to the close.
 	Closed func(path string)
+	// Content replaces the content of every file that the client reads.
+	Content io.ReaderAt
 }
 
 // FakeSFTP starts the server of the SFTP library. Like some real servers, it replaces files in a
@@ -135,8 +137,8 @@ func (l localFiles) check(r *sftp.Request) error {
 }
 
 func (l localFiles) Fileread(r *sftp.Request) (io.ReaderAt, error) {
-	if err := l.check(r); err != nil {
-		return nil, err
+	if err := l.check(r); err != nil || l.Content != nil {
+		return l.Content, err
 	}
 	return os.Open(r.Filepath)
 }
@@ -178,8 +180,24 @@ func (l localFiles) Filelist(r *sftp.Request) (sftp.ListerAt, error) {
 	if err := l.check(r); err != nil {
 		return nil, err
 	}
-	st, err := os.Stat(r.Filepath)
-	return oneEntry{st}, err
+	if r.Method != "List" {
+		st, err := os.Stat(r.Filepath)
+		return entries{st}, err
+	}
+	dir, err := os.Open(r.Filepath)
+	if err != nil {
+		return nil, err
+	}
+	list, err := dir.Readdir(0)
+	return entries(list), errors.Join(err, dir.Close())
+}
+
+func (l localFiles) Lstat(r *sftp.Request) (sftp.ListerAt, error) {
+	if err := l.check(r); err != nil {
+		return nil, err
+	}
+	st, err := os.Lstat(r.Filepath)
+	return entries{st}, err
 }
 
 type writtenFile struct {
@@ -198,9 +216,12 @@ func (f *writtenFile) Close() error {
 	return err
 }
 
-type oneEntry struct{ fs.FileInfo }
+type entries []fs.FileInfo
 
-func (e oneEntry) ListAt(list []fs.FileInfo, _ int64) (int, error) {
-	list[0] = e.FileInfo
-	return 1, io.EOF
+func (e entries) ListAt(list []fs.FileInfo, offset int64) (int, error) {
+	n := copy(list, e[min(int(offset), len(e)):])
+	if n < len(list) {
+		return n, io.EOF
+	}
+	return n, nil
 }

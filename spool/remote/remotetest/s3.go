@@ -63,15 +63,37 @@ func newS3Server(t testing.TB, root, address string) *Server {
 // that was put into its directory.
 func (s *Server) putObject(t testing.TB, name, content string) {
 	t.Helper()
+	sum := sha256.Sum256([]byte(content))
+	_, err := s.client(t).PutObject(t.Context(), "orders", "in/"+name, strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
+		DisableContentSha256: true, UserMetadata: map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
+	})
+	must(t, err)
+}
+
+// PutParts writes an object with a multipart upload. Only versitygw supports it.
+func (s *Server) PutParts(t testing.TB, name string, parts ...string) {
+	t.Helper()
+	client := s.client(t)
+	id, err := client.NewMultipartUpload(t.Context(), "orders", "in/"+name, minio.PutObjectOptions{})
+	must(t, err)
+	var done []minio.CompletePart
+	for i, content := range parts {
+		part, err := client.PutObjectPart(t.Context(), "orders", "in/"+name, id, i+1, strings.NewReader(content), int64(len(content)), minio.PutObjectPartOptions{DisableContentSha256: true})
+		must(t, err)
+		done = append(done, minio.CompletePart{PartNumber: i + 1, ETag: part.ETag})
+	}
+	_, err = client.CompleteMultipartUpload(t.Context(), "orders", "in/"+name, id, done, minio.PutObjectOptions{})
+	must(t, err)
+}
+
+// client returns the client of another program. It does not use the proxy.
+func (s *Server) client(t testing.TB) *minio.Core {
+	t.Helper()
 	client, err := minio.NewCore(s.Address, &minio.Options{
 		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: &http.Transport{DisableKeepAlives: true},
 	})
 	must(t, err)
-	sum := sha256.Sum256([]byte(content))
-	_, err = client.PutObject(t.Context(), "orders", "in/"+name, strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
-		DisableContentSha256: true, UserMetadata: map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
-	})
-	must(t, err)
+	return client
 }
 
 // Versity starts the versitygw that BUCKET_RELAY_VERSITYGW names, with its buckets in root.
@@ -111,7 +133,7 @@ func FakeS3(t testing.TB, root string) *Server { return FakeS3With(t, root, nil)
 // respond and return true.
 func FakeS3With(t testing.TB, root string, intercept func(http.ResponseWriter, *http.Request) bool) *Server {
 	t.Helper()
-	f := &fakeS3{root: root, fingerprints: map[string]string{}, uploads: map[string]*fakeUpload{}}
+	f := &fakeS3{root: root, fingerprints: map[string]string{}, etags: map[fileState]string{}, uploads: map[string]*fakeUpload{}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if intercept == nil || !intercept(w, r) {
 			f.ServeHTTP(w, r)
@@ -140,6 +162,7 @@ type fakeS3 struct {
 
 	mu           sync.Mutex
 	fingerprints map[string]string // by local path
+	etags        map[fileState]string
 	uploads      map[string]*fakeUpload
 }
 
@@ -161,6 +184,10 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		S3Error(w, http.StatusForbidden, "InvalidAccessKeyId")
 	case bucketErr != nil:
 		S3Error(w, http.StatusNotFound, "NoSuchBucket")
+	case query.Has("list-type"):
+		f.list(w, filepath.Join(f.root, bucket), query)
+	case r.Header.Get("X-Amz-Copy-Source") != "":
+		f.copy(w, r, path)
 	case readErr != nil || r.Method == http.MethodPut && !acknowledge(w, r, body):
 		S3Error(w, http.StatusBadRequest, "BadDigest")
 	case query.Has("uploads") || query.Has("uploadId"):
@@ -168,16 +195,9 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPut:
 		f.store(w, r, path, r.Header.Get(fingerprintHeader), body)
 	case r.Method == http.MethodDelete:
-		_ = os.Remove(path) // S3 ignores a missing object
-		w.WriteHeader(http.StatusNoContent)
+		f.remove(w, r, path)
 	default:
-		st, err := os.Stat(path)
-		if err != nil {
-			w.WriteHeader(http.StatusNotFound)
-			return
-		}
-		w.Header().Set("Content-Length", fmt.Sprint(st.Size()))
-		w.Header().Set(fingerprintHeader, f.fingerprints[path])
+		f.get(w, r, path)
 	}
 }
 
@@ -205,6 +225,7 @@ func (f *fakeS3) store(w http.ResponseWriter, r *http.Request, path, fingerprint
 		return false
 	}
 	f.fingerprints[path] = fingerprint
+	delete(f.etags, stateOf(path))
 	return true
 }
 

@@ -26,7 +26,7 @@ type Server struct {
 	uploads func() int // counts the unfinished multipart uploads; nil for SFTP
 }
 
-// Target configures a destination. It has either an S3 or an SFTP URL, and survives JSON.
+// Target configures a destination or a source. It has either an S3 or an SFTP URL, and survives JSON.
 type Target struct {
 	S3   s3.Config
 	SFTP sftp.Config
@@ -48,6 +48,21 @@ func (c Target) Open(t testing.TB) remote.Destination {
 	must(t, err)
 	t.Cleanup(func() { must(t, d.Close()) })
 	return d
+}
+
+// OpenSource returns the source for the same directory, and closes it after the test.
+func (c Target) OpenSource(t testing.TB) remote.Source {
+	t.Helper()
+	var s remote.Source
+	var err error
+	if c.S3.URL != "" {
+		s, err = s3.NewSource(c.S3)
+	} else {
+		s, err = sftp.NewSource(c.SFTP)
+	}
+	must(t, err)
+	t.Cleanup(func() { must(t, s.Close()) })
+	return s
 }
 
 // Files returns the content of all files in Dir by their paths, including hidden ones.
@@ -72,6 +87,7 @@ func (s *Server) Put(t testing.TB, name, content string) {
 		s.putObject(t, name, content)
 		return
 	}
+	must(t, os.MkdirAll(filepath.Dir(filepath.Join(s.Dir, name)), 0o755))
 	must(t, os.WriteFile(filepath.Join(s.Dir, name), []byte(content), 0o644))
 }
 

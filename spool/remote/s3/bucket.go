@@ -12,8 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
-
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
@@ -50,24 +48,10 @@ func New(cfg Config) (*Bucket, error) {
 	if !strings.Contains(b.probeName, probeMark) || !fs.ValidPath(b.probeName) {
 		return nil, fmt.Errorf("--probe-name must be a relative path that contains %q, because that object is replaced and deleted", probeMark)
 	}
-	h, err := parseHeaders(cfg)
-	if err != nil {
+	var s settings
+	if b.client, s, err = newClient(cfg, name); err != nil {
 		return nil, err
 	}
-	s, err := resolve(cfg)
-	if _, mayAppear := errors.AsType[missingError](err); err != nil && !mayAppear {
-		return nil, err
-	}
-	transport, err := newTransport(s.caBundle)
-	if err != nil {
-		return nil, err
-	}
-	s.endpoint.bucket = name
-	b.client = &client{
-		endpoint: s.endpoint, headers: h, transport: transport,
-		creds: credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
-	}
-	b.client.route.Store(new(s.endpoint.start(s.region)))
 	b.objectChecksum.usesMD5.Store(s.prefersMD5)
 	b.partChecksum.usesMD5.Store(s.prefersMD5)
 	return b, nil
@@ -82,7 +66,7 @@ func (b *Bucket) Close() error {
 // Deliver implements remote.Destination.
 func (b *Bucket) Deliver(ctx context.Context, f *remote.File) (string, error) {
 	as, err := b.deliver(ctx, f)
-	return as, b.failure(err)
+	return as, b.client.failure(err)
 }
 
 func (b *Bucket) deliver(ctx context.Context, f *remote.File) (string, error) {
@@ -134,7 +118,7 @@ func (b *Bucket) storeAs(ctx context.Context, f *remote.File, name string) (owne
 	if !b.cfg.Overwrite && (f.Size > smallBodyBytes || name != f.Name) {
 		// A response to HEAD names no cause, and without s3:ListBucket it is 403 for a missing object. The
 		// write then decides.
-		if who, err := b.ownerOf(ctx, o); who != noOwner || err != nil && statusOf(err)/100 != 4 {
+		if who, err := b.client.ownerOf(ctx, o); who != noOwner || err != nil && statusOf(err)/100 != 4 {
 			return who, err
 		}
 	}
@@ -160,7 +144,7 @@ func (b *Bucket) storeAs(ctx context.Context, f *remote.File, name string) (owne
 		return b.ownerOfTaken(ctx, o)
 	case codeOf(err) == "NoSuchUpload":
 		// The response to an earlier request that completed the upload may have been lost.
-		if who, _ := b.ownerOf(ctx, o); who == thisFile {
+		if who, _ := b.client.ownerOf(ctx, o); who == thisFile {
 			return thisFile, nil
 		}
 	}
@@ -169,7 +153,7 @@ func (b *Bucket) storeAs(ctx context.Context, f *remote.File, name string) (owne
 
 // ownerOfTaken returns the owner of a name for which the store has refused a conditional write.
 func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
-	switch who, err := b.ownerOf(ctx, o); {
+	switch who, err := b.client.ownerOf(ctx, o); {
 	case statusOf(err) == http.StatusForbidden:
 		return noOwner, &remote.Failure{
 			Cause: remote.Conflict, Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
@@ -184,8 +168,8 @@ func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
 	}
 }
 
-func (b *Bucket) ownerOf(ctx context.Context, o object) (owner, error) {
-	res, err := b.client.send(ctx, request{op: headObject, key: o.key})
+func (c *client) ownerOf(ctx context.Context, o object) (owner, error) {
+	res, err := c.send(ctx, request{op: headObject, key: o.key})
 	switch {
 	case statusOf(err) == http.StatusNotFound:
 		return noOwner, nil

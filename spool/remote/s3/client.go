@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// maxResponseBytes limits the body of a response. The largest one lists 1,000 uploads.
+	// maxResponseBytes limits the body of a response. The largest one lists 1,000 objects or uploads.
 	maxResponseBytes = 5 << 20
 	// smallBodyBytes is the size up to which a request is sent without asking first. A store may reset
 	// the connection when it rejects a larger body, which hides its response.
@@ -42,6 +42,40 @@ type client struct {
 	expectsContinue atomic.Bool
 }
 
+// newClient reads the AWS variables and files. It does not contact the store.
+func newClient(cfg Config, bucket string) (*client, settings, error) {
+	h, err := parseHeaders(cfg)
+	if err != nil {
+		return nil, settings{}, err
+	}
+	s, err := resolve(cfg)
+	if _, mayAppear := errors.AsType[missingError](err); err != nil && !mayAppear {
+		return nil, s, err
+	}
+	transport, err := newTransport(s.caBundle)
+	if err != nil {
+		return nil, s, err
+	}
+	s.endpoint.bucket = bucket
+	c := &client{
+		endpoint: s.endpoint, headers: h, transport: transport,
+		creds: credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
+	}
+	c.route.Store(new(s.endpoint.start(s.region)))
+	return c, s, nil
+}
+
+// reload makes the next request read the credentials again. It fails if Amazon S3 may be the wrong store.
+func (c *client) reload(cfg Config) error {
+	if c.endpoint.configured == nil {
+		if err := confirmAmazon(cfg); err != nil {
+			return err
+		}
+	}
+	c.creds.Expire()
+	return nil
+}
+
 // operation is the name of a request in the S3 API.
 type operation string
 
@@ -49,6 +83,9 @@ const (
 	putObject      operation = "PutObject"
 	headObject     operation = "HeadObject"
 	deleteObject   operation = "DeleteObject"
+	getObject      operation = "GetObject"
+	copyObject     operation = "CopyObject"
+	listObjects    operation = "ListObjectsV2"
 	headBucket     operation = "HeadBucket"
 	createUpload   operation = "CreateMultipartUpload"
 	uploadPart     operation = "UploadPart"
@@ -60,7 +97,7 @@ const (
 
 func (op operation) method() string {
 	switch op {
-	case putObject, uploadPart:
+	case putObject, copyObject, uploadPart:
 		return http.MethodPut
 	case headObject, headBucket:
 		return http.MethodHead
@@ -99,6 +136,8 @@ type response struct {
 	status int
 	header http.Header
 	body   []byte
+	// content replaces body in a successful response to getObject. The caller must close it.
+	content io.ReadCloser
 }
 
 // send returns the response to a request if it reports success. That alone does not show that it came
@@ -150,6 +189,10 @@ func (c *client) sendTo(ctx context.Context, to route, r request) (*response, er
 	reply, err := c.transport.RoundTrip(req)
 	if err == nil {
 		res.status, res.header = reply.StatusCode, reply.Header
+		if r.op == getObject && res.status < http.StatusMultipleChoices {
+			res.content = reply.Body
+			return res, nil
+		}
 		res.body, err = io.ReadAll(io.LimitReader(reply.Body, maxResponseBytes))
 		_ = reply.Body.Close() // only read
 	}

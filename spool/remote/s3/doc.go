@@ -1,4 +1,8 @@
-// Package s3 is the [remote.Destination] for Amazon S3 and compatible stores. Each file becomes one
+// Package s3 is the [remote.Destination] and the [remote.Source] for Amazon S3 and compatible stores.
+//
+// # Delivering
+//
+// Each file becomes one
 // whole, verified object and replaces none. [New] returns a [Bucket].
 //
 // A delivery has these steps:
@@ -12,8 +16,15 @@
 // upload. After an outage, the same process continues that upload. Its ID is saved so that another
 // process can abort it.
 //
-// The files of the package are:
+// # Fetching
 //
+// [NewSource] returns a [Source]. Its requests name the ETag of the listed version as their condition. A
+// download is compared with the object's checksum, or else with an ETag that is derived from MD5.
+//
+// # Files
+//
+//	source.go, remove.go        listing, and deleting or moving an object
+//	download.go, checksum.go    reading an object, and verifying its content
 //	bucket.go, probe.go         the steps of a delivery, and the test of the store
 //	object.go, multipart.go     the two ways to write an object, with their evidence and checksums
 //	client.go, headers.go       signed requests, and the headers that the operator adds

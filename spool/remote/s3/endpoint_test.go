@@ -160,7 +160,9 @@ func TestALargeBodyWaitsForContinueAfterABrokenConnection(t *testing.T) {
 		_, _ = io.WriteString(w, "<html>too large</html>")
 	})
 	b.client.transport.ExpectContinueTimeout *= 600
-	put := func() error { return b.failure(b.put(t.Context(), object{key: "a"}, payloadOf(make([]byte, 1<<20)))) }
+	put := func() error {
+		return b.client.failure(b.put(t.Context(), object{key: "a"}, payloadOf(make([]byte, 1<<20))))
+	}
 	wantError(t, put(), "unreachable")
 	wantError(t, put(), "413", "size limit")
 }

@@ -20,7 +20,10 @@ const (
 	remedyServer   = "if this persists, check the store's log and its free space"
 	remedyDamaged  = "if this persists, check the disk of the inbox and any proxy on the way"
 	remedyBusy     = "if this persists, give the other program another prefix"
+	remedyRead     = "allow the credentials s3:GetObject below the prefix and below any --move-to, and kms:Decrypt for a KMS key"
 	remedyEndpoint = "set --endpoint to the address of the S3 API, which may have another port or host than the web console"
+
+	remedyUploadSettings = "check --endpoint, --sse, --storage-class, --header and the settings of the bucket"
 )
 
 // errStoredDamaged is returned when the store has accepted an object and reports another checksum.
@@ -127,12 +130,12 @@ func mayRejectHeader(err error) bool {
 
 // failure turns an error of this package into an remote.Failure. It passes nil, a Failure and an error of
 // the local disk through.
-func (b *Bucket) failure(err error) error {
+func (c *client) failure(err error) error {
 	if _, isLocal := errors.AsType[*fs.PathError](err); err == nil || isLocal || remote.CauseOf(err) != "" {
 		return err
 	}
 	if e, ok := errors.AsType[*responseError](err); ok {
-		return e.failure(b.client.endpoint.bucket)
+		return e.failure(c.endpoint.bucket)
 	}
 	if e, ok := errors.AsType[*unprovenError](err); ok {
 		return e.failure()
@@ -221,7 +224,7 @@ func classifyCode(code string) (_ remote.Cause, remedy string, isKnown bool) {
 	case "RequestTimeTooSkewed":
 		return remote.Credentials, "correct the clock of this machine", true
 	case "NoSuchBucket", "InvalidBucketName":
-		return remote.Missing, "create the bucket, or correct --to", true
+		return remote.Missing, "create the bucket, or correct the URL", true
 	case "QuotaExceeded", "InsufficientStorage", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded":
 		return remote.Full, remedyFull, true
 	case "KeyTooLongError", "InvalidObjectName", "XMinioInvalidObjectName", "InvalidURI", "EntityTooLarge":
@@ -269,11 +272,20 @@ func (e *responseError) classifyStatus() (_ remote.Cause, remedy string) {
 	case e.op == completeUpload && status == http.StatusNotImplemented:
 		return remote.Unsupported, "if the store has no conditional writes for multipart uploads, accept that with --overwrite"
 	}
-	return remote.Unsupported, "check --endpoint, --sse, --storage-class, --header and the settings of the bucket"
+	return remote.Unsupported, remedyUploadSettings
 }
 
 func (op operation) remedyDenied() string {
-	if op == uploadPart || op == completeUpload {
+	switch op {
+	case listObjects:
+		return "allow the credentials s3:ListBucket for the prefix"
+	case getObject:
+		return remedyRead
+	case deleteObject:
+		return "allow the credentials s3:DeleteObject below the prefix, and check for an object lock"
+	case copyObject:
+		return "allow the credentials s3:PutObject below --move-to, and kms:GenerateDataKey for a KMS key; an object with tags also needs s3:GetObjectTagging and s3:PutObjectTagging"
+	case uploadPart, completeUpload:
 		return "allow the credentials s3:PutObject below the prefix; with a KMS key, files above 8 MiB also need kms:Decrypt"
 	}
 	return "allow the credentials s3:PutObject below the prefix, and kms:GenerateDataKey for a KMS key; the bucket policy may also demand --sse, --storage-class or --header"

@@ -57,7 +57,7 @@ func parseHeaders(cfg Config) (headers, error) {
 		case !headerValue.MatchString(value):
 			return nil, fmt.Errorf("the header %s needs a value of printable ASCII characters", name)
 		case reservedHeader.MatchString(name):
-			return nil, fmt.Errorf("--header cannot set %s, because a correct upload depends on that header", name)
+			return nil, fmt.Errorf("--header cannot set %s, because a correct transfer depends on that header", name)
 		case h[name] != "":
 			return nil, fmt.Errorf("the header %s is set twice", name)
 		}
@@ -82,7 +82,9 @@ func accepts(op operation, name string) bool {
 	case op == putObject, op == createUpload, name == "X-Amz-Request-Payer", name == "X-Amz-Expected-Bucket-Owner":
 		return true
 	case strings.HasPrefix(name, sseHeader+"-Customer-"):
-		return op == uploadPart || op == completeUpload || op == headObject || op == listParts
+		return op == uploadPart || op == completeUpload || op == headObject || op == getObject || op == copyObject || op == listParts
+	case op == copyObject:
+		return strings.HasPrefix(name, sseHeader) || name == storageClassHeader || name == "X-Amz-Acl" || !objectHeader.MatchString(name)
 	}
 	return !objectHeader.MatchString(name)
 }

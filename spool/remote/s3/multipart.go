@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
@@ -53,7 +54,7 @@ func (b *Bucket) putParts(ctx context.Context, f *remote.File, name string, o ob
 		if err == nil {
 			err = b.finishUpload(ctx, f, o, u)
 		}
-		switch cause := remote.CauseOf(b.failure(err)); {
+		switch cause := remote.CauseOf(b.client.failure(err)); {
 		case err == nil:
 		case u != nil && ctx.Err() == nil && (isOutage(cause) || cause == remote.Credentials):
 			b.interrupted.Store(u.id, u)
@@ -103,7 +104,7 @@ func (b *Bucket) finishUpload(ctx context.Context, f *remote.File, o object, u *
 			continue
 		}
 		g.Go(func() error {
-			err := b.retry(ctx, func() error { return b.putPart(ctx, o, u, i, payload{f.Part(i), f.Digests[i]}) })
+			err := b.repeat(ctx, func() error { return b.putPart(ctx, o, u, i, payload{f.Part(i), f.Digests[i]}) })
 			hasFailed.CompareAndSwap(false, err != nil)
 			return err
 		})
@@ -111,17 +112,18 @@ func (b *Bucket) finishUpload(ctx context.Context, f *remote.File, o object, u *
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	return b.retry(ctx, func() error { return b.complete(ctx, o, u) })
+	return b.repeat(ctx, func() error { return b.complete(ctx, o, u) })
 }
 
-// retry repeats one step of an upload after a transient failure.
-func (b *Bucket) retry(ctx context.Context, step func() error) error {
+// repeat repeats one step of an upload after a transient failure.
+func (b *Bucket) repeat(ctx context.Context, step func() error) error {
+	var backoff retry.Backoff
 	for try := 1; ; try++ {
-		if err := step(); try == stepTries || !isOutage(remote.CauseOf(b.failure(err))) {
+		if err := step(); try == stepTries || !isOutage(remote.CauseOf(b.client.failure(err))) {
 			return err
 		}
 		select {
-		case <-time.After(time.Duration(try-1) * time.Second):
+		case <-time.After(backoff.Next(retry.Work)):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -193,8 +195,8 @@ func (b *Bucket) Abandon(ctx context.Context, p remote.Progress) (err error) {
 	default:
 		err = b.abortEmpty(ctx, b.prefix+p.Name)
 	}
-	if status := statusOf(err); remote.CauseOf(b.failure(err)) != remote.Denied && status != http.StatusNotImplemented && status != http.StatusMethodNotAllowed {
-		return b.failure(err)
+	if status := statusOf(err); remote.CauseOf(b.client.failure(err)) != remote.Denied && status != http.StatusNotImplemented && status != http.StatusMethodNotAllowed {
+		return b.client.failure(err)
 	}
 	if p.Upload != "" { // otherwise the upload has no parts
 		b.abortWasRefused.Store(true)
@@ -221,7 +223,7 @@ func (b *Bucket) abort(ctx context.Context, key, id string) error {
 }
 
 // abortEmpty aborts the uploads of a key that have no parts. No part is sent before the ID is saved, so
-// this finds an upload whose ID was lost and spares those that other programs are working on.
+// this finds an upload whose ID was lost and keeps those that other programs are working on.
 func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
 	var uploads struct {
 		Upload []struct {

@@ -74,7 +74,7 @@ func (b *Bucket) confirm(ctx context.Context, o object, body payload, res *respo
 	if err != nil || strings.EqualFold(strings.Trim(res.header.Get("ETag"), `"`), hex.EncodeToString(sum)) {
 		return err
 	}
-	switch who, err := b.ownerOf(ctx, o); {
+	switch who, err := b.client.ownerOf(ctx, o); {
 	case who == thisFile:
 		return nil
 	case statusOf(err) == http.StatusForbidden && res.isAcknowledgement():

@@ -15,12 +15,9 @@ const probeMark = "bucket-relay-probe"
 // Check implements remote.Destination. It writes a probe object twice. It fails if the endpoint does not
 // prove that it has stored the object, or if it lets the second write replace the first.
 func (b *Bucket) Check(ctx context.Context) error {
-	if b.client.endpoint.configured == nil {
-		if err := confirmAmazon(b.cfg); err != nil {
-			return err
-		}
+	if err := b.client.reload(b.cfg); err != nil {
+		return err
 	}
-	b.client.creds.Expire()
 	return b.withProbe(ctx, func(write func(isConditional bool) error) error {
 		if b.cfg.Overwrite {
 			return write(false)
@@ -78,7 +75,7 @@ func (b *Bucket) withProbe(ctx context.Context, test func(write func(isCondition
 		_, _ = b.client.send(ctx, request{op: deleteObject, key: key}) // the permission is optional
 	}
 	isDenied := codeOf(err) == "AccessDenied"
-	err = b.failure(err)
+	err = b.client.failure(err)
 	if f, ok := errors.AsType[*remote.Failure](err); ok {
 		f.MayConcernFile = false
 		if isDenied {

@@ -45,6 +45,9 @@ type Config struct {
 	// ProbeName is the name of the object below the prefix with which Check tests the store. It must
 	// contain "bucket-relay-probe", because Check replaces and deletes the object.
 	ProbeName string
+	// IgnoreETag keeps a Source from comparing content with an ETag. It is for stores whose ETags look
+	// like an MD5 but are none.
+	IgnoreETag bool
 }
 
 // splitURL returns the bucket and the prefix, which is empty or ends in a slash.
@@ -52,13 +55,13 @@ func splitURL(text string) (bucket, prefix string, err error) {
 	rest, ok := strings.CutPrefix(text, "s3://")
 	bucket, prefix, _ = strings.Cut(rest, "/")
 	if !ok || strings.ContainsAny(bucket, ":@") || s3utils.CheckValidBucketName(bucket) != nil {
-		return "", "", errors.New("--to has no valid bucket name: use s3://BUCKET/PREFIX, and give the server with --endpoint")
+		return "", "", errors.New("the URL has no valid bucket name: use s3://BUCKET/PREFIX, and give the server with --endpoint")
 	}
 	if prefix = strings.TrimSuffix(prefix, "/"); prefix == "" {
 		return bucket, "", nil
 	}
 	if !fs.ValidPath(prefix) || prefix == "." {
-		return "", "", errors.New(`the prefix in --to must not have an empty, "." or ".." component`)
+		return "", "", errors.New(`the prefix in the URL must not have an empty, "." or ".." component`)
 	}
 	return bucket, prefix + "/", nil
 }

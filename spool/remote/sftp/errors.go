@@ -96,7 +96,7 @@ func (s *Server) failure(c *conn, err error) error {
 		f.Cause, f.Reason = remote.Denied, fmt.Sprintf("%s denies user %s permission to %s", s.address, s.user, request.action)
 		f.Remedy = "ask the server's operator which names, sizes and requests that user is allowed"
 	case errors.Is(err, fs.ErrNotExist):
-		f.Cause, f.Remedy = remote.Missing, "create the directory, or correct --to"
+		f.Cause, f.Remedy = remote.Missing, "create the directory, or correct the URL"
 	case hasStatus(err, sftp.ErrSSHFxOpUnsupported):
 		f.Cause, f.Remedy = remote.Unsupported, "try --in-place together with --overwrite, which needs the fewest features"
 	default:

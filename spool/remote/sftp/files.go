@@ -87,7 +87,7 @@ func (d directory) check() error {
 }
 
 func (d directory) missing(dir string) error {
-	remedy := "create it, or correct --to; a path that begins with /~/ is relative to the home directory"
+	remedy := "create it, or correct the URL; a path that begins with /~/ is relative to the home directory"
 	if home, err := d.conn.Getwd(); err == nil {
 		remedy += ", which is " + printable(home) + "; in a chroot, the path starts at the chroot"
 	}

@@ -86,7 +86,7 @@ func (c *greetingConn) Read(p []byte) (int, error) {
 		if protocol, ok := otherProtocols[string(c.greeting)]; ok {
 			return 0, &remote.Failure{
 				Cause: remote.Unsupported, Reason: fmt.Sprintf("%s speaks %s instead of SSH", c.address, protocol),
-				Remedy: "ask the server's operator for the port of SFTP, and correct --to",
+				Remedy: "ask the server's operator for the port of SFTP, and correct the URL",
 			}
 		}
 	}
@@ -205,7 +205,7 @@ func (l *login) failure(err error) error {
 func (l *login) rejection(farewell string) *remote.Failure {
 	f := &remote.Failure{
 		Cause: remote.Credentials, CredentialsChanged: l.changed, Reason: fmt.Sprintf("%s rejects the login of user %s", l.address, l.user),
-		Remedy: "correct the user in --to, --identity or --password-file, or ask the server's operator to install the public key",
+		Remedy: "correct the user in the URL, --identity or --password-file, or ask the server's operator to install the public key",
 	}
 	offered := printable(strings.Join(l.methods, ", "))
 	switch {

@@ -94,10 +94,10 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	u, err := url.Parse(cfg.URL)
 	if err != nil || u.Scheme != "sftp" || u.Hostname() == "" || u.User.Username() == "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil, errors.New("--to must have the form sftp://USER@HOST[:PORT]/DIRECTORY")
+		return nil, errors.New("the URL must have the form sftp://USER@HOST[:PORT]/DIRECTORY")
 	}
 	if _, has := u.User.Password(); has {
-		return nil, errors.New("--to must not contain a password, because other users can see it: use --password-file")
+		return nil, errors.New("the URL must not contain a password, because other users can see it: use --password-file")
 	}
 	if err := cfg.validateOptions(); err != nil {
 		return nil, err

@@ -1,0 +1,243 @@
+//go:build unix
+
+package remote_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
+)
+
+type startFunc = func(testing.TB, string) *remotetest.Server
+
+// runAll runs each test on a new server of each kind.
+func runAll(t *testing.T, servers map[string]startFunc, tests map[string]func(*testing.T, *partner)) {
+	t.Parallel()
+	for server, start := range servers {
+		for name, test := range tests {
+			t.Run(server+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				test(t, newPartner(t, start(t, t.TempDir())))
+			})
+		}
+	}
+}
+
+// TestSource is the conformance suite of remote.Source.
+func TestSource(t *testing.T) {
+	runAll(t, map[string]startFunc{
+		"FakeS3": remotetest.FakeS3, "versitygw": remotetest.Versity,
+		"FakeSFTP": remotetest.FakeSFTP, "OpenSSH": remotetest.OpenSSH, "ProFTPD": remotetest.ProFTPD,
+	}, map[string]func(*testing.T, *partner){
+		"lists the chosen directories":     listsTheChosenDirectories,
+		"lists page by page":               listsPageByPage,
+		"keeps odd names":                  keepsOddNames,
+		"reads from any offset":            readsFromAnyOffset,
+		"touches no other version":         touchesNoOtherVersion,
+		"stays in its directory":           staysInItsDirectory,
+		"moves without replacing":          movesWithoutReplacing,
+		"returns the errors of the caller": returnsTheErrorsOfTheCaller,
+		"survives a cut at every step":     survivesACutAtEveryStep,
+		"reports a server that is blocked": reportsABlockedServer,
+		"serves several callers at a time": servesSeveralCallers,
+	})
+}
+
+func listsTheChosenDirectories(t *testing.T, p *partner) {
+	p.wantListed(everywhere)
+	for _, name := range []string{"a", "done/b", "done/deep/c", "sub/d", "sub/deep/e"} {
+		p.Put(t, name, name)
+	}
+	must(t, os.Mkdir(filepath.Join(p.Dir, "empty"), 0o755))
+	must(t, os.WriteFile(p.Dir+"-other", nil, 0o644))
+	p.wantListed(nil, "a")
+	p.wantListed(everywhere, "a", "done/b", "done/deep/c", "sub/d", "sub/deep/e")
+	p.wantListed(func(dir string) bool { return dir != "done" }, "a", "sub/d", "sub/deep/e")
+}
+
+// On versitygw, the files have no ETag because they do not arrive through S3.
+func listsPageByPage(t *testing.T, p *partner) {
+	must(t, os.MkdirAll(p.Dir, 0o755))
+	var names []string
+	for i := range 1100 {
+		names = append(names, fmt.Sprint("a+b ", i))
+		must(t, os.WriteFile(filepath.Join(p.Dir, names[i]), []byte("x"), 0o644))
+	}
+	p.wantListed(nil, names...)
+	v := p.mustList(nil)[names[0]].Version
+	p.wantContent(v, "", "x")
+	must(t, p.source.Remove(t.Context(), v))
+}
+
+func keepsOddNames(t *testing.T, p *partner) {
+	for _, name := range []string{"a b+c.txt", "100%25 & <ü>?#=;", "tab\tand\nline", `back\slash`, " space ", "-rf", "[*]", "日本/語"} {
+		v := p.put(name, name)
+		if current, err := p.source.Stat(t.Context(), name); err != nil || !current.Same(v) || !current.ModTime.Equal(v.ModTime) {
+			t.Errorf("%q: listed %v, but Stat returns %v, %v", name, v, current, err)
+		}
+		p.wantContent(v, "", name)
+		must(t, p.source.Move(t.Context(), v, "done"))
+		must(t, p.source.Remove(t.Context(), p.mustList(everywhere)["done/"+name].Version))
+	}
+	p.wantFiles(nil)
+}
+
+func readsFromAnyOffset(t *testing.T, p *partner) {
+	for _, size := range []int{0, 1, 32 << 10, 32<<10 + 1, 3<<20 + 5} {
+		content := noise(size)
+		v := p.put(fmt.Sprint(size), content)
+		for _, offset := range []int{0, size / 3, max(size-1, 0), size} {
+			p.wantContent(v, content[:offset], content)
+		}
+	}
+}
+
+func touchesNoOtherVersion(t *testing.T, p *partner) {
+	old := p.put("a", "old")
+	wantAll := func(want error) {
+		t.Helper()
+		for _, have := range []string{"", "o", "old"} {
+			_, err := p.read(old, have)
+			wantIs(t, err, want)
+		}
+		wantIs(t, p.source.Remove(t.Context(), old), want)
+		wantIs(t, p.source.Move(t.Context(), old, "done"), want)
+	}
+	must(t, os.Remove(filepath.Join(p.Dir, "a")))
+	p.Put(t, "a", "new")
+	later := old.ModTime.Add(2 * time.Second)
+	must(t, os.Chtimes(filepath.Join(p.Dir, "a"), later, later))
+	wantAll(remote.ErrChanged)
+	p.wantFiles(map[string]string{"a": "new"})
+
+	must(t, p.source.Remove(t.Context(), p.mustList(nil)["a"].Version))
+	wantAll(remote.ErrGone)
+	_, err := p.source.Stat(t.Context(), "a")
+	wantIs(t, err, remote.ErrGone)
+}
+
+func staysInItsDirectory(t *testing.T, p *partner) {
+	v := p.put("a", "x")
+	wantFailure(t, p.source.Move(t.Context(), v, "sub/.."), remote.Unsupported, allFiles, "--move-to")
+	v.Name = "../" + filepath.Base(p.Dir) + "/a"
+	_, err := p.read(v, "")
+	for _, err := range []error{err, p.source.Remove(t.Context(), v), p.source.Move(t.Context(), v, "done")} {
+		wantFailure(t, err, remote.Rejected, oneFile, "component")
+	}
+}
+
+func movesWithoutReplacing(t *testing.T, p *partner) {
+	for _, content := range []string{"first", "second"} {
+		must(t, p.source.Move(t.Context(), p.put("sub/a.csv", content), "done/2026"))
+	}
+	absolute := filepath.Join(p.Dir, "done")
+	if p.S3.URL != "" {
+		absolute = "/in/done/"
+	}
+	must(t, p.source.Move(t.Context(), p.put("b", "third"), absolute))
+	p.wantFiles(map[string]string{"done/2026/sub/a.csv": "first", "done/2026/sub/a~2.csv": "second", "done/b": "third"})
+}
+
+func returnsTheErrorsOfTheCaller(t *testing.T, p *partner) {
+	// These errors look like a response and like a broken connection.
+	for _, own := range []error{&os.PathError{Err: os.ErrPermission}, io.ErrUnexpectedEOF} {
+		for _, size := range []int{1, 1 << 20} {
+			v := p.put(fmt.Sprint(size), noise(size))
+			for _, err := range []error{
+				p.source.Read(t.Context(), v, nil, writerFunc(func([]byte) error { return own })),
+				p.source.List(t.Context(), nil, func([]remote.Entry) error { return own }),
+			} {
+				if !errors.Is(err, own) || remote.CauseOf(err) != "" {
+					t.Errorf("got %v, want %v", err, own)
+				}
+			}
+		}
+	}
+}
+
+// The steps of a login are left out, because the tests of the destinations cut them.
+func survivesACutAtEveryStep(t *testing.T, p *partner) {
+	content := noise(40 << 10)
+	for step, wasCut := 1, true; wasCut; step++ {
+		dir := fmt.Sprint("done", step)
+		v := p.put("a", content)
+		cut := make(chan struct{})
+		p.Proxy.BreakAt(step, func() { close(cut) })
+		repeat := func(call func() error) {
+			t.Helper()
+			if err := call(); err != nil {
+				wantFailure(t, err, remote.Unreachable, allFiles, "unreachable")
+				must(t, call())
+			}
+		}
+		repeat(func() error {
+			entries, err := p.list(nil)
+			if err == nil && !entries["a"].Same(v) {
+				t.Fatalf("step %d: a complete listing has %v", step, entries)
+			}
+			return err
+		})
+		var have string
+		repeat(func() (err error) {
+			have, err = p.read(v, have)
+			return err
+		})
+		repeat(func() error {
+			if err := p.source.Move(t.Context(), v, dir); !errors.Is(err, remote.ErrGone) {
+				return err
+			}
+			return nil
+		})
+		p.Proxy.BreakAt(0, nil)
+		if have != content {
+			t.Fatalf("step %d: the content differs", step)
+		}
+		p.wantFiles(map[string]string{dir + "/a": content})
+		must(t, os.RemoveAll(filepath.Join(p.Dir, dir)))
+		select {
+		case <-cut:
+		default:
+			wasCut = false
+		}
+	}
+}
+
+func reportsABlockedServer(t *testing.T, p *partner) {
+	v := p.put("a", "x")
+	p.Proxy.Down.Store(true)
+	_, listErr := p.list(nil)
+	_, readErr := p.read(v, "")
+	for _, err := range []error{listErr, readErr, p.source.Remove(t.Context(), v)} {
+		wantFailure(t, err, remote.Unreachable, allFiles, p.Proxy.Address)
+	}
+	p.Proxy.Down.Store(false)
+	p.wantListed(nil, "a")
+	must(t, os.RemoveAll(p.Root))
+	_, err := p.list(nil)
+	wantFailure(t, err, remote.Missing, allFiles, "correct the URL")
+}
+
+func servesSeveralCallers(t *testing.T, p *partner) {
+	want := map[string]string{}
+	for i := range 6 {
+		p.Put(t, fmt.Sprint(i), fmt.Sprint(i))
+		want[fmt.Sprint("new/done/", i)] = fmt.Sprint(i)
+	}
+	var wg sync.WaitGroup
+	for name, e := range p.mustList(nil) {
+		wg.Go(func() {
+			p.wantContent(e.Version, "", name)
+			wantIs(t, p.source.Move(t.Context(), e.Version, "new/done"), nil)
+		})
+	}
+	wg.Wait()
+	p.wantFiles(want)
+}
