@@ -90,6 +90,11 @@ func TestEndpointHasNoIPAddress(t *testing.T) {
 // park parks a connection as Gateway.Park does, and returns the site's end.
 func park(l *lot) net.Conn {
 	site, gateway := net.Pipe()
+	parkConn(l, gateway)
+	return site
+}
+
+func parkConn(l *lot, gateway net.Conn) {
 	p := newParked(gateway, "site", 0)
 	l.add(p)
 	go func() {
@@ -97,7 +102,6 @@ func park(l *lot) net.Conn {
 		l.remove(p)
 		p.answer <- answer
 	}()
-	return site
 }
 
 // confirm answers the next request on a parked connection.

@@ -81,7 +81,7 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	if c.Report != nil {
 		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
 	}
-	b.updateClaimsLocked(e)
+	b.updateNameRequestsLocked(e)
 	return c.Serial != "" && (e.Report == nil || e.Report.Serial != c.Serial)
 }
 
@@ -146,7 +146,7 @@ func (b *Book) Remove(node string) {
 	if e := b.entries[node]; e != nil && !e.Removed {
 		b.touchLocked(node)
 		e.SiteRecord = httpapi.SiteRecord{NodeID: node, Contact: e.Contact, Removed: true, Claim: e.Claim, TokenClaim: e.TokenClaim}
-		b.updateClaimsLocked(e)
+		b.updateNameRequestsLocked(e)
 		signal(b.urgent)
 	}
 }
@@ -214,7 +214,7 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 		b.recordChangeLocked(e)
 		b.setReportLocked(e, r.Report)
 	}
-	b.mergeClaimsLocked(e, old, r)
+	b.mergeNameRequestsLocked(e, old, r)
 }
 
 // since returns the records that have changed after the given serial, the current serial, and a channel

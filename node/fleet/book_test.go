@@ -61,7 +61,7 @@ func TestThreatSiteCannotTakeAnotherName(t *testing.T) {
 	}{
 		"a token overrides the configuration": {contactOf("a", "shop", ""), contactOf("b", "shop", "van"), []string{"shop=a", "van=b"}},
 		"the older configuration wins":        {contactOf("b", "shop", ""), contactOf("a", "SHOP", ""), []string{"SHOP~a=a", "shop=b"}},
-		"a token beats an older claim":        {contactOf("a", "shop", ""), contactOf("b", "x", "shop"), []string{"shop=b", "shop~a=a"}},
+		"a token beats an older request":      {contactOf("a", "shop", ""), contactOf("b", "x", "shop"), []string{"shop=b", "shop~a=a"}},
 		"a reinstalled device keeps its name": {contactOf("a", "", "shop"), contactOf("b", "", "shop"), []string{"shop=b", "shop~a=a"}},
 		"members and node ids are reserved":   {contactOf("a", "n1", ""), contactOf("b", "a", ""), []string{"a~b=b", "n1~a=a"}},
 		"a suffix cannot be forged":           {contactOf("a", "n1", ""), contactOf("b", "n1~a", ""), []string{"b=b", "n1~a=a"}},

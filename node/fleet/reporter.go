@@ -16,9 +16,6 @@ import (
 )
 
 const (
-	// rewordIntervals is the number of heartbeat intervals after which a report is repeated if only a
-	// reason or a remedy has changed. Such texts often contain a duration, so they change all the time.
-	rewordIntervals = 10
 	// ageTolerance is how far the start of an age may move before it counts as a change. It covers
 	// the age of a sample.
 	ageTolerance = 10 * time.Second
@@ -31,12 +28,9 @@ const (
 	// succession, and then once per earlyInterval.
 	earlyBurst, earlyInterval = 4, 2 * time.Hour
 
-	// The allowances of a site, in bytes per heartbeat interval and in bytes that it can save up. At a
-	// heartbeat of a minute, they add up to 0.2 MB a day.
-	figuresPerInterval, figuresBurst = 110, 4 << 10
-	statusPerInterval, statusBurst   = 25, 16 << 10
-	// reportOverhead estimates the bytes of the headers that a report adds to a poll.
-	reportOverhead = 100
+	// Changed reports may use bytesPerInterval in each heartbeat interval, and a site can save up burstBytes.
+	// At a heartbeat of a minute, that is 1.5 MB a day.
+	bytesPerInterval, burstBytes = 1000, 64 << 10
 )
 
 // Source provides the state of a site. Its methods must not block.
@@ -57,17 +51,14 @@ type Reporter struct {
 	serial    string    // identifies last; "" if the next poll must carry a report
 	connected time.Time // when the site last reached a server after a start or a failure
 	early     *rate.Limiter
-	// Any change may use the allowance for figures. A new status has its own allowance too, so that a
-	// growing backlog cannot delay it.
-	figures, status allowance
+	bytes     *rate.Limiter // for changed reports
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval.
 func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		figures: allowance{perByte: interval / figuresPerInterval, burst: figuresBurst},
-		status:  allowance{perByte: interval / statusPerInterval, burst: statusBurst},
+		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes),
 	}
 }
 
@@ -78,7 +69,7 @@ func (r *Reporter) Connected() { r.connected = time.Now() }
 func (r *Reporter) Resend() { r.serial = "" }
 
 // Attach adds the serial of the site's report to a poll, and the report itself if it has changed and
-// the site's allowance permits it. It shortens the poll to the heartbeat interval. If the poll is lost, the
+// the limit for reports permits it. It shortens the poll to the heartbeat interval. If the poll is lost, the
 // member notices the unknown serial in the next one.
 func (r *Reporter) Attach(w *httpapi.Watch) {
 	now := time.Now()
@@ -87,11 +78,7 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		r.source.Refresh()
 	}
 	next, _ := r.source.Sampled()
-	elapsed := now.Sub(r.lastAt)
-	same := func(a, b httpapi.SiteState) bool {
-		return sameFigures(a, b, elapsed) && (elapsed < rewordIntervals*r.interval || a.Reason == b.Reason && a.Remedy == b.Remedy)
-	}
-	if r.serial == "" || !sameReport(r.last, next, same) && r.spend(now, next) {
+	if r.serial == "" || !sameReport(r.last, next, now.Sub(r.lastAt)) && r.bytes.AllowN(now, min(sizeOf(next), burstBytes)) {
 		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
 		w.Report = &next
 	}
@@ -124,48 +111,22 @@ func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 	}
 }
 
-// spend charges a changed report to an allowance. It returns false if the report must wait.
-func (r *Reporter) spend(now time.Time, next httpapi.SiteReport) bool {
-	body, _ := json.Marshal(next) // a report has only strings and integers
-	size := len(body) + reportOverhead
-	return r.figures.spend(now, size) || !sameStatuses(r.last, next) && r.status.spend(now, size)
+func sizeOf(report httpapi.SiteReport) int {
+	body, _ := json.Marshal(report) // a report has only strings and integers
+	return len(body)
 }
 
-// allowance limits the average bytes of reports. Unlike a rate.Limiter, it admits a report of any size, and
-// then waits until that report is paid for.
-type allowance struct {
-	perByte time.Duration
-	burst   int       // the most bytes that can be saved up
-	paid    time.Time // when the reports so far are paid for
-}
-
-func (a *allowance) spend(now time.Time, bytes int) bool {
-	if a.paid.After(now) {
-		return false
-	}
-	if full := now.Add(-time.Duration(a.burst) * a.perByte); a.paid.Before(full) {
-		a.paid = full
-	}
-	a.paid = a.paid.Add(time.Duration(bytes) * a.perByte)
-	return true
-}
-
-// sameStatuses reports whether the site and its spools have the same statuses in both reports.
-func sameStatuses(a, b httpapi.SiteReport) bool {
-	return a.Status == b.Status && slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool { return x.Name == y.Name && x.Status == y.Status })
-}
-
-func sameReport(a, b httpapi.SiteReport, same func(a, b httpapi.SiteState) bool) bool {
-	return a.Name == b.Name && a.Version == b.Version && same(a.SiteState, b.SiteState) && slices.Equal(a.Sends, b.Sends) &&
+// sameReport reports whether b is what a becomes when nothing but time passes.
+func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
+	return a.Name == b.Name && a.Version == b.Version && sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) &&
 		slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool {
-			return x.Name == y.Name && x.Kind == y.Kind && same(x.SiteState, y.SiteState)
+			return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)
 		})
 }
 
-// sameFigures reports whether b is what a becomes when nothing but time passes.
-func sameFigures(a, b httpapi.SiteState, elapsed time.Duration) bool {
+func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {
 	aged := b.OldestS == 0 && a.OldestS == 0 || (time.Duration(b.OldestS-a.OldestS)*time.Second-elapsed).Abs() <= ageTolerance
-	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && aged
+	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy && aged
 }
 
 // ReportOf returns the report of a node with the given status and spools.

@@ -106,48 +106,30 @@ func outboxOf(status string, files, ageInMinutes int) httpapi.Spool {
 	return out
 }
 
-// The polls of an idle site take about 0.7 of its budget of 1 MB a day, or 1.4 of 2 MB with two tunnels. For a
-// site that sends a reading a minute, the limit is 160 of the 1,200 bytes that a reading may cost.
+// A site that cannot deliver may use 10 MB a day. Its polls, its tunnels and its queues need most of that.
 func TestDailyBytesOfReports(t *testing.T) {
 	const ok, waiting, stuck = httpapi.StatusOK, httpapi.StatusWaiting, httpapi.StatusStuck
 	for name, c := range map[string]struct {
 		outbox            func(minute int) httpapi.Spool
 		outboxes, longest int
 	}{
+		"idle":                        {func(int) httpapi.Spool { return outboxOf(ok, 0, 0) }, 1, 0},
 		"stuck":                       {func(m int) httpapi.Spool { return outboxOf(stuck, 9, m) }, 1, 0},
-		"stuck with a growing queue":  {func(m int) httpapi.Spool { return outboxOf(stuck, m+1, m) }, 1, 15},
-		"waiting with growing queues": {func(m int) httpapi.Spool { return outboxOf(waiting, m+1, m) }, 16, 90},
-		"flapping":                    {func(m int) httpapi.Spool { return outboxOf([]string{ok, stuck}[m%2], m+1, m) }, 1, 15},
-		"a reading a minute":          {func(m int) httpapi.Spool { return outboxOf(ok, m%2, 0) }, 1, 5},
+		"stuck with a growing queue":  {func(m int) httpapi.Spool { return outboxOf(stuck, m+1, m) }, 1, 1},
+		"waiting with growing queues": {func(m int) httpapi.Spool { return outboxOf(waiting, m+1, m) }, 16, 15},
+		"flapping":                    {func(m int) httpapi.Spool { return outboxOf([]string{ok, stuck}[m%2], m+1, m) }, 1, 1},
+		"a reading a minute":          {func(m int) httpapi.Spool { return outboxOf(ok, m%2, 0) }, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := simulateDay(t, func(m int) []httpapi.Spool { return slices.Repeat([]httpapi.Spool{c.outbox(m)}, c.outboxes) })
-			if d.bytes > 160*24*60 || d.longest > c.longest {
-				t.Errorf("want at most 230,400 bytes and %d minutes", c.longest)
+			if d.bytes > 1_700_000 || d.longest > c.longest {
+				t.Errorf("want at most 1.7 MB and %d minutes", c.longest)
 			}
 			if name == "stuck" && !strings.Contains(d.last.Reason, "for 23h") {
 				t.Errorf("the last reason is %q", d.last.Reason)
 			}
 		})
 	}
-}
-
-func TestGrowingBacklogDoesNotDelayANewStatus(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		status, minute := httpapi.StatusWaiting, 0
-		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport {
-			return ReportOf(httpapi.Status{}, []httpapi.Spool{outboxOf(status, minute+1, minute)})
-		}))
-		for _, next := range []string{httpapi.StatusStuck, httpapi.StatusWaiting, httpapi.StatusOK} {
-			for end := minute + 60; minute < end; minute++ {
-				pollOf(r)
-				time.Sleep(time.Minute)
-			}
-			if status = next; pollOf(r).Report == nil {
-				t.Errorf("the status %s was not reported at once", status)
-			}
-		}
-	})
 }
 
 func TestPollsAreShortWhileANewConnectionSettles(t *testing.T) {

@@ -34,7 +34,7 @@ func TestRetryPolicyDependsOnTheCostOfAnAttempt(t *testing.T) {
 }
 
 func TestHandoverOutlastsTheBackoffOfARegistrar(t *testing.T) {
-	if limit := retry.Control.Limit(); claimLifetime <= 2*limit || memberGap <= limit {
+	if limit := retry.Control.Limit(); contenderLifetime <= 2*limit || memberGap <= limit {
 		t.Errorf("a registrar may wait for %v", limit)
 	}
 }

@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	// claimLifetime is how long a rejected registration counts as waiting. A registrar that is
-	// still waiting repeats it twice in that time, by retry.Control.
-	claimLifetime = 11 * time.Second
-	// inheritedClaimLifetime replaces claimLifetime if the leader's term began less than claimLifetime
-	// ago, because a registrar cannot repeat its claim while there is no leader.
-	inheritedClaimLifetime = 10 * time.Minute
-	// maxClaims bounds the memory for claims. Further claims are not recorded.
-	maxClaims = 10_000
+	// contenderLifetime is how long a rejected registration counts as waiting. A registrar that is
+	// still waiting repeats it twice in that time, at the delays of retry.Control.
+	contenderLifetime = 11 * time.Second
+	// inheritedLifetime replaces contenderLifetime if the leader's term began less than contenderLifetime
+	// ago, because a registrar cannot repeat its registration while there is no leader.
+	inheritedLifetime = 10 * time.Minute
+	// maxContenders bounds the memory for contenders. Further contenders are not recorded.
+	maxContenders = 10_000
 )
 
-// claims are the registrations that were recently rejected because another node owns the
+// contenders are the registrations that were recently rejected because another node owns the
 // collector id. Every raft member reads them from the log, so they survive a leader change.
 // The zero value is empty. Safe for concurrent use.
-type claims struct {
+type contenders struct {
 	mu        sync.Mutex
-	byID      map[fsm.CollectorID]claim
+	byID      map[fsm.CollectorID]contender
 	term      uint64    // the last term in which this node was the leader
 	termStart time.Time // when that term was first seen
 }
 
-type claim struct {
+type contender struct {
 	put    fsm.CollectorPut
 	holder string // the node that owned the id
 	at     time.Time
 }
 
-// recorder returns the callback for consensus.Config.Contested. It dates a claim by this node's
+// recorder returns the callback for consensus.Config.Contested. It dates a contender by this node's
 // clock, unless the log entry is older than start and therefore replayed.
-func (c *claims) recorder(start time.Time) func(fsm.CollectorPut, string, time.Time) {
+func (c *contenders) recorder(start time.Time) func(fsm.CollectorPut, string, time.Time) {
 	return func(put fsm.CollectorPut, holder string, at time.Time) {
 		if at.After(start) {
 			at = time.Now()
@@ -51,43 +51,43 @@ func (c *claims) recorder(start time.Time) func(fsm.CollectorPut, string, time.T
 	}
 }
 
-func (c *claims) record(put fsm.CollectorPut, holder string, at time.Time) {
+func (c *contenders) record(put fsm.CollectorPut, holder string, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byID == nil {
-		c.byID = map[fsm.CollectorID]claim{}
+		c.byID = map[fsm.CollectorID]contender{}
 	}
-	if len(c.byID) >= maxClaims {
-		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old claim) bool { return at.Sub(old.at) > claimLifetime })
+	if len(c.byID) >= maxContenders {
+		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old contender) bool { return at.Sub(old.at) > contenderLifetime })
 	}
-	if len(c.byID) < maxClaims {
-		c.byID[put.ID] = claim{put, holder, at}
+	if len(c.byID) < maxContenders {
+		c.byID[put.ID] = contender{put, holder, at}
 	}
 }
 
 // lead records that this node is the leader of a term, and reports whether the term is young.
-func (c *claims) lead(term uint64, now time.Time) (young bool) {
+func (c *contenders) lead(term uint64, now time.Time) (young bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term {
 		c.term, c.termStart = term, now
 	}
-	return now.Sub(c.termStart) <= claimLifetime
+	return now.Sub(c.termStart) <= contenderLifetime
 }
 
 // pending returns the registration that is waiting for the id of a collector.
-func (c *claims) pending(old fsm.Collector, now time.Time) (fsm.CollectorPut, bool) {
+func (c *contenders) pending(old fsm.Collector, now time.Time) (fsm.CollectorPut, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	lifetime := claimLifetime
-	if now.Sub(c.termStart) <= claimLifetime {
-		lifetime = inheritedClaimLifetime
+	lifetime := contenderLifetime
+	if now.Sub(c.termStart) <= contenderLifetime {
+		lifetime = inheritedLifetime
 	}
 	last, found := c.byID[old.ID]
 	return last.put, found && now.Sub(last.at) <= lifetime && last.holder == old.Node
 }
 
-func (c *claims) forget(id fsm.CollectorID) {
+func (c *contenders) forget(id fsm.CollectorID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.byID, id)
@@ -106,20 +106,20 @@ func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		defer done()
 		return m.proposePut(ctx, cmd, b)
 	case fsm.CollectorDelete:
-		if err := m.inheritClaims(ctx); err != nil {
+		if err := m.inheritContenders(ctx); err != nil {
 			return fsm.Result{}, err
 		}
 		old, found := m.peer.FSM().Collector(b.ID)
-		if put, waiting := m.claimant(old); found && waiting && (b.Cluster == "" || b.Cluster == old.Cluster) {
+		if put, waiting := m.successorOf(old); found && waiting && (b.Cluster == "" || b.Cluster == old.Cluster) {
 			return m.handOver(ctx, cmd, old, put)
 		}
 	}
 	return m.peer.Propose(ctx, cmd)
 }
 
-// inheritClaims makes sure that a young leader has applied the log of earlier terms.
-func (m *member) inheritClaims(ctx context.Context) error {
-	if !m.claims.lead(m.peer.Status().Term, time.Now()) {
+// inheritContenders makes sure that a young leader has applied the log of earlier terms.
+func (m *member) inheritContenders(ctx context.Context) error {
+	if !m.contenders.lead(m.peer.Status().Term, time.Now()) {
 		return nil
 	}
 	return m.peer.Confirm(ctx)
@@ -166,9 +166,9 @@ func isFirstToken(put fsm.CollectorPut, old fsm.Collector) bool {
 	return keyring.IsClient(put.Node) && isTokenlessClient(old) && put.ID == old.ID && put.Cluster == old.Cluster
 }
 
-// claimant returns the waiting registration that would succeed if a collector were deleted.
-func (m *member) claimant(old fsm.Collector) (fsm.CollectorPut, bool) {
-	put, waiting := m.claims.pending(old, time.Now())
+// successorOf returns the waiting registration that would succeed if a collector were deleted.
+func (m *member) successorOf(old fsm.Collector) (fsm.CollectorPut, bool) {
+	put, waiting := m.contenders.pending(old, time.Now())
 	return put, waiting && !m.portTaken(put, old) && !m.tables.isRevoked(put.Token)
 }
 
@@ -188,22 +188,22 @@ func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collecto
 		res, err = m.peer.ProposeAfter(ctx, fsm.CollectorDelete{Cluster: old.Cluster, ID: old.ID}, cmd)
 	}
 	if err == nil {
-		m.claims.forget(old.ID)
+		m.contenders.forget(old.ID)
 		m.log.Info("collector handed over to its successor", "collector", put.ID,
 			"from", m.peer.DisplayName(old.Node), "to", m.peer.DisplayName(put.Node))
 	}
 	return res, err
 }
 
-// handOverClaimed hands over those collectors of a node that other nodes are waiting for. The
+// handOverContested hands over those collectors of a node that other nodes are waiting for. The
 // leader calls it before it removes the node.
-func (m *member) handOverClaimed(ctx context.Context, node string) error {
-	if err := m.inheritClaims(ctx); err != nil {
+func (m *member) handOverContested(ctx context.Context, node string) error {
+	if err := m.inheritContenders(ctx); err != nil {
 		return err
 	}
 	for _, cluster := range m.peer.FSM().View().Table.Clusters {
 		for _, old := range cluster.Collectors {
-			if put, waiting := m.claimant(old); waiting && old.Node == node {
+			if put, waiting := m.successorOf(old); waiting && old.Node == node {
 				if _, err := m.handOver(ctx, fsm.Command{}, old, put); err != nil {
 					return err
 				}

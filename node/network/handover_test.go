@@ -50,30 +50,30 @@ func (f *threeNodes) testHandover(t *testing.T) {
 		leader = next
 		return true, ""
 	})
-	wantOwner("deletion with a claim from an earlier term", via.DeleteCollector(ctx, "h", "h1"), second)
-	wantOwner("deletion without a claim", via.DeleteCollector(ctx, "h", "h1"), "")
+	wantOwner("deletion with a contender from an earlier term", via.DeleteCollector(ctx, "h", "h1"), second)
+	wantOwner("deletion without a contender", via.DeleteCollector(ctx, "h", "h1"), "")
 }
 
-func TestClaimsExpire(t *testing.T) {
-	var c claims
+func TestContendersExpire(t *testing.T) {
+	var c contenders
 	now, old := time.Now(), fsm.Collector{ID: "a", Node: "old"}
 	c.record(fsm.CollectorPut{ID: "a", Node: "new"}, "old", now)
-	if _, waiting := c.pending(old, now.Add(claimLifetime)); !waiting {
-		t.Error("a fresh claim is gone")
+	if _, waiting := c.pending(old, now.Add(contenderLifetime)); !waiting {
+		t.Error("a fresh contender is gone")
 	}
-	if _, waiting := c.pending(old, now.Add(claimLifetime+time.Second)); waiting {
-		t.Error("an abandoned claim is still there")
+	if _, waiting := c.pending(old, now.Add(contenderLifetime+time.Second)); waiting {
+		t.Error("an abandoned contender is still there")
 	}
 	elected := now.Add(time.Minute)
 	c.lead(2, elected)
 	if _, waiting := c.pending(old, elected.Add(time.Second)); !waiting {
-		t.Error("a claim expired while there was no leader")
+		t.Error("a contender expired while there was no leader")
 	}
 	if _, waiting := c.pending(fsm.Collector{ID: "a", Node: "third"}, elected); waiting {
-		t.Error("a claim applies to a later owner")
+		t.Error("a contender applies to a later owner")
 	}
-	if _, waiting := c.pending(old, elected.Add(claimLifetime+time.Second)); waiting {
-		t.Error("an inherited claim outlives the time to repeat it")
+	if _, waiting := c.pending(old, elected.Add(contenderLifetime+time.Second)); waiting {
+		t.Error("an inherited contender outlives the time to repeat it")
 	}
 }
 

@@ -59,7 +59,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 	name := m.peer.DisplayName(id) // unknown after the removal
 	err = m.longAtLeader(ctx,
 		func(ctx context.Context) error {
-			if err := m.handOverClaimed(ctx, id); err != nil {
+			if err := m.handOverContested(ctx, id); err != nil {
 				return err
 			}
 			return m.peer.Remove(ctx, id)

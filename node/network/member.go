@@ -51,12 +51,12 @@ type member struct {
 	pool        *membership.Pool
 	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
-	follower *follower   // polls the table while this node is outside raft
-	sites    *fleet.Book // the client nodes
-	offers   *portOffers // used while this node is the leader
-	claims   claims      // recorded by every raft member, used by the leader
-	quota    quota       // used while this node is the leader
-	gaps     gapFilter   // owned by stateLoop
+	follower   *follower   // polls the table while this node is outside raft
+	sites      *fleet.Book // the client nodes
+	offers     *portOffers // used while this node is the leader
+	contenders contenders  // recorded by every raft member, used by the leader
+	quota      quota       // used while this node is the leader
+	gaps       gapFilter   // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc
@@ -84,7 +84,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID,
 		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
 		Expect: expected(cfg), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
-		Contested: m.claims.recorder(time.Now()),
+		Contested: m.contenders.recorder(time.Now()),
 		Members:   view, Ask: m.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{guard: s.guard}, Logger: log.With("component", "raft"),
 	})
 	if err != nil {

@@ -27,7 +27,7 @@ func (m *member) stateLoop() {
 			m.log.Info("the network has a leader", "leader", cmp.Or(m.leaderName(), m.peer.DisplayName(leader)), "term", st.Term)
 		}
 		if st.Role == consensus.RoleLeader {
-			m.claims.lead(st.Term, time.Now())
+			m.contenders.lead(st.Term, time.Now())
 		}
 		var release <-chan time.Time
 		if wait := m.publishView(known); wait > 0 {

@@ -117,7 +117,7 @@ func (f *threeNodes) testWrites(t *testing.T) {
 	}
 }
 
-// A registration records the presented token, not a token that the request body claims.
+// A registration records the presented token, not a token that the request body names.
 func (f *threeNodes) testTokens(t *testing.T) {
 	at := f.nodes[f.follower()]
 	for _, id := range []string{"others", "shown"} {

@@ -21,14 +21,14 @@ const (
 	unreachedRetention = time.Minute
 )
 
-// outage identifies the consecutive failures of one sender to connect to a collector.
-type outage struct {
+// connectFailure identifies the consecutive failures of one sender to connect to a collector.
+type connectFailure struct {
 	collector fsm.CollectorID
 	since     time.Time
 }
 
-// outageState distinguishes an offline site from a site that is online but cannot be reached.
-type outageState struct {
+// failureState distinguishes an offline site from a site that is online but cannot be reached.
+type failureState struct {
 	present time.Time // since when the collector has not been absent
 	heard   time.Time // when the site was known to have been in contact after that; zero until then
 	queried time.Time
@@ -38,25 +38,25 @@ type outageState struct {
 // for concurrent use.
 type unreachedSites struct {
 	mu       sync.Mutex
-	outages  map[outage]outageState
+	outages  map[connectFailure]failureState
 	prunedAt time.Time
 }
 
 // observe reports whether a site has been in contact with the network during an outage, and the sender
 // has still not reached it. It must be called at least every unreachedRetention.
-func (u *unreachedSites) observe(o outage, absent bool, lastContact, now time.Time) bool {
+func (u *unreachedSites) observe(o connectFailure, absent bool, lastContact, now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if now.Sub(u.prunedAt) > unreachedRetention {
 		u.prunedAt = now
-		maps.DeleteFunc(u.outages, func(_ outage, s outageState) bool { return now.Sub(s.queried) > unreachedRetention })
+		maps.DeleteFunc(u.outages, func(_ connectFailure, s failureState) bool { return now.Sub(s.queried) > unreachedRetention })
 	}
 	if u.outages == nil {
-		u.outages = map[outage]outageState{}
+		u.outages = map[connectFailure]failureState{}
 	}
 	s, known := u.outages[o]
 	if !known || absent {
-		s = outageState{present: now}
+		s = failureState{present: now}
 	}
 	if s.heard.IsZero() && lastContact.Sub(s.present) > contactMargin {
 		s.heard = now
@@ -78,7 +78,7 @@ func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, si
 		lastContact = now.Add(-presenceLag)
 	}
 	absent, _ := l.network.tables.absentees()
-	if _, isAbsent := absent[id]; !l.network.unreached.observe(outage{id, since}, isAbsent, lastContact, now) {
+	if _, isAbsent := absent[id]; !l.network.unreached.observe(connectFailure{id, since}, isAbsent, lastContact, now) {
 		return spool.Condition{}
 	}
 	remedy := "if the collector's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +

@@ -25,7 +25,7 @@ func TestSiteIsUnreachedOnlyIfItIsInContactDuringTheOutage(t *testing.T) {
 		{now: 180, contact: 161, want: true},
 		{now: 200, contact: 161, absent: true},
 	} {
-		if got := u.observe(outage{"c1", start}, c.absent, start.Add(c.contact*time.Second), start.Add(c.now*time.Second)); got != c.want {
+		if got := u.observe(connectFailure{"c1", start}, c.absent, start.Add(c.contact*time.Second), start.Add(c.now*time.Second)); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}

@@ -13,8 +13,9 @@ import (
 // assignNames sorts the entries by their right to a name, and returns a unique name for each. All members
 // get the same result from the same records.
 //
-// A name from a token beats a name from a configuration. Among tokens the newest claim wins, because its
-// node has replaced the others. Among configurations the oldest claim wins, so that no site can take over
+// A name request says since when a site has asked for a name; httpapi.SiteClaim is its wire format.
+// A name from a token beats a name from a configuration. Among tokens the newest request wins, because its
+// node has replaced the others. Among configurations the oldest request wins, so that no site can take over
 // a name.
 func assignNames(entries []entry, reserved []string) []string {
 	slices.SortFunc(entries, func(x, y entry) int {
@@ -35,12 +36,12 @@ func assignNames(entries []entry, reserved []string) []string {
 	}
 	names := make([]string, len(entries))
 	for i, e := range entries {
-		name, _ := claimedName(e.SiteRecord)
+		name, _ := requestedName(e.SiteRecord)
 		switch {
 		case name == "":
 			name = e.NodeID
 		case taken[strings.ToLower(name)]:
-			name += "~" + e.NodeID[:min(len(e.NodeID), 8)] // no claimed name contains a tilde
+			name += "~" + e.NodeID[:min(len(e.NodeID), 8)] // no requested name contains a tilde
 			if taken[strings.ToLower(name)] {
 				name += e.NodeID[min(len(e.NodeID), 8):]
 			}
@@ -50,9 +51,9 @@ func assignNames(entries []entry, reserved []string) []string {
 	return names
 }
 
-// claimedName returns the name in the site's token, or else in its report. known is false if the record
+// requestedName returns the name in the site's token, or else in its report. known is false if the record
 // has neither. A removed site is known to have no name.
-func claimedName(r httpapi.SiteRecord) (name string, known bool) {
+func requestedName(r httpapi.SiteRecord) (name string, known bool) {
 	switch {
 	case fsm.CheckIdent(r.TokenName) == nil:
 		return r.TokenName, true
@@ -67,24 +68,24 @@ func tokenName(r httpapi.SiteRecord) (name string, known bool) {
 	return r.TokenName, r.Token != "" || r.TokenName != "" || r.Removed
 }
 
-// claimKind describes one of the two claims in a record.
-type claimKind struct {
+// requestKind describes one of the two requests in a record.
+type requestKind struct {
 	name  func(httpapi.SiteRecord) (name string, known bool)
 	field func(*httpapi.SiteRecord) *httpapi.SiteClaim
 }
 
-var claimKinds = []claimKind{
-	{claimedName, func(r *httpapi.SiteRecord) *httpapi.SiteClaim { return &r.Claim }},
+var requestKinds = []requestKind{
+	{requestedName, func(r *httpapi.SiteRecord) *httpapi.SiteClaim { return &r.Claim }},
 	{tokenName, func(r *httpapi.SiteRecord) *httpapi.SiteClaim { return &r.TokenClaim }},
 }
 
-// updateClaimsLocked starts a new claim if a contact or a removal has changed the site's name. The new claim
-// is later than all known claims to that name, even if this member's clock is behind.
-func (b *Book) updateClaimsLocked(e *entry) {
-	for _, kind := range claimKinds {
-		claim := kind.field(&e.SiteRecord)
+// updateNameRequestsLocked starts a new request if a contact or a removal has changed the site's name. The new request
+// is later than all known requests to that name, even if this member's clock is behind.
+func (b *Book) updateNameRequestsLocked(e *entry) {
+	for _, kind := range requestKinds {
+		request := kind.field(&e.SiteRecord)
 		name, known := kind.name(e.SiteRecord)
-		if !known || !claim.Since.IsZero() && strings.EqualFold(claim.Name, name) {
+		if !known || !request.Since.IsZero() && strings.EqualFold(request.Name, name) {
 			continue
 		}
 		since := e.Contact
@@ -95,17 +96,17 @@ func (b *Book) updateClaimsLocked(e *entry) {
 				}
 			}
 		}
-		*claim = combineClaims(name, since, *claim)
+		*request = combineRequests(name, since, *request)
 		signal(b.urgent)
 	}
 }
 
-// mergeClaimsLocked sets the claims of an entry that was merged from this member's record and another
+// mergeNameRequestsLocked sets the requests of an entry that was merged from this member's record and another
 // member's record.
-func (b *Book) mergeClaimsLocked(e *entry, own, other httpapi.SiteRecord) {
-	for _, kind := range claimKinds {
+func (b *Book) mergeNameRequestsLocked(e *entry, own, other httpapi.SiteRecord) {
+	for _, kind := range requestKinds {
 		before, received := *kind.field(&own), *kind.field(&other)
-		if name, known := kind.name(other); known && received.Since.IsZero() { // from a member or a file without claims
+		if name, known := kind.name(other); known && received.Since.IsZero() { // from a member or a file without requests
 			switch {
 			case other.Removed:
 				received = httpapi.SiteClaim{Since: other.Contact}
@@ -115,7 +116,7 @@ func (b *Book) mergeClaimsLocked(e *entry, own, other httpapi.SiteRecord) {
 		}
 		merged := before
 		if name, known := kind.name(e.SiteRecord); known {
-			merged = combineClaims(name, e.Contact, before, received)
+			merged = combineRequests(name, e.Contact, before, received)
 		}
 		if *kind.field(&e.SiteRecord) = merged; !merged.Since.Equal(before.Since) || !merged.After.Equal(before.After) {
 			b.recordChangeLocked(e)
@@ -124,11 +125,11 @@ func (b *Book) mergeClaimsLocked(e *entry, own, other httpapi.SiteRecord) {
 	}
 }
 
-// combineClaims returns a site's claim to its current name. The claim begins with the earliest of the given
-// claims that no other name has interrupted. If there is none, it begins at "now".
-func combineClaims(name string, now time.Time, claims ...httpapi.SiteClaim) httpapi.SiteClaim {
+// combineRequests returns a site's request to its current name. The request begins with the earliest of the given
+// requests that no other name has interrupted. If there is none, it begins at "now".
+func combineRequests(name string, now time.Time, requests ...httpapi.SiteClaim) httpapi.SiteClaim {
 	out := httpapi.SiteClaim{Name: strings.ToLower(name)}
-	for _, c := range claims {
+	for _, c := range requests {
 		interrupted := c.After
 		if !strings.EqualFold(c.Name, name) {
 			interrupted = c.Since
@@ -137,7 +138,7 @@ func combineClaims(name string, now time.Time, claims ...httpapi.SiteClaim) http
 			out.After = interrupted
 		}
 	}
-	for _, c := range claims {
+	for _, c := range requests {
 		if c.Since.After(out.After) {
 			out.Since = earlier(out.Since, c.Since)
 		}

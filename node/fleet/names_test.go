@@ -25,8 +25,8 @@ func exchange(a, b *Book) {
 	b.Merge(ofA)
 }
 
-// withoutClaims returns the records as a member that does not know claims passes them on.
-func withoutClaims(t *testing.T, records []httpapi.SiteRecord) (older []httpapi.SiteRecord) {
+// withoutNameRequests returns the records as a member that does not know requests passes them on.
+func withoutNameRequests(t *testing.T, records []httpapi.SiteRecord) (older []httpapi.SiteRecord) {
 	t.Helper()
 	var fields []map[string]json.RawMessage
 	convert := func(from, to any) {
@@ -72,15 +72,15 @@ func TestThreatOlderSiteCannotTakeANameLater(t *testing.T) {
 				direct, behindOlderHub, stale, late, restarted := newBook(), newBook(), newBook(), newBook(), newBook()
 				for i, c := range steps {
 					record(direct, c)
-					behindOlderHub.Merge(withoutClaims(t, recordsOf(direct)))
-					direct.Merge(withoutClaims(t, recordsOf(behindOlderHub)))
+					behindOlderHub.Merge(withoutNameRequests(t, recordsOf(direct)))
+					direct.Merge(withoutNameRequests(t, recordsOf(behindOlderHub)))
 					if i == 0 {
 						stale.Merge(recordsOf(direct))
 					}
 				}
 				exchange(stale, direct)
-				late.Merge(withoutClaims(t, recordsOf(direct)))
-				if name != "with its first report" { // no claim precedes the first name, so the two records cannot be told apart
+				late.Merge(withoutNameRequests(t, recordsOf(direct)))
+				if name != "with its first report" { // no request precedes the first name, so the two records cannot be told apart
 					exchange(late, direct)
 					wantSites(t, late, "shop=b", "shop~a=a")
 				}
@@ -106,7 +106,7 @@ func TestThreatOlderSiteCannotTakeANameLater(t *testing.T) {
 }
 
 // The other member has missed the holder's rename, or has lost its records. The rival reaches it first.
-func TestSiteKeepsItsNameAtAMemberThatMissedItsClaim(t *testing.T) {
+func TestSiteKeepsItsNameAtAMemberThatMissedItsNameRequest(t *testing.T) {
 	for _, knowsFormerName := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			one, other := newBook(), newBook()
@@ -135,7 +135,7 @@ func TestThreatRemovedSiteDoesNotRegainItsName(t *testing.T) {
 	})
 }
 
-func TestThreatSlowClockDoesNotBackdateAClaim(t *testing.T) {
+func TestThreatSlowClockDoesNotBackdateANameRequest(t *testing.T) {
 	var fromTheFuture []httpapi.SiteRecord
 	synctest.Test(t, func(t *testing.T) {
 		ahead := newBook()
@@ -151,11 +151,11 @@ func TestThreatSlowClockDoesNotBackdateAClaim(t *testing.T) {
 	})
 }
 
-func TestRecordsWithoutClaimsKeepTheirNames(t *testing.T) {
+func TestRecordsWithoutNameRequestsKeepTheirNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		older, upgraded := newBook(), newBook()
 		record(older, contactOf("b", "shop", ""), contactOf("a", "shop", ""), contactOf("b", "shop", ""))
-		upgraded.Merge(withoutClaims(t, recordsOf(older)))
+		upgraded.Merge(withoutNameRequests(t, recordsOf(older)))
 		wantSites(t, upgraded, "shop=b", "shop~a=a")
 	})
 }
