@@ -14,7 +14,7 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/remote"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
 	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
 	"membership": {},
@@ -23,7 +23,7 @@ var allowedImports = map[string][]string{
 	"retry":      {},
 
 	"cmd/bucket-relay/console":    {},
-	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/remote", "fsm"}, // simulated sites implement network.Host
+	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "fsm"}, // simulated sites implement network.Host
 	"cmd/bucket-relay/bench":      {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
 	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
@@ -78,7 +78,9 @@ var allowedImports = map[string][]string{
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "=spool/remote", "spool/remote/remotetest"},
+	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
+	"spool/fetch":           {"=spool", "spool/disk", "=spool/outbox", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
+	"spool/sidecar":         {"=spool", "spool/disk", "=spool/remote"},
 
 	"spool/remote":            {"=spool", "spool/disk"},
 	"spool/remote/s3":         {"=spool", "=spool/remote"},

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // EachStatus is the state of `bucket-relay each` in one inbox.
@@ -29,10 +30,6 @@ type EachStatus struct {
 
 	blockedSince time.Time // since when the node has seen a Blocker; zero without one
 }
-
-// eachStuckAfter is how long files may wait for a destination whose failure could be temporary. After
-// that the inbox is stuck, so that webhooks report it.
-const eachStuckAfter = 15 * time.Minute
 
 // withBacklog returns the status with its backlog, given the files that are still in the inbox.
 func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
@@ -53,9 +50,6 @@ func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
 	}
 	return s
 }
-
-// isOverdue reports whether something that began at the given time has lasted for eachStuckAfter.
-func isOverdue(since time.Time) bool { return !since.IsZero() && time.Since(since) >= eachStuckAfter }
 
 // eachWatcher holds the node's view of `bucket-relay each`, a separate process, in one inbox.
 type eachWatcher struct {
@@ -83,14 +77,14 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	}
 	if b := s.Blocker; !b.OK() {
 		b.Reason = blockerPrefix + b.Reason
-		if isOverdue(s.blockedSince) && isOverdue(s.BacklogSince) {
+		if sidecar.IsOverdue(s.blockedSince) && sidecar.IsOverdue(s.BacklogSince) {
 			b.Status = spool.StatusStuck
 		}
 		all = append(all, subject.Issue("each-blocked"+string(b.Cause), b.Condition).Affecting(s.Backlog, s.BacklogSince))
 	}
 	if r := s.Retries; r.Files > 0 {
 		condition, since := spool.Waiting, time.Unix(r.Since, 0)
-		if isOverdue(since) {
+		if sidecar.IsOverdue(since) {
 			condition = spool.Stuck
 		}
 		all = append(all, subject.Issue("each-retrying", condition(retryReason(r), r.Remedy)).Affecting(r.Files, since))
@@ -121,7 +115,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	return all
 }
 
-// blockerPrefix introduces the reason of an each.Blocker.
+// blockerPrefix introduces the reason of a sidecar.Blocker.
 const blockerPrefix = "`bucket-relay each` cannot process files: "
 
 const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
@@ -161,7 +155,7 @@ func (r *role) frontFinder(ctx context.Context) func(name string) each.Front {
 }
 
 // explainUnread adds to the trace step of an unread file why `bucket-relay each` leaves it in the inbox.
-func explainUnread(s httpapi.Step, front each.Front, blocker each.Blocker) httpapi.Step {
+func explainUnread(s httpapi.Step, front each.Front, blocker sidecar.Blocker) httpapi.Step {
 	switch {
 	case front.IsDead:
 		s.Reason, s.Remedy = "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", remedyDeadFront

@@ -9,11 +9,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	old, down := now.Add(-eachStuckAfter), each.Blocker{Condition: spool.Waiting("down", ""), Cause: remote.Unreachable}
+	old, down := now.Add(-sidecar.StuckAfter), sidecar.Blocker{Condition: spool.Waiting("down", ""), Cause: remote.Unreachable}
 	blocked := func(since time.Time, taken int) EachStatus {
 		return EachStatus{Counts: each.Counts{Blocker: down, Taken: taken}, blockedSince: since}
 	}

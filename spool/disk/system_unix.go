@@ -33,6 +33,23 @@ func LockFile(dir, name string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
+// IsLocked reports whether a process holds the lock of LockFile. It needs only read access to the file,
+// and holds a shared lock for a moment.
+func IsLocked(dir, name string) (bool, error) {
+	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	err = unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	if errors.Is(err, unix.EWOULDBLOCK) {
+		return true, f.Close()
+	}
+	return false, errors.Join(err, f.Close())
+}
+
 // IsCrossDevice reports whether a rename or link failed because the two
 // directories are on different file systems.
 func IsCrossDevice(err error) bool { return errors.Is(err, unix.EXDEV) }

@@ -31,6 +31,18 @@ func LockFile(dir, name string) (*os.File, error) {
 	return nil, err
 }
 
+// IsLocked reports whether a process holds the lock of LockFile. It holds the lock for a moment.
+func IsLocked(dir, name string) (bool, error) {
+	f, err := LockFile(dir, name)
+	if errors.Is(err, spool.ErrLocked) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, f.Close()
+}
+
 // IsCrossDevice reports whether a rename or link failed because the two
 // directories are on different volumes.
 func IsCrossDevice(err error) bool { return errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) }

@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Outcome is the state of a file after one attempt.
@@ -47,7 +49,7 @@ type Result struct {
 	timedOut     bool            // an upload has exceeded Config.Timeout
 	isSettling   bool            // counted in runner.settling
 	blockErr     error           // a cause that blocks all files, or nil
-	blocker      Blocker         // describes blockErr without the command's output
+	blocker      sidecar.Blocker // describes blockErr without the command's output
 }
 
 // slowCommandTime is how long a command may run before the runner reports it.
@@ -111,7 +113,7 @@ func (r *runner) attempt(t *input) Result {
 	// signal ended the command, wait briefly for the runner's own signal, so that the attempt does
 	// not count.
 	if e.code < 0 || e.code > 128 {
-		sleep(r.ctx, r.cfg.seams.exitTimeout/10)
+		sidecar.Sleep(r.ctx, r.cfg.seams.exitTimeout/10)
 	}
 	if v != isDone && v != isRejected && r.ctx.Err() != nil {
 		res.Outcome = PutBack
@@ -312,20 +314,19 @@ func codeOf(e commandResult) string {
 // retryUntilDone repeats a disk operation until it succeeds. It returns false if the runner stops
 // first, and the next start then finishes the work.
 func (r *runner) retryUntilDone(do func() error) bool {
-	var blocker Blocker
-	defer r.status.set(&blocker, Blocker{})
-	pause := r.cfg.seams.firstPause
+	var blocker sidecar.Blocker
+	defer r.status.set(&blocker, sidecar.Blocker{})
+	var pauses retry.Backoff
 	for {
 		err := do()
 		if err == nil {
 			return true
 		}
-		r.status.set(&blocker, diskBlocker(err))
+		r.status.set(&blocker, sidecar.BlockerOf(err))
 		r.reportError(err)
 		if r.ctx.Err() != nil {
 			return false
 		}
-		sleep(r.ctx, pause)
-		pause = min(2*pause, maxPause)
+		sidecar.Sleep(r.ctx, r.nextPause(&pauses))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // OrderStatus describes the files that an ordered runner leaves in the inbox.
@@ -56,7 +57,7 @@ func (r *runner) publishOrderStatus() {
 	if r.published != nil && *r.published == s {
 		return
 	}
-	if err := writeReport(r.store.each, blockedFile, s); err != nil {
+	if err := sidecar.WriteReport(r.store.each, blockedFile, s); err != nil {
 		r.reportOnce("cannot report the blocked keys to the node: "+err.Error(), blockedFile)
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 func TestInputIsKeptUntilItsOutputIsWritten(t *testing.T) {
@@ -58,7 +59,7 @@ func TestSlowReaderGetsAllOutput(t *testing.T) {
 	var got bytes.Buffer
 	w.cfg.Stdout = writerFunc(func(p []byte) (int, error) {
 		if got.Len() == 0 {
-			sleep(t.Context(), 6*w.cfg.seams.exitTimeout)
+			sidecar.Sleep(t.Context(), 6*w.cfg.seams.exitTimeout)
 		}
 		return got.Write(p)
 	})

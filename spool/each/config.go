@@ -75,11 +75,16 @@ type Config struct {
 type seams struct {
 	open          func(path string) (disk.Dir, error) // nil: disk.Open
 	backoff       func(waits int) time.Duration       // nil: backoffFor
-	firstPause    time.Duration                       // the first pause after all files are blocked; 0: one second
+	second        time.Duration                       // the unit of pauses and settle times; 0: one second
 	exitTimeout   time.Duration                       // 0: exitTimeout
 	checkInterval time.Duration                       // 0: checkInterval
 	window        int                                 // 0: windowFiles
 	bounds        intake.Bounds                       // zero: intake.DefaultBounds
+}
+
+// scaled converts a pause to the seams' unit.
+func (s seams) scaled(d time.Duration) time.Duration {
+	return time.Duration(d.Seconds() * float64(s.second))
 }
 
 // safeArgChars lists the characters that may accompany {} in an argument, because no shell or
@@ -165,8 +170,8 @@ func (c Config) resolve() (Config, error) {
 	if c.seams.backoff == nil {
 		c.seams.backoff = backoffFor
 	}
-	if c.seams.firstPause == 0 {
-		c.seams.firstPause = time.Second
+	if c.seams.second == 0 {
+		c.seams.second = time.Second
 	}
 	if c.seams.checkInterval == 0 {
 		c.seams.checkInterval = checkInterval

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path"
-	"strconv"
 	"strings"
 	"time"
 
@@ -266,32 +264,4 @@ func sidecarOwner(entry string) string {
 		}
 	}
 	return ""
-}
-
-// renameFree moves the file source to the path name without replacing anything. It stores the path
-// that it finally used in *as, unless that pointer is nil. If the path is taken, it adds a number
-// to the file name. If one of the path's directories exists as something else, it adds the number
-// to the first directory instead. If the numbered path would be too long, it uses the file name
-// without directories.
-func renameFree(from disk.Dir, source string, to *disk.Tree, name string, as *string) error {
-	free := name
-	for n := 2; ; n++ {
-		err := to.Put(from, source, free, false)
-		switch {
-		case errors.Is(err, spool.ErrUnsafe):
-			dir, rest, _ := strings.Cut(name, "/")
-			free = spool.SuffixedName(dir, strconv.Itoa(n)) + "/" + rest
-		case errors.Is(err, fs.ErrExist):
-			free = spool.SuffixedName(name, strconv.Itoa(n))
-		default:
-			if as != nil {
-				*as = free
-			}
-			return err
-		}
-		if spool.CheckPath(free) != nil {
-			name = path.Base(name)
-			free = name
-		}
-	}
 }

@@ -14,8 +14,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -98,8 +100,9 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 // deliverWithQuickTries calls the destination up to quickTries times. A silent server takes minutes to
 // fail each call, so the node sees the first failure already.
 func (r *runner) deliverWithQuickTries(ctx context.Context, f *remote.File) (as string, err error) {
-	var blocker Blocker
-	defer r.status.set(&blocker, Blocker{})
+	var blocker sidecar.Blocker
+	defer r.status.set(&blocker, sidecar.Blocker{})
+	var pauses retry.Backoff
 	for try := 1; ; try++ {
 		began, resumes := time.Now(), f.Progress != remote.Progress{}
 		if as, err = r.cfg.To.Deliver(ctx, f); err == nil && !resumes { // a resumed delivery may have written nothing
@@ -110,9 +113,9 @@ func (r *runner) deliverWithQuickTries(ctx context.Context, f *remote.File) (as 
 			return as, err
 		}
 		if cause != remote.Busy {
-			r.status.set(&blocker, failureBlocker(err))
+			r.status.set(&blocker, sidecar.BlockerOf(err))
 		}
-		sleep(ctx, time.Duration(try-1)*r.cfg.seams.firstPause/2)
+		sidecar.Sleep(ctx, r.nextPause(&pauses))
 	}
 }
 
@@ -184,7 +187,7 @@ func (r *runner) checkDestination(first bool) Result {
 	}
 	if err != nil {
 		failure, _ := errors.AsType[*remote.Failure](err)
-		return Result{isCheck: true, blockErr: err, blocker: failureBlocker(err), failure: failure}
+		return Result{isCheck: true, blockErr: err, blocker: sidecar.BlockerOf(err), failure: failure}
 	}
 	return Result{isCheck: true}
 }
@@ -195,7 +198,7 @@ func (r *runner) recordCheck(res Result) {
 	switch {
 	case r.ctx.Err() != nil:
 	case res.isRejectedLogin():
-		r.beginLoginWait(res.failure)
+		r.beginLoginWait(res)
 	case res.blockErr != nil:
 		if r.check != neverChecked {
 			r.check = checkFailed
@@ -204,20 +207,12 @@ func (r *runner) recordCheck(res Result) {
 	case r.check == checkNeeded:
 		r.check = checked
 	default:
-		r.check, r.pause = checked, 0
-		r.status.set(&r.blocker, Blocker{})
+		r.check, r.isPaused = checked, false
+		r.status.set(&r.blocker, sidecar.Blocker{})
 	}
 }
 
 func mayConcernFile(err error) bool {
 	f, ok := errors.AsType[*remote.Failure](err)
 	return ok && f.MayConcernFile
-}
-
-// failureBlocker describes an error of a destination.
-func failureBlocker(err error) Blocker {
-	if f, ok := errors.AsType[*remote.Failure](err); ok {
-		return newBlocker(f.Cause, f.Reason, f.Remedy)
-	}
-	return diskBlocker(err)
 }

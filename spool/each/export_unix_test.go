@@ -22,7 +22,7 @@ func HasRecords(sent string) bool {
 // Hurry removes the backoffs from a configuration. open may be nil.
 func Hurry(cfg *Config, open func(string) (disk.Dir, error)) {
 	cfg.seams.backoff = func(int) time.Duration { return 0 }
-	cfg.seams.firstPause, cfg.seams.exitTimeout, cfg.seams.open = time.Millisecond, 50*time.Millisecond, open
+	cfg.seams.second, cfg.seams.exitTimeout, cfg.seams.open = time.Millisecond, 50*time.Millisecond, open
 }
 
 // SetBackoff gives every backoff the same length.
@@ -30,5 +30,5 @@ func SetBackoff(cfg *Config, d time.Duration) {
 	cfg.seams.backoff = func(int) time.Duration { return d }
 }
 
-// SetFirstPause sets the first pause of all files, from which the wait after a rejected login follows.
-func SetFirstPause(cfg *Config, d time.Duration) { cfg.seams.firstPause = d }
+// SetSecond sets the unit of all pauses, including the wait after a rejected login.
+func SetSecond(cfg *Config, d time.Duration) { cfg.seams.second = d }

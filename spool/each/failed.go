@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 	// maxFailedUploads bounds the memory for failed uploads. A further file is not reported, and uses up
 	// no attempt for a rejection until another file is removed.
 	maxFailedUploads = 1 << 16
-	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in reportBytes when escaped.
+	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in sidecar.ReportBytes when escaped.
 	maxRetryTextBytes = 420
 )
 
@@ -164,8 +165,8 @@ func (u *failedUploads) status() RetryStatus {
 	}
 	f := u.byAge.Front().Value.(*failedUpload)
 	return RetryStatus{
-		Files: len(u.files), Oldest: truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(),
-		Reason: truncate(f.failure.Reason, maxRetryTextBytes), Remedy: truncate(f.failure.Remedy, maxRetryTextBytes),
+		Files: len(u.files), Oldest: sidecar.Truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(),
+		Reason: sidecar.Truncate(f.failure.Reason, maxRetryTextBytes), Remedy: sidecar.Truncate(f.failure.Remedy, maxRetryTextBytes),
 	}
 }
 
@@ -212,7 +213,7 @@ func (r *runner) openRetryStatus() error {
 }
 
 func (r *runner) publishRetryStatus() {
-	if err := writeReport(r.store.each, retriesFile, r.failed.status()); err != nil {
+	if err := sidecar.WriteReport(r.store.each, retriesFile, r.failed.status()); err != nil {
 		r.reportOnce("cannot report the failed uploads to the node: "+err.Error(), retriesFile)
 	}
 }
@@ -234,12 +235,12 @@ func (r *runner) suspectServer(s suspicion, f *remote.Failure) {
 	switch s {
 	case rejectedOnce:
 	case rejectedAgain:
-		r.status.set(&r.blocker, failureBlocker(f))
+		r.status.set(&r.blocker, sidecar.BlockerOf(f))
 		if now := time.Now(); r.pausedUntil.Before(now) {
 			r.pausedUntil = now // the Blocker is not stale
 		}
 	case rejectsAll:
-		r.pauseAll(fmt.Errorf("the server has rejected %d files in a row: %w", outageFiles, f), failureBlocker(f))
+		r.pauseAll(fmt.Errorf("the server has rejected %d files in a row: %w", outageFiles, f), sidecar.BlockerOf(f))
 		r.check = checkNeeded
 	}
 }

@@ -243,7 +243,7 @@ func TestRejectedLoginWaitsForAChangeOfTheCredentials(t *testing.T) {
 				to = scripted{deliver: func(context.Context, string) error { return login() }}
 			}
 			d := newScripted(t, to)
-			each.SetFirstPause(&d.cfg, 100*time.Millisecond) // the wait is then 90 s
+			each.SetSecond(&d.cfg, 100*time.Millisecond) // the wait is then 90 s
 			d.putNumbered(3, "%d")
 			d.start()
 			d.awaitBlocker(remote.Credentials, "until a credential file is changed")

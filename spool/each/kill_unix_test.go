@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // The child of a kill test is this test binary with these variables. It runs commands until it is killed.
@@ -79,7 +80,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		sleep(t.Context(), time.Duration(rng.IntN(5000))*time.Microsecond)
+		sidecar.Sleep(t.Context(), time.Duration(rng.IntN(5000))*time.Microsecond)
 		_ = child.Process.Kill()
 		if err := child.Wait(); err == nil || err.Error() != "signal: killed" {
 			t.Fatalf("the child: %v", err)

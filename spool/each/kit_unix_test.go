@@ -44,7 +44,7 @@ func newFixture(t *testing.T, script string) *fixture {
 	}
 	w.cfg = Config{Inbox: w.in, Command: []string{"sh", "-c", script}, Parallel: 1, Tries: 3, Grace: time.Minute, Report: w.report, OnError: w.recordError}
 	w.cfg.seams.backoff = func(int) time.Duration { return 0 }
-	w.cfg.seams.firstPause = time.Millisecond
+	w.cfg.seams.second = time.Millisecond
 	w.cfg.seams.exitTimeout = 50 * time.Millisecond
 	return w
 }

@@ -324,7 +324,7 @@ func TestOutputWaitsForTheClock(t *testing.T) {
 	if _, err := o.complete(); err != nil {
 		t.Fatal(err)
 	}
-	if st, err := o.stage.Stat(o.name + wholeSuffix); err != nil || !st.Changed().After(o.lastChange) {
+	if st, err := o.Stage.Stat(o.name + wholeSuffix); err != nil || !st.Changed().After(o.lastChange) {
 		t.Errorf("the output has the time %v, not after %v: %v", st.Changed(), o.lastChange, err)
 	}
 }

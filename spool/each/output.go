@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Outputs are staged in <outbox>/.each/<ID of the journal>, under names with these suffixes.
@@ -23,48 +24,24 @@ const (
 // output is the standard output of one attempt on its way into the outbox. Each attempt opens the
 // directories again, so it follows an outbox that was recreated.
 type output struct {
-	dir         *disk.Tree // the outbox
-	stageParent disk.Dir   // .each in the outbox
-	stage       disk.Dir   // the directory of this journal in stageParent
-	name        string     // the staged name without its suffix
-	path        string     // the path of the input
-	ordered     bool       // see Config.Ordered
-	keepEmpty   bool       // publish the output even if it is empty
-	lastChange  time.Time  // of stage, before this attempt; no earlier output was published after it
-	part        disk.File
-	bytes       int64
-	failed      error // the error of a write
+	*sidecar.Outbox
+	name       string    // the staged name without its suffix
+	path       string    // the path of the input
+	ordered    bool      // see Config.Ordered
+	keepEmpty  bool      // publish the output even if it is empty
+	lastChange time.Time // of Stage, before this attempt; no earlier output was published after it
+	part       disk.File
+	bytes      int64
+	failed     error // the error of a write
 }
 
 // openOut opens an outbox and the journal's staging directory in it.
 func openOut(path string, id spool.SpoolID, open func(string) (disk.Dir, error)) (*output, error) {
-	dir, err := open(path)
+	out, err := sidecar.OpenOutbox(open, path, stageDir, id.String())
 	if err != nil {
 		return nil, err
 	}
-	o := &output{dir: disk.NewTree(dir)}
-	if o.stageParent, err = durableSub(dir, stageDir); err == nil {
-		o.stage, err = durableSub(o.stageParent, id.String())
-	}
-	if err != nil {
-		return nil, errors.Join(err, o.close())
-	}
-	return o, nil
-}
-
-// durableSub opens a subdirectory, and durably creates it if it is missing.
-func durableSub(d disk.Dir, name string) (disk.Dir, error) {
-	sub, err := d.Sub(name, false)
-	if !errors.Is(err, fs.ErrNotExist) {
-		return sub, err
-	}
-	if sub, err = d.Sub(name, true); err != nil {
-		return nil, err
-	}
-	if err := d.Sync(); err != nil {
-		return nil, errors.Join(err, sub.Close(), d.RemoveSub(name)) // the next call creates and syncs it again
-	}
-	return sub, nil
+	return &output{Outbox: out}, nil
 }
 
 // begin creates the file that an attempt writes to.
@@ -74,16 +51,16 @@ func (o *output) begin(t *input) (err error) {
 		o.name = fmt.Sprintf("%d.%s", t.try, spool.FlatName(t.path))
 	}
 	if o.ordered {
-		st, err := o.stage.Self()
+		st, err := o.Stage.Self()
 		if err != nil {
 			return err
 		}
 		o.lastChange = st.Changed()
 	}
-	if err := disk.RemoveIfExists(o.stage, o.name+partSuffix); err != nil {
+	if err := disk.RemoveIfExists(o.Stage, o.name+partSuffix); err != nil {
 		return err
 	}
-	o.part, err = o.stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
+	o.part, err = o.Stage.Create(o.name+partSuffix, 0o666) // the umask determines the permissions
 	return err
 }
 
@@ -99,7 +76,7 @@ func (o *output) Write(p []byte) (int, error) {
 func (o *output) drop() error {
 	err := o.part.Close()
 	o.part = nil
-	return errors.Join(err, o.stage.Remove(o.name+partSuffix))
+	return errors.Join(err, o.Stage.Remove(o.name+partSuffix))
 }
 
 // complete makes the output durable and renames it to .whole. From then on the input is done.
@@ -108,73 +85,51 @@ func (o *output) complete() (bool, error) {
 	if o.bytes == 0 && !o.keepEmpty {
 		return false, o.drop()
 	}
-	err := o.awaitClockTick()
+	var err error
+	if o.ordered { // two outputs with one key must not have the same change time
+		err = sidecar.AwaitClockTick(o.part, time.Now(), o.lastChange)
+	}
 	if err == nil {
 		err = o.part.Sync()
 	}
 	if err == nil && !fitsInEntry(o.path) {
-		err = disk.ReplaceFile(o.stage, o.name+pathSuffix, []byte(o.path), 0o640)
+		err = disk.ReplaceFile(o.Stage, o.name+pathSuffix, []byte(o.path), 0o640)
 	}
 	if err = errors.Join(err, o.part.Close()); err == nil {
-		err = o.stage.Rename(o.name+partSuffix, o.stage, o.name+wholeSuffix)
+		err = o.Stage.Rename(o.name+partSuffix, o.Stage, o.name+wholeSuffix)
 	}
 	o.part = nil
 	if err == nil {
-		err = o.stage.Sync()
+		err = o.Stage.Sync()
 	}
 	if err != nil { // the command must run again: a second sync could succeed despite lost data
-		return false, errors.Join(err, disk.RemoveIfExists(o.stage, o.name+partSuffix), disk.RemoveIfExists(o.stage, o.name+wholeSuffix))
+		return false, errors.Join(err, disk.RemoveIfExists(o.Stage, o.name+partSuffix), disk.RemoveIfExists(o.Stage, o.name+wholeSuffix))
 	}
 	return true, nil
-}
-
-// maxClockTick is the coarsest resolution of file times. It also ends the wait for a clock that was
-// set back.
-const maxClockTick = 2 * time.Second
-
-// awaitClockTick waits until the file system's clock has passed the publication of the earlier
-// outputs. An ordered outbox sorts the files that arrived while its node was stopped by their change
-// times, so two outputs with one key must not have the same time.
-func (o *output) awaitClockTick() error {
-	for began := time.Now(); o.ordered && time.Since(began) < maxClockTick; time.Sleep(time.Millisecond) {
-		if err := o.part.SetTimes(time.Now()); err != nil {
-			return err
-		}
-		if st, err := o.part.Stat(); err != nil || st.Changed().After(o.lastChange) {
-			return err
-		}
-	}
-	return nil
 }
 
 // publish moves a complete output into the outbox and returns its name there. It may be called again
 // after an error. The input must already be removed durably.
 func (o *output) publish() (as string, err error) {
-	err = renameFree(o.stage, o.name+wholeSuffix, o.dir, publicName(o.path, o.ordered), &as)
+	as, err = o.Publish(o.name+wholeSuffix, publicName(o.path, o.ordered), nil)
 	if errors.Is(err, fs.ErrNotExist) { // an earlier call moved it
 		err = nil
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("cannot move the output for %q into %s: %w; give this user write access to the file's directory there",
-			o.path, o.dir.Path(), fs.ErrPermission)
+			o.path, o.Root.Path(), fs.ErrPermission)
 	}
-	if err = errors.Join(err, o.dir.Sync()); err != nil || fitsInEntry(o.path) {
+	if err = errors.Join(err, o.Root.Sync()); err != nil || fitsInEntry(o.path) {
 		return as, err
 	}
-	return as, disk.RemoveIfExists(o.stage, o.name+pathSuffix)
+	return as, disk.RemoveIfExists(o.Stage, o.name+pathSuffix)
 }
 
 func (o *output) close() error {
-	var errs []error
 	if o.part != nil {
-		errs = append(errs, o.drop())
+		return errors.Join(o.drop(), o.Close())
 	}
-	for _, d := range []disk.Dir{o.stage, o.stageParent, o.dir} {
-		if d != nil {
-			errs = append(errs, d.Close())
-		}
-	}
-	return errors.Join(errs...)
+	return o.Close()
 }
 
 // recoverOut recovers the staged outputs in the previous process's outbox, and then records path as
@@ -206,9 +161,9 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 		return errors.Join(err, o.close())
 	}
 	var whole, paths []string
-	err = disk.Each(o.stage, func(e disk.Entry) error {
+	err = disk.Each(o.Stage, func(e disk.Entry) error {
 		if strings.HasSuffix(e.Name, partSuffix) {
-			return o.stage.Remove(e.Name)
+			return o.Stage.Remove(e.Name)
 		}
 		if strings.HasSuffix(e.Name, pathSuffix) {
 			paths = append(paths, e.Name)
@@ -218,8 +173,8 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 		}
 		return nil
 	})
-	if err == nil { // the changes of a killed process may not be durable yet
-		err = errors.Join(o.dir.Sync(), o.stageParent.Sync(), o.stage.Sync())
+	if err == nil {
+		err = o.SyncDirs()
 	}
 	for _, name := range whole {
 		if err == nil {
@@ -228,7 +183,7 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	}
 	for _, name := range paths {
 		if err == nil {
-			err = disk.RemoveIfExists(o.stage, name)
+			err = disk.RemoveIfExists(o.Stage, name)
 		}
 	}
 	return errors.Join(err, o.close())
@@ -243,12 +198,12 @@ func (s *store) recoverWhole(o *output, staged string) error {
 	}
 	path, _ := spool.CutFlatName(name)
 	if hash, ok := strings.CutPrefix(name, "."); ok && isWorkName(hash) {
-		text, err := disk.ReadSmall(o.stage, staged+pathSuffix, 1<<16)
+		text, err := disk.ReadSmall(o.Stage, staged+pathSuffix, 1<<16)
 		if err != nil {
 			return err
 		}
 		if path = string(text); workName(path) != hash {
-			return fmt.Errorf("%s/%s is damaged: it must contain the path under which to publish %s", o.stage.Path(), staged+pathSuffix, staged+wholeSuffix)
+			return fmt.Errorf("%s/%s is damaged: it must contain the path under which to publish %s", o.Stage.Path(), staged+pathSuffix, staged+wholeSuffix)
 		}
 	}
 	d, err := s.attemptDir(n)

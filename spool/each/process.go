@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // errInUse is returned while a process of an attempt holds the lock on the work directory.
@@ -55,8 +56,8 @@ func (r *runner) marker(try int, work string) string {
 // next attempt cannot overlap with it. It returns false if the runner stops first.
 func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	work := filepath.Join(parent.Path(), name)
-	var blocker Blocker
-	defer r.status.set(&blocker, Blocker{})
+	var blocker sidecar.Blocker
+	defer r.status.set(&blocker, sidecar.Blocker{})
 	began := time.Now()
 	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.exitTimeout/5) {
 		found := killMarked(r.marker(try, name))
@@ -68,8 +69,8 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 			return true
 		}
 		if time.Since(began) > r.cfg.seams.exitTimeout {
-			if blocker == (Blocker{}) {
-				r.status.set(&blocker, Blocker{Condition: spool.Stuck("a process of an earlier attempt is still running and could not be killed",
+			if blocker == (sidecar.Blocker{}) {
+				r.status.set(&blocker, sidecar.Blocker{Condition: spool.Stuck("a process of an earlier attempt is still running and could not be killed",
 					"end that process; find it with: fuser -v "+work)})
 				r.reportError(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
 					"waiting for it to exit (find it with: fuser -v %s)", work))

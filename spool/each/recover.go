@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // recover publishes complete outputs and schedules the interrupted attempts again. An interrupted
@@ -25,7 +26,7 @@ func (r *runner) recover() error {
 	}
 	if r.cfg.To != nil {
 		s.uploadsOnly = true
-		sent, err := durableSub(s.each, sentDir)
+		sent, err := sidecar.DurableSub(s.each, sentDir)
 		if err != nil {
 			return err
 		}

@@ -12,21 +12,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 const (
 	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
 	// that the file system watcher did not report.
 	checkInterval = 5 * time.Second
-	// maxPause is the longest pause while all files are blocked.
-	maxPause = time.Minute
-	// staleBlockerPauses determines when a runner without work stops reporting the Blocker of its
-	// last pause. It is a multiple of seams.firstPause, and amounts to two minutes after the pause
-	// ends. If the cause persisted, the retry of a file would have failed by then.
-	staleBlockerPauses = 120
+	// staleBlockerAge is how long after a pause a runner without work keeps reporting its Blocker. If the
+	// cause persisted, the retry of a file would have failed by then.
+	staleBlockerAge = 2 * time.Minute
 	// maxFoundFiles is the number of ready files that are buffered in memory. The oldest is processed
 	// first.
 	maxFoundFiles = 1024
@@ -50,14 +49,15 @@ type runner struct {
 	running      int
 	settling     atomic.Int64     // the running attempts whose upload has succeeded
 	lastWasRetry bool             // the last file was a retry
-	pause        time.Duration    // the length of the last pause of all files; 0 if they are not blocked
-	pausedUntil  time.Time        // when that pause ends
+	isPaused     bool             // all files are blocked
+	pauses       retry.Backoff    // the lengths of their pauses
+	pausedUntil  time.Time        // when the current pause ends
 	resume       <-chan time.Time // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
 	lastCause    string           // the last cause that was reported
-	blocker      Blocker          // the cause of the pause, as the node sees it
+	blocker      sidecar.Blocker  // the cause of the pause, as the node sees it
 	reported     map[string]bool
 	check        checkState
-	loginChanged func() bool // set during the wait after a rejected login, which ends at pausedUntil
+	login        *sidecar.LoginWait // set during the wait after a rejected login
 
 	ordered   *orderedInbox // nil unless cfg.Ordered
 	published *OrderStatus  // the content of the file blocked; nil until it is written
@@ -80,7 +80,7 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	}
 	kill, killNow := context.WithCancel(kill)
 	defer killNow()
-	defer context.AfterFunc(ctx, func() { sleep(kill, cfg.Grace); killNow() })()
+	defer context.AfterFunc(ctx, func() { sidecar.Sleep(kill, cfg.Grace); killNow() })()
 	procs := &children{waited: make(chan struct{}, 1)}
 	if os.Getpid() == 1 {
 		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -138,8 +138,8 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	r.finder = intake.New(intake.Config{
 		Ready:          ready,
-		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.firstPause, Grace: cfg.seams.firstPause / 20,
-		SettleUnseen: cfg.seams.firstPause, // a collector publishes only complete files
+		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
+		SettleUnseen: cfg.seams.second, // a collector publishes only complete files
 		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))
 	r.finder.Watch()
@@ -161,7 +161,8 @@ func (r *runner) signalMoved() {
 
 // reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
 func (r *runner) reopen(why error) *runner {
-	for pause := r.cfg.seams.firstPause; r.ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	var pauses retry.Backoff
+	for r.ctx.Err() == nil {
 		next, err := open(r.ctx, r.kill, r.cfg, r.children)
 		if err == nil {
 			return next
@@ -170,7 +171,7 @@ func (r *runner) reopen(why error) *runner {
 			why = err
 		}
 		r.reportError(why)
-		sleep(r.ctx, pause)
+		sidecar.Sleep(r.ctx, r.nextPause(&pauses))
 	}
 	return nil
 }
@@ -233,9 +234,9 @@ func (r *runner) record(res Result) {
 	}
 	suspect := r.recordUpload(res)
 	switch {
-	case res.Outcome == PutBack, r.loginChanged != nil: // an upload on an open connection does not end the wait for a login
+	case res.Outcome == PutBack, r.login != nil: // an upload on an open connection does not end the wait for a login
 	case res.isRejectedLogin():
-		r.beginLoginWait(res.failure)
+		r.beginLoginWait(res)
 	case res.blockErr != nil:
 		r.pauseAll(res.blockErr, res.blocker)
 		if r.cfg.To != nil {
@@ -248,27 +249,32 @@ func (r *runner) record(res Result) {
 		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
 			r.check = checkNeeded
 		}
-		r.pause = 0
-		r.status.set(&r.blocker, Blocker{})
+		r.isPaused = false
+		r.status.set(&r.blocker, sidecar.Blocker{})
 	}
 }
 
 // pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
 // error may quote the command's output, so it goes only to cfg.OnError. The node sees only the
 // Blocker.
-func (r *runner) pauseAll(why error, b Blocker) {
+func (r *runner) pauseAll(why error, b sidecar.Blocker) {
 	r.status.set(&r.blocker, b)
-	if r.pause == 0 {
+	if !r.isPaused {
 		r.lastCause = ""
+		r.pauses.Reset()
 	}
-	if r.pause == 0 || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
-		r.pause = min(max(2*r.pause, r.cfg.seams.firstPause), maxPause)
-		r.pausedUntil = time.Now().Add(r.pause)
+	if !r.isPaused || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
+		r.isPaused, r.pausedUntil = true, time.Now().Add(r.nextPause(&r.pauses))
 	}
 	if r.lastCause != why.Error() {
 		r.lastCause = why.Error()
-		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, maxPause))
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, retry.Work.Limit()))
 	}
+}
+
+// nextPause returns the length of the next pause after a failure that affects all files.
+func (r *runner) nextPause(b *retry.Backoff) time.Duration {
+	return r.cfg.seams.scaled(b.Next(retry.Work))
 }
 
 func (r *runner) reportError(err error) {
@@ -281,7 +287,7 @@ func (r *runner) reportError(err error) {
 func (r *runner) startAttempts() {
 	for r.ctx.Err() == nil {
 		limit := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
-		if r.pause > 0 || r.check != checked {
+		if r.isPaused || r.check != checked {
 			limit = 1 // a single attempt tests whether the cause is gone
 		}
 		if r.running >= limit {
@@ -290,7 +296,7 @@ func (r *runner) startAttempts() {
 		if r.waitsForLogin() {
 			return
 		}
-		if r.pause > 0 && time.Now().Before(r.pausedUntil) {
+		if r.isPaused && time.Now().Before(r.pausedUntil) {
 			r.resume = time.After(time.Until(r.pausedUntil))
 			return
 		}
@@ -302,13 +308,13 @@ func (r *runner) startAttempts() {
 		t, err := r.next()
 		if err != nil {
 			if r.ctx.Err() == nil {
-				r.pauseAll(err, diskBlocker(err))
+				r.pauseAll(err, sidecar.BlockerOf(err))
 			}
 			continue
 		}
 		if t == nil {
-			if r.running == 0 && time.Since(r.pausedUntil) > staleBlockerPauses*r.cfg.seams.firstPause {
-				r.status.set(&r.blocker, Blocker{})
+			if r.running == 0 && time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
+				r.status.set(&r.blocker, sidecar.Blocker{})
 			}
 			if r.running == 0 && r.store.later.firstDue().IsZero() && r.failed.forgetAll() { // an operator may have moved files away
 				r.publishRetryStatus()

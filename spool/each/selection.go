@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Selection is a subset of the dead letters of an inbox. Its methods work as on DeadLetters, but
@@ -25,7 +26,8 @@ func (s Selection) Each(ctx context.Context, visit func(Dead) error) error {
 // Retry moves the selected dead letters back to the inbox if match returns true for them.
 func (s Selection) Retry(ctx context.Context, match func(Dead) bool) error {
 	return s.Aside.change(ctx, s, match, func(d asideDirs, one Dead) error {
-		return renameFree(d.dead, one.entry(), d.root, one.Name, nil)
+		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
+		return err
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // awaitBlocker waits until a node would see a blocker whose reason contains want, or none for "".
@@ -21,7 +22,7 @@ func (w *fixture) awaitBlocker(want string) {
 	nodetest.Eventually(w.t, "the blocker "+want, func() (bool, string) {
 		c, err := (&Watch{Inbox: w.in}).Count()
 		if want == "" {
-			return err == nil && c.Blocker == Blocker{}, fmt.Sprintf("%+v; %v", c, err)
+			return err == nil && c.Blocker == sidecar.Blocker{}, fmt.Sprintf("%+v; %v", c, err)
 		}
 		return strings.Contains(c.Blocker.Reason, want) && c.Blocker.Remedy != "", fmt.Sprintf("%+v; %v", c, err)
 	})
@@ -57,7 +58,7 @@ func TestBlockerEndsWithItsProcess(t *testing.T) {
 
 func TestBlockerExpiresWhenNoFileWaits(t *testing.T) {
 	w := newFixture(t, "exit 127")
-	w.cfg.seams.firstPause, w.cfg.seams.checkInterval = 5*time.Millisecond, 10*time.Millisecond
+	w.cfg.seams.second, w.cfg.seams.checkInterval = 5*time.Millisecond, 10*time.Millisecond
 	w.cfg.seams.backoff = func(int) time.Duration { return 20 * time.Second }
 	w.put("a")
 	w.start()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Names of entries below an inbox. The node owns relayDir.
@@ -22,7 +23,6 @@ const (
 	relayDir     = ".relay"
 	journalDir   = "each"
 	idFile       = "id"
-	lockFile     = "lock"
 	outFile      = "out"
 	statusFile   = "status"
 	orderedFile  = "ordered"
@@ -112,7 +112,7 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	if err = errors.Join(err, relay.Close()); err != nil {
 		return s, withPermissionRemedy(err)
 	}
-	if s.lock, err = lock(s.each.Path()); errors.Is(err, spool.ErrLocked) {
+	if s.lock, err = sidecar.Lock(s.each); errors.Is(err, spool.ErrLocked) {
 		return s, fmt.Errorf("%w: another 'each' is running for this inbox; use --parallel to run several commands at a time", spool.ErrLocked)
 	}
 	if err != nil {
@@ -127,18 +127,6 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 		}
 	}
 	return s, errors.Join(s.each.Sync(), s.later.load())
-}
-
-// lockTime is how long lock retries. A node holds the lock briefly to test whether it is free.
-const lockTime = 100 * time.Millisecond
-
-func lock(path string) (f *os.File, err error) {
-	for began := time.Now(); time.Since(began) < lockTime; time.Sleep(lockTime / 10) {
-		if f, err = disk.LockFile(path, lockFile); !errors.Is(err, spool.ErrLocked) {
-			break
-		}
-	}
-	return f, err
 }
 
 // openRelay opens the node's .relay directory. It creates a missing one only if this process runs
@@ -289,7 +277,7 @@ func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 // returnToInbox moves a claimed file back to the inbox and ends its attempt before it has started.
 // It may be called again after an error.
 func (s *store) returnToInbox(t *input) error {
-	if err := renameFree(t.dir, t.name, s.root, t.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if _, err := sidecar.MoveFree(t.dir, t.name, s.root, t.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := s.root.Sync(); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Counts are the entries of a journal that need an operator.
@@ -16,9 +17,9 @@ type Counts struct {
 	Taken     int // files that the running process has taken from the inbox and that are not done
 	Leftovers int // directories with files that commands left beside their input
 
-	Blocker Blocker     // why the running process makes no progress
-	Order   OrderStatus // the files that the running process holds back to keep their order
-	Retries RetryStatus // the files whose upload the running process will retry
+	Blocker sidecar.Blocker // why the running process makes no progress
+	Order   OrderStatus     // the files that the running process holds back to keep their order
+	Retries RetryStatus     // the files whose upload the running process will retry
 }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
@@ -108,20 +109,8 @@ func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
 	if err != nil || n == 0 {
 		return 0, 0, err
 	}
-	if running, err := isRunning(each); running || err != nil {
+	if running, err := sidecar.IsRunning(each); running || err != nil {
 		return 0, n, err
 	}
 	return n, 0, nil
-}
-
-// isRunning reports whether a process holds the journal. It takes the lock briefly; see lockTime.
-func isRunning(each disk.Dir) (bool, error) {
-	lock, err := disk.LockFile(each.Path(), lockFile)
-	if errors.Is(err, spool.ErrLocked) {
-		return true, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	return false, lock.Close()
 }

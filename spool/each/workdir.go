@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // workName returns the name of the work directory for the file with the given inbox path. The name
@@ -195,7 +196,7 @@ func isWorkName(name string) bool {
 // moveToLeftovers moves an entry to a new directory in leftovers/. If the entry is a work
 // directory, it is itself renamed to leftovers/<time>.
 func (s *store) moveToLeftovers(parent disk.Dir, name string, isWork bool) (kept string, err error) {
-	dir, err := durableSub(s.each, leftoversDir) // opened each time: the operator may remove it
+	dir, err := sidecar.DurableSub(s.each, leftoversDir) // opened each time: the operator may remove it
 	if err != nil {
 		return "", err
 	}
