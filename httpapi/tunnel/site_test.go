@@ -72,20 +72,24 @@ func runSite(t *testing.T, g *fakeGateway, cfg SiteConfig) *Site {
 func TestSiteParksExtraConnectionsForWaitingCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g fakeGateway
-		runSite(t, &g, SiteConfig{Interval: time.Minute})
+		var collectors Endpoints
+		runSite(t, &g, SiteConfig{Interval: time.Minute, Endpoints: &collectors})
+		ln := collectors.Listen("c1")
 		time.Sleep(2 * handshakeTime)
 		began := time.Now()
 		var callers sync.WaitGroup
 		for range 8 {
+			callers.Go(func() { _, _ = ln.Accept() }) // the site closes the connection when it stops
 			callers.Go(func() {
-				if _, err := g.connect(t.Context(), "site", "c1"); !errors.Is(err, errNoEndpoint) {
-					t.Errorf("got %v, want the site's response", err)
+				if _, err := g.connect(t.Context(), "site", "c1"); err != nil {
+					t.Error(err)
 				}
 			})
 		}
 		callers.Wait()
-		if took := time.Since(began); took > 2*handshakeTime {
-			t.Errorf("eight callers took %v", took)
+		took := time.Since(began)
+		if t.Logf("eight callers took %v", took); took > 3*handshakeTime {
+			t.Error("the callers have waited for one connection after another")
 		}
 	})
 }
