@@ -116,5 +116,10 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		if chart := n.activity.Activity().Samples; len(chart) == 0 || chart[0].Queued != 7 || reported.Load().Status != httpapi.StatusStuck {
 			t.Errorf("the chart is %+v, and the site's report is %+v", chart, reported.Load())
 		}
+		outbox.isStuck.Store(false)
+		time.Sleep(time.Minute)
+		if !log.Has(`msg="problem resolved" kind=outbox`) || reported.Load().Status != httpapi.StatusOK {
+			t.Errorf("the log or the site's report has missed the recovery: %+v", reported.Load())
+		}
 	})
 }

@@ -46,12 +46,6 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	if text := strings.Join(lines, "\n"); len(lines) > most || len(warning.FindAllString(text, -1)) != 1 {
 		t.Errorf("%d lines in %v, want at most %d, and the loss once:\n%s", len(lines), span, most, text)
 	}
-	from = len(last.output())
-	nodes[1].startReady()
-	nodetest.Within(t, waitLimit, "the log line about the recovery", func() (bool, string) {
-		text := strings.Join(last.logged(from, "INFO"), "\n")
-		return strings.Contains(text, `msg="problem resolved" kind=node`), text
-	})
 }
 
 // The test performs routine operations and then reads all logs. Warnings fail only a full-length
