@@ -2,57 +2,19 @@ package network
 
 import (
 	"context"
-	"errors"
-	"os"
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
-// serverErrors is the error of a request that has failed at one server after another.
-type serverErrors struct {
-	error
-	each []error
-}
-
-// Unwrap returns the joined errors.
-func (e serverErrors) Unwrap() error { return e.error }
-
-// unsentError is the reason why a request was not sent. Such an attempt costs no traffic.
-type unsentError struct{ error }
-
-// Unwrap returns the reason.
-func (e unsentError) Unwrap() error { return e.error }
-
 // retryPolicy returns the policy for a request to the network that has failed with err.
 func retryPolicy(isClient bool, err error) retry.Policy {
-	all, several := errors.AsType[serverErrors](err)
-	_, unsent := errors.AsType[unsentError](err)
-	switch {
-	case !isClient, errors.Is(err, httpapi.ErrConflict): // a handover needs a recent registration; see handover.go
-		return retry.Control
-	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
-		return retry.Unavailable
-	case several: // the next attempt tries all servers again
-		slowest := retry.Poll
-		for _, one := range all.each {
-			if p := retryPolicy(isClient, one); p.Limit() > slowest.Limit() {
-				slowest = p
-			}
-		}
-		return slowest
-	case unsent:
-		return retry.Poll
+	if isClient {
+		return RetryPolicy(err)
 	}
-	return dial.RetryPolicy(err)
-}
-
-// isSilence reports whether a request failed without any response from the server.
-func isSilence(err error) bool {
-	return !dial.Connected(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	return retry.Control
 }
 
 // broadcast wakes all goroutines that wait for an event. A nil broadcast never fires. Safe for
@@ -92,7 +54,7 @@ func (b *broadcast) fire() {
 func (n *Network) Resumed() <-chan struct{} { return n.resumed.next() }
 
 // KeepAlive returns the interval that a client node's poll shares with its tunnels.
-func (n *Network) KeepAlive() *dial.KeepAlive { return &n.beats.keepAlive }
+func (n *Network) KeepAlive() *dial.KeepAlive { return n.beats.KeepAlive() }
 
 // Reconnect ends all backoffs, and makes a client node request the table again with its current
 // token. Call it after a reload.

@@ -24,16 +24,13 @@ import (
 // balancer in front of members, or a legacy network server.
 type client struct {
 	deps
+	servers  *Servers
 	follower *follower
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 
 	missing map[fsm.CollectorID]time.Time // when the legacy server stopped listing each collector; owned by the follower
 	ignored []string                      // unusable entries of the legacy server's table; owned by the follower
-
-	mu         sync.Mutex
-	legacy     map[string]bool // servers that speak only the legacy protocol
-	lastServer string          // the server that responded last
 }
 
 // openClient starts to follow the table.
@@ -45,11 +42,12 @@ func openClient(s deps) *client {
 
 func newClient(s deps) *client {
 	s.log = s.log.With("component", "network")
-	c := &client{deps: s, legacy: map[string]bool{}, missing: map[fsm.CollectorID]time.Time{}}
-	c.follower = newFollower(s, c.servers, c.checkNetwork)
-	c.follower.onForeign, c.follower.onNative = c.pollLegacy, c.setNative
+	c := &client{deps: s, missing: map[fsm.CollectorID]time.Time{}}
+	c.follower = newFollower(s, func() []string { return slices.Clone(s.cfg.Network.Servers) }, c.checkNetwork)
+	c.servers = NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
+	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
-	c.follower.watcher = &watcher{beats: s.beats, site: s.id.Get().NodeID, reports: s.reports, guard: s.guard}
+	c.follower.poller = NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
 	return c
 }
 
@@ -63,8 +61,6 @@ func (c *client) close() {
 	c.stop()
 	c.wg.Wait()
 }
-
-func (c *client) servers() []string { return slices.Clone(c.cfg.Network.Servers) }
 
 // checkNetwork permanently adopts the first network that responds, and rejects any other. A server of
 // another network would send files to the wrong collectors.
@@ -109,7 +105,9 @@ func (c *client) pollLegacy(ctx context.Context, server *httpapi.Client) error {
 		c.ignored = ignored
 		c.log.Warn("ignoring invalid entries in the table of the Node.js network server; they receive no files", "left_out", ignored)
 	}
-	c.setLegacy(server.Addr())
+	if c.servers.SetLegacy(server.Addr(), true) {
+		c.log.Info("server uses the protocol of bucket-relay for Node.js", "server", server.Addr())
+	}
 	now, _ := c.tables.get()
 	c.keepMissing(table, now)
 	if table.Index = now.Index; !sameCollectors(table, now) {
@@ -165,22 +163,6 @@ func (c *client) keepMissing(next, now fsm.Table) {
 // legacyPollInterval is the longest interval between polls of a legacy server, which has no long poll.
 const legacyPollInterval = 5 * time.Second
 
-func (c *client) setLegacy(addr string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.legacy[addr] {
-		c.legacy[addr] = true
-		c.log.Info("server uses the protocol of bucket-relay for Node.js", "server", addr)
-	}
-}
-
-// setNative records that a server speaks this API, even if it was a legacy server before.
-func (c *client) setNative(addr string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.legacy, addr)
-}
-
 // sameCollectors reports whether two tables have the same clusters and collectors. It ignores the
 // indexes.
 func sameCollectors(a, b fsm.Table) bool {
@@ -192,14 +174,14 @@ func sameCollectors(a, b fsm.Table) bool {
 // PutCollector implements registry. It uses the first server that responds.
 func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	var out httpapi.Registered
-	err := c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
+	err := c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
 		if legacy {
 			out, err = server.Register(ctx, httpapi.LegacyRegistration{Cluster: cluster, ID: id, Address: reg.Address, Port: reg.Port})
 			out.Index = 0 // a legacy server has no index; the next poll shows the change
 			return err
 		}
 		if err := c.host.RegistrationErr(server.Addr()); err != nil {
-			return unsentError{err}
+			return Unsent(err)
 		}
 		if out, err = server.PutCollector(ctx, cluster, id, reg); errors.Is(err, httpapi.ErrForbidden) {
 			server.Close() // the connection may predate the certificate
@@ -213,7 +195,7 @@ func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpa
 // this node used before it lost its data directory, so freeID deletes it. A live holder whose
 // port is in use on this machine belongs to another local node of the same name, and is kept.
 func (c *client) freeID(ctx context.Context, current config.Collector) (kept bool, err error) {
-	err = c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+	err = c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 		if legacy {
 			return nil
 		}
@@ -253,7 +235,7 @@ func isTaken(ctx context.Context, address string) bool {
 func (c *client) unregister(ctx context.Context, all []*registrar) error {
 	var errs []error
 	for _, r := range all {
-		err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+		err := c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 			if legacy {
 				return server.Remove(ctx, string(r.effective.ID))
 			}
@@ -277,7 +259,7 @@ func (n *Network) AtServer(ctx context.Context, do func(context.Context, *httpap
 	if c == nil {
 		return errStarting
 	}
-	return c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
+	return c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error { return do(ctx, server) })
 }
 
 // Outage returns the cause if no server of a client node has been usable for 20 s or more, and
@@ -290,70 +272,11 @@ func (n *Network) Outage() error {
 	return nil
 }
 
-// unlessOffline is like anyServer, for a request that is retried forever. During a long outage it
-// sends nothing, because the follower's attempts are enough to notice its end.
-func (c *client) unlessOffline(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
-	if err := c.follower.outage.Err(); err != nil {
-		return err
+// ServerKeys returns the ids of the network keys of a client node's server, as of the last poll. It
+// returns nil if they are unknown, as they are with an older server.
+func (n *Network) ServerKeys() []string {
+	if _, c := n.parts(); c != nil {
+		return c.follower.poller.ServerKeys()
 	}
-	return c.anyServer(ctx, do)
-}
-
-// anyServer calls do with the server that responded last, then with the others, until a call
-// succeeds. An explicit rejection ends the attempts, because the other servers would repeat it.
-func (c *client) anyServer(ctx context.Context, do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
-	var errs []error
-	servers := c.ordered()
-	for i, addr := range servers {
-		err := c.atServer(ctx, addr, len(servers)-i, do)
-		if err == nil {
-			c.mu.Lock()
-			c.lastServer = addr
-			c.mu.Unlock()
-			return nil
-		}
-		errs = append(errs, err)
-		if ctx.Err() != nil || !shouldTryNextServer(err) {
-			break
-		}
-	}
-	if len(errs) < 2 {
-		return shorten(errors.Join(errs...))
-	}
-	return serverErrors{shorten(errors.Join(errs...)), errs}
-}
-
-// atServer calls do with one server. If ctx has a deadline, atServer divides the time among the
-// remaining servers, so that an unresponsive server cannot use all of it.
-func (c *client) atServer(ctx context.Context, addr string, left int,
-	do func(ctx context.Context, server *httpapi.Client, legacy bool) error) error {
-	server, err := c.clients.get(addr)
-	if err != nil {
-		return err
-	}
-	if end, bounded := ctx.Deadline(); bounded {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(left))
-		defer cancel()
-	}
-	c.mu.Lock()
-	legacy := c.legacy[server.Addr()]
-	c.mu.Unlock()
-	return do(httpapi.WithResponseTime(ctx, responseTime), server, legacy)
-}
-
-// ordered returns the servers, starting with the server that responded last.
-func (c *client) ordered() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	out := c.servers()
-	if i := slices.Index(out, c.lastServer); i > 0 {
-		out[0], out[i] = out[i], out[0]
-	}
-	return out
-}
-
-func shouldTryNextServer(err error) bool {
-	p, refused := errors.AsType[*httpapi.Problem](err)
-	return !refused || p.Status >= 500 || p.Status == 404
+	return nil
 }

@@ -133,7 +133,7 @@ func (n *Network) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi
 func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.ClusterSpec, error) {
 	var spec httpapi.ClusterSpec
 	known := false
-	err := c.unlessOffline(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+	err := c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 		if known = legacy; legacy {
 			spec = httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.DefaultFailoverAfter.String()}
 			return nil
@@ -155,7 +155,7 @@ func (c *client) clusterNow(ctx context.Context, name fsm.ClusterName) (httpapi.
 
 // PutCluster implements registry.
 func (c *client) PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error {
-	return c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error {
+	return c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, _ bool) error {
 		return server.SetCluster(ctx, name, spec)
 	})
 }

@@ -19,9 +19,6 @@ import (
 const (
 	// followWait is the duration of a member's long poll. A client node polls at least as long.
 	followWait = 20 * time.Second
-	// responseTime is how long a server may take to process a request before the next server is tried.
-	// The HTTP client adds the delay of the link.
-	responseTime = 3 * time.Second
 )
 
 // errNoResponseYet is the obstacle of a follower that has never had a table or a response.
@@ -38,8 +35,8 @@ type follower struct {
 	// onForeign, if not nil, is called for a server that does not speak this API.
 	onForeign func(ctx context.Context, server *httpapi.Client) error
 	onNative  func(server string) // if not nil, called for a server that speaks this API
-	// watcher is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
-	watcher *watcher
+	// poller is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
+	poller *Poller
 
 	order   maphash.Seed // determines the order of the servers
 	server  string       // the server of the last request
@@ -52,7 +49,7 @@ type follower struct {
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
-	outage    outageDetector
+	outage    Outage
 	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or backoff
 }
 
@@ -81,7 +78,7 @@ func (f *follower) restart() {
 // until a request fails, and then moves to the next.
 func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
-		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, responseTime))
+		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, ResponseTime))
 		f.interrupt.Store(&interrupt)
 		if f.attempt(attempt); attempt.Err() != nil {
 			f.backoff.Reset()
@@ -113,7 +110,7 @@ func (f *follower) attempt(ctx context.Context) {
 func (f *follower) recordSuccess() {
 	f.report("")
 	f.outage.Reset()
-	if f.failed > 0 && f.watcher != nil {
+	if f.failed > 0 && f.poller != nil {
 		f.resumed.fire()
 	}
 	f.backoff.Reset()
@@ -131,7 +128,7 @@ func (f *follower) recordFailure(err error, servers int) time.Duration {
 		f.hasLeader.Store(new(bool))
 	}
 	f.reportFailure(err)
-	delay := f.backoff.Next(retryPolicy(f.watcher != nil, err))
+	delay := f.backoff.Next(retryPolicy(f.poller != nil, err))
 	f.outage.Record(err, delay, servers)
 	return delay
 }
@@ -141,12 +138,12 @@ func (f *follower) reportFailure(err error) {
 	switch {
 	case errors.Is(err, httpapi.ErrNoToken):
 		f.rejection = err
-	case isSilence(err) || errors.Is(err, httpapi.ErrNoNode):
+	case IsSilence(err) || errors.Is(err, httpapi.ErrNoNode):
 		err = cmp.Or(f.rejection, err)
 	default:
 		f.rejection = nil
 	}
-	if isSilence(err) && f.tables.isEmpty() {
+	if IsSilence(err) && f.tables.isEmpty() {
 		err = fmt.Errorf("%w: %w", errNoResponseYet, err)
 	} else {
 		err = fmt.Errorf("cannot update the table: %w", err)
@@ -205,7 +202,7 @@ func (f *follower) poll(ctx context.Context) error {
 	if index := f.tables.index(); table.Index < index {
 		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
-	if !f.tables.offer(table) && f.watcher != nil {
+	if !f.tables.offer(table) && f.poller != nil {
 		f.tables.refresh(table)
 	}
 	f.tables.setAbsent(doc.Absent())
@@ -215,8 +212,8 @@ func (f *follower) poll(ctx context.Context) error {
 // table requests the table. It returns nil and no error if there is nothing new.
 func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Duration) (*httpapi.Clusters, error) {
 	current, _ := f.tables.get()
-	if f.watcher != nil {
-		return f.watcher.poll(ctx, c, current, wait)
+	if f.poller != nil {
+		return f.poller.Poll(ctx, c, current, wait)
 	}
 	doc, err := c.Clusters(ctx, current.Index, wait)
 	return &doc, err

@@ -17,13 +17,15 @@ const (
 	// handshakeCost is the traffic of a TLS handshake, as a multiple of the traffic of one heartbeat. From
 	// a heartbeat interval of handshakeCost*keepOpenInterval, it is cheaper to let the connection close.
 	handshakeCost = 5
+	// maxAnnounced limits an interval that includes delays. Members take 24 hours to mean no heartbeats.
+	maxAnnounced = 12 * time.Hour
 )
 
-// heartbeats lets the long poll of a client node carry the heartbeats of its collectors, which costs
+// Heartbeats lets the long poll of a client node carry the heartbeats of its collectors, which costs
 // a few bytes instead of a second connection and a request for each collector. A registrar sends a
 // heartbeat itself whenever the poll does not, for example because the server is too old. Safe for
 // concurrent use.
-type heartbeats struct {
+type Heartbeats struct {
 	interval  time.Duration // network.heartbeat
 	keepAlive dial.KeepAlive
 
@@ -33,33 +35,38 @@ type heartbeats struct {
 	delay   time.Duration                  // recent peak of the time that a request spends on the link
 }
 
-// heartbeat is the state of one registered collector. heartbeats.mu guards the times.
+// heartbeat is the state of one registered collector. Heartbeats.mu guards the times.
 type heartbeat struct {
 	isListed       func(fsm.Table) bool // reports whether a table has the current registration
 	onRejected     func()
 	sent, previous time.Time // the last two heartbeats
 }
 
-func newHeartbeats(interval time.Duration) *heartbeats {
-	return &heartbeats{interval: interval, by: map[fsm.CollectorID]*heartbeat{}}
+// NewHeartbeats returns the heartbeats of a node with the given network.heartbeat.
+func NewHeartbeats(interval time.Duration) *Heartbeats {
+	return &Heartbeats{interval: interval, by: map[fsm.CollectorID]*heartbeat{}}
 }
 
-// add offers the heartbeats of a collector that has just been registered to the poll, until remove
+// KeepAlive returns how long the connections of the node may stay idle.
+func (h *Heartbeats) KeepAlive() *dial.KeepAlive { return &h.keepAlive }
+
+// Add offers the heartbeats of a collector that has just been registered to the poll, until Remove
 // is called. onRejected must not block.
-func (h *heartbeats) add(id fsm.CollectorID, isListed func(fsm.Table) bool, onRejected func()) {
+func (h *Heartbeats) Add(id fsm.CollectorID, isListed func(fsm.Table) bool, onRejected func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.by[id] = &heartbeat{isListed: isListed, onRejected: onRejected, sent: time.Now()}
 }
 
-func (h *heartbeats) remove(id fsm.CollectorID) {
+// Remove withdraws the heartbeats of a collector from the poll.
+func (h *Heartbeats) Remove(id fsm.CollectorID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.by, id)
 }
 
-// untilOverdue returns the time until the registrar must send a collector's heartbeat itself.
-func (h *heartbeats) untilOverdue(id fsm.CollectorID) time.Duration {
+// UntilOverdue returns the time until the registrar must send a collector's heartbeat itself.
+func (h *Heartbeats) UntilOverdue(id fsm.CollectorID) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	limit := h.interval
@@ -71,30 +78,30 @@ func (h *heartbeats) untilOverdue(id fsm.CollectorID) time.Duration {
 	return limit - time.Since(h.by[id].sent)
 }
 
-// announced returns the interval to announce to the network. It includes the delay of the link, so
+// Announced returns the interval to announce to the network. It includes the delay of the link, so
 // that a slow or busy link does not make a collector absent.
-func (h *heartbeats) announced() time.Duration {
+func (h *Heartbeats) Announced() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.announcedLocked()
 }
 
-func (h *heartbeats) announcedLocked() time.Duration {
-	return min(h.interval+h.delay.Truncate(time.Second), max(h.interval, noBeat/2))
+func (h *Heartbeats) announcedLocked() time.Duration {
+	return min(h.interval+h.delay.Truncate(time.Second), max(h.interval, maxAnnounced))
 }
 
-// recordDelay records how long a successful request spent on the link. A peak is forgotten slowly,
+// RecordDelay records how long a successful request spent on the link. A peak is forgotten slowly,
 // because the link's queue may fill again.
-func (h *heartbeats) recordDelay(d time.Duration) {
+func (h *Heartbeats) RecordDelay(d time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.delay = max(d, h.delay-h.delay/8)
 }
 
-// attach adds the heartbeats that are due to a poll, and shortens the poll so that it ends when the
+// Attach adds the heartbeats that are due to a poll, and shortens the poll so that it ends when the
 // next ones are due. Heartbeats are due after half their interval, so frequent changes of the table
 // do not multiply them.
-func (h *heartbeats) attach(w *httpapi.Watch, table fsm.Table) {
+func (h *Heartbeats) Attach(w *httpapi.Watch, table fsm.Table) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.carried = w.Tag != ""; !h.carried {
@@ -115,9 +122,9 @@ func (h *heartbeats) attach(w *httpapi.Watch, table fsm.Table) {
 	w.Every = h.announcedLocked()
 }
 
-// failed records that the heartbeats of a poll may not have arrived, so the next poll repeats them.
+// Failed records that the heartbeats of a poll may not have arrived, so the next poll repeats them.
 // If the server rejected the poll, the registrars register again and thereby learn the reason.
-func (h *heartbeats) failed(w httpapi.Watch, rejected bool) {
+func (h *Heartbeats) Failed(w httpapi.Watch, rejected bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, id := range w.Alive {

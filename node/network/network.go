@@ -49,7 +49,7 @@ type deps struct {
 	tables  *tableStore
 	clients *clientPool
 	guard   *keyring.Guard  // nil without a network key
-	beats   *heartbeats     // nil unless the node is a client
+	beats   *Heartbeats     // nil unless the node is a client
 	reports *fleet.Reporter // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast      // see Network.Resumed
 }
@@ -104,7 +104,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), clients: newClientPool(access), guard: guard, resumed: new(broadcast),
 	}, gone: make(chan struct{})}
 	if cfg.Kind() == config.KindClient {
-		n.beats = newHeartbeats(cfg.Network.Heartbeat)
+		n.beats = NewHeartbeats(cfg.Network.Heartbeat)
 	}
 	n.lifetime, n.end = context.WithCancel(context.Background())
 	if n.isStatic() {

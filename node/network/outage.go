@@ -13,10 +13,10 @@ import (
 // them exceeds outageDelay. Until then a tunnel opens sooner by itself than after a successful poll.
 const minFailures, outageDelay = 5, time.Second
 
-// outageDetector decides from the polls of a client node whether any server is usable. During an outage the
+// Outage decides from the polls of a client node whether any server is usable. During an outage the
 // node sends only polls, so its traffic does not grow with its tunnels, queues and collectors. The zero value
 // is ready to use. It is safe for concurrent use.
-type outageDetector struct {
+type Outage struct {
 	mu    sync.Mutex
 	run   failureRun
 	cause error // nil unless there is an outage
@@ -29,20 +29,20 @@ type failureRun struct {
 }
 
 // Err returns the last error of a server during an outage, and otherwise nil.
-func (o *outageDetector) Err() error {
+func (o *Outage) Err() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.cause
 }
 
 // Record records a failed poll and the delay after it. servers is the number of servers that the polls visit in turn.
-func (o *outageDetector) Record(err error, delay time.Duration, servers int) {
+func (o *Outage) Record(err error, delay time.Duration, servers int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	connected, r := dial.Connected(err), &o.run
 	switch o.cause = nil; {
 	case errors.Is(err, httpapi.ErrNoToken): // another server would accept the token only if their clocks differed
-	case !isSilence(err) && !errors.Is(err, httpapi.ErrNoNode): // the server may still accept other requests
+	case !IsSilence(err) && !errors.Is(err, httpapi.ErrNoNode): // the server may still accept other requests
 		*r = failureRun{}
 		return
 	case connected && r.offline, !connected && r.aborted:
@@ -58,7 +58,7 @@ func (o *outageDetector) Record(err error, delay time.Duration, servers int) {
 }
 
 // Reset ends an outage, after a successful poll or a reload.
-func (o *outageDetector) Reset() {
+func (o *Outage) Reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.run, o.cause = failureRun{}, nil

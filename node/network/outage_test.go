@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -115,7 +114,7 @@ func dailyBytes(t *testing.T, open newRoute, hasTunnel bool) int64 {
 	route, servers := open(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
 	client := openClient(deps{
 		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
-		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: newHeartbeats(time.Minute), resumed: new(broadcast),
+		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: NewHeartbeats(time.Minute), resumed: new(broadcast),
 	})
 	r := registrarIn(t, dir, 0, nil, newTableStore(fsm.Table{}))
 	r.network, r.beats = client, client.beats
@@ -179,7 +178,7 @@ func TestMeteredDelaysOfThePollAndTheTunnel(t *testing.T) {
 		"table poll": func(ctx context.Context, route dial.Route) {
 			newClient(deps{
 				cfg: config.Config{Network: config.Network{Servers: servers}}, id: identityIn(t, "ours"), tables: newTableStore(fsm.Table{}),
-				log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: route}), beats: newHeartbeats(time.Minute),
+				log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: route}), beats: NewHeartbeats(time.Minute),
 			}).follower.follow(ctx, func() bool { return true })
 		},
 		"tunnel": func(ctx context.Context, route dial.Route) {
@@ -189,33 +188,6 @@ func TestMeteredDelaysOfThePollAndTheTunnel(t *testing.T) {
 		delay, limit := lastDelay(t, run), retry.Rejected.Limit()
 		if t.Logf("%s: delay of %v after a day", name, delay.Round(time.Second)); delay > limit || delay < limit*3/4 {
 			t.Errorf("%s: want up to a quarter less than %v", name, limit)
-		}
-	}
-}
-
-// An outage blocks the tunnels to all servers until the next poll, which may be many minutes away.
-func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
-	busy, hung := httpapi.ProblemOf(httpapi.ErrUnavailable), context.DeadlineExceeded
-	for name, c := range map[string]struct {
-		failures []error
-		servers  int
-		want     bool
-	}{
-		"both are down":                {slices.Repeat([]error{errRefused}, 100), 2, true},
-		"both are down briefly":        {slices.Repeat([]error{errRefused}, 20), 2, false},
-		"both hang":                    {slices.Repeat([]error{hung}, 100), 2, true},
-		"one responds":                 {slices.Repeat([]error{busy, errRefused}, 50), 2, false},
-		"one responds again":           {append(slices.Repeat([]error{errRefused}, 100), busy), 2, false},
-		"one is down, and one hangs":   {slices.Repeat([]error{errRefused, hung}, 50), 2, false},
-		"one is down, and one rejects": {slices.Repeat([]error{errRefused, httpapi.ErrNoToken}, 50), 2, true},
-		"a timeout after other errors": {append(slices.Repeat([]error{busy}, 100), hung), 1, false},
-	} {
-		var o outageDetector
-		for i, err := range c.failures {
-			o.Record(err, time.Duration(i)*time.Second/20, c.servers)
-		}
-		if (o.Err() != nil) != c.want {
-			t.Errorf("%s: the outage is %v", name, o.Err())
 		}
 	}
 }

@@ -46,7 +46,7 @@ type registrar struct {
 	address      string           // the advertised address
 	name         string           // the node's name; for a client node, also its address
 	nodeID       string
-	beats        *heartbeats // nil on a member, which needs no heartbeat
+	beats        *Heartbeats // nil on a member, which needs no heartbeat
 	resumed      *broadcast
 	network      registry
 	tables       *tableStore
@@ -249,12 +249,12 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 // put sends a registration. On a client node it is also a heartbeat.
 func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.Registered, error) {
 	if r.beats != nil {
-		reg.External, reg.Heartbeat = true, r.beats.announced().String()
+		reg.External, reg.Heartbeat = true, r.beats.Announced().String()
 	}
 	began := time.Now()
 	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID), reg)
 	if err == nil && r.beats != nil {
-		r.beats.recordDelay(time.Since(began))
+		r.beats.RecordDelay(time.Since(began))
 	}
 	return got, err
 }
@@ -296,10 +296,10 @@ func (r *registrar) awaitMismatch(ctx context.Context, index uint64) (lost bool)
 	}
 	ctx, rejected := context.WithCancel(ctx)
 	defer rejected()
-	r.beats.add(r.effective.ID, func(t fsm.Table) bool { return t.Index >= index && r.isListedIn(t) }, rejected)
-	defer r.beats.remove(r.effective.ID)
+	r.beats.Add(r.effective.ID, func(t fsm.Table) bool { return t.Index >= index && r.isListedIn(t) }, rejected)
+	defer r.beats.Remove(r.effective.ID)
 	for !lost && ctx.Err() == nil {
-		left := r.beats.untilOverdue(r.effective.ID)
+		left := r.beats.UntilOverdue(r.effective.ID)
 		if left <= 0 {
 			break
 		}

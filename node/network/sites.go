@@ -190,16 +190,16 @@ func (m *member) sharesHeartbeats() bool {
 // leave removes a client node from its network. The reports end first: removing a collector ends the
 // current poll, and the report in the next poll could arrive after the removal and list the site again.
 func (c *client) leave(ctx context.Context, all []*registrar) error {
-	c.follower.watcher.hasLeft.Store(true)
+	c.follower.poller.Left.Store(true)
 	err := c.unregister(ctx, all)
-	c.follower.watcher.hasLeft.Store(err == nil)
+	c.follower.poller.Left.Store(err == nil)
 	return err
 }
 
 // leaveSites removes a leaving client node from the list of sites. A failure does not prevent leaving: the
 // site then becomes silent, and an operator removes it.
 func (c *client) leaveSites(ctx context.Context) {
-	err := c.anyServer(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+	err := c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 		if legacy {
 			return nil
 		}

@@ -123,7 +123,7 @@ func (m *member) sharePeers(members []membership.Member) map[sharePeer]bool {
 }
 
 func (m *member) shareWith(ctx context.Context, peer sharePeer) {
-	m.sites.ShareLoop(httpapi.WithResponseTime(ctx, responseTime), peer.pause, func(ctx context.Context, records []httpapi.SiteRecord) error {
+	m.sites.ShareLoop(httpapi.WithResponseTime(ctx, ResponseTime), peer.pause, func(ctx context.Context, records []httpapi.SiteRecord) error {
 		c, err := m.clients.get(peer.http)
 		if err != nil {
 			return err

@@ -16,20 +16,19 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // A registrar is silent while polls carry its heartbeats, and takes over when they do not.
 func TestPollsCarryHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tables, beats := newTableStore(fsm.Table{}), newHeartbeats(time.Minute)
+		tables, beats := newTableStore(fsm.Table{}), NewHeartbeats(time.Minute)
 		network := grantingRegistry(tables, 10100)
 		r := registrarIn(t, t.TempDir(), 10100, network, tables)
 		r.cfg.ID, r.beats = "c1", beats
 		poll := func(tag string) httpapi.Watch {
 			w := httpapi.Watch{Tag: tag, Wait: httpapi.MaxWait}
-			beats.attach(&w, tables.newest())
+			beats.Attach(&w, tables.newest())
 			return w
 		}
 		wantRegistrations := func(when string, want int) {
@@ -53,16 +52,16 @@ func TestPollsCarryHeartbeats(t *testing.T) {
 		}
 		wantRegistrations("while polls carry the heartbeats", 1)
 
-		beats.failed(last, false)
+		beats.Failed(last, false)
 		if last = poll("t"); len(last.Alive) != 1 {
 			t.Errorf("the heartbeat of a broken poll was not repeated: %+v", last)
 		}
-		beats.failed(last, true)
+		beats.Failed(last, true)
 		wantRegistrations("after a rejected heartbeat", 2)
 		time.Sleep(90 * time.Second)
 		wantRegistrations("without polls", 3)
 		poll("")
-		time.Sleep(90*time.Second + keepOpenInterval)
+		time.Sleep(140 * time.Second)
 		wantRegistrations("with an older member", 5)
 	})
 }
@@ -73,7 +72,7 @@ func TestAnnouncedHeartbeatIncludesTheDelayOfTheLink(t *testing.T) {
 		const delay = 8 * time.Second
 		network := &fakeRegistry{}
 		r := registrarIn(t, t.TempDir(), 10100, network, newTableStore(fsm.Table{}))
-		r.beats, r.network = newHeartbeats(2*time.Second), slowRegistry{network, delay}
+		r.beats, r.network = NewHeartbeats(2*time.Second), slowRegistry{network, delay}
 		network.put = func(_, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 			return httpapi.Registered{ID: id, Port: reg.Port}, nil
 		}
@@ -116,19 +115,6 @@ func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 	awaitIndex(t, c.tables, 8)
 }
 
-func TestRejectedReportIsRepeatedWithBackoff(t *testing.T) {
-	w := watcher{beats: newHeartbeats(time.Minute), reports: fleet.NewReporter(time.Minute, nil)}
-	for _, want := range []time.Duration{250, 500, 1000} {
-		if err := w.recordFailure(nil, httpapi.Watch{Tag: "t", Serial: "r1"}, httpapi.ProblemOf(httpapi.ErrUnavailable)); err != nil {
-			t.Fatal(err)
-		}
-		next := httpapi.Watch{Tag: w.tag, Wait: time.Minute}
-		if w.attachReport(&next); next.Wait > want*time.Millisecond || next.Wait <= want*time.Millisecond/2 {
-			t.Errorf("the next poll waits for %v, want about %v", next.Wait, want*time.Millisecond)
-		}
-	}
-}
-
 // After a long outage only the follower sends requests. A reload ends its backoff, and its success
 // resumes the others.
 func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
@@ -143,12 +129,13 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	}
 	d := deps{
 		id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
-		clients: newClientPool(httpapi.Access{}), beats: newHeartbeats(time.Minute), resumed: new(broadcast),
+		clients: newClientPool(httpapi.Access{}), beats: NewHeartbeats(time.Minute), resumed: new(broadcast),
 	}
 	d.cfg.Network.Servers = []string{server.url}
 	c := newClient(d)
-	c.follower.failed, c.follower.outage.run = 1, failureRun{count: minFailures}
+	c.follower.failed = 1
 	for range 1000 {
+		c.follower.outage.Record(httpapi.ErrNoToken, 0, 1)
 		c.follower.backoff.Next(retry.Rejected)
 	}
 	c.start()

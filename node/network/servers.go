@@ -1,0 +1,163 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/retry"
+)
+
+// ResponseTime is how long a server may take to process a request before the next server is tried. The
+// HTTP client adds the delay of the link.
+const ResponseTime = 3 * time.Second
+
+// Request sends a request to one server. legacy is set if the server speaks only the protocol of
+// bucket-relay for Node.js.
+type Request func(ctx context.Context, server *httpapi.Client, legacy bool) error
+
+// Servers sends the requests of a client node to the first server that responds. A server is a member, a
+// load balancer in front of members, or a legacy network server. Safe for concurrent use.
+type Servers struct {
+	addrs  []string
+	client func(addr string) (*httpapi.Client, error)
+	outage *Outage
+
+	mu     sync.Mutex
+	legacy map[string]bool
+	last   string // the server that responded last
+}
+
+// NewServers returns the servers at addrs. client returns a client for a server, and keeps owning it.
+func NewServers(addrs []string, client func(addr string) (*httpapi.Client, error), outage *Outage) *Servers {
+	return &Servers{addrs: addrs, client: client, outage: outage, legacy: map[string]bool{}}
+}
+
+// SetLegacy records whether the server with a client's address is a legacy server. It reports whether
+// that has changed.
+func (s *Servers) SetLegacy(addr string, legacy bool) (changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed, s.legacy[addr] = s.legacy[addr] != legacy, legacy
+	return changed
+}
+
+// DoUnlessOutage is like Do, for a request that is retried forever. During an outage it sends nothing and
+// returns the cause, because the polls are enough to notice its end.
+func (s *Servers) DoUnlessOutage(ctx context.Context, send Request) error {
+	if err := s.outage.Err(); err != nil {
+		return err
+	}
+	return s.Do(ctx, send)
+}
+
+// Do calls send with the server that responded last, then with the others, until a call succeeds. An
+// explicit rejection ends the attempts, because the other servers would repeat it. The error wraps the
+// errors of all attempts.
+func (s *Servers) Do(ctx context.Context, send Request) error {
+	var errs serverErrors
+	addrs := s.ordered()
+	for i, addr := range addrs {
+		err := s.doAt(ctx, addr, len(addrs)-i, send)
+		if err == nil {
+			s.mu.Lock()
+			s.last = addr
+			s.mu.Unlock()
+			return nil
+		}
+		errs = append(errs, err)
+		if ctx.Err() != nil || !shouldTryNextServer(err) {
+			break
+		}
+	}
+	return errs
+}
+
+// doAt calls send with one server. If ctx has a deadline, doAt divides the time among the remaining
+// servers, so that an unresponsive server cannot use all of it.
+func (s *Servers) doAt(ctx context.Context, addr string, left int, send Request) error {
+	server, err := s.client(addr)
+	if err != nil {
+		return err
+	}
+	if end, bounded := ctx.Deadline(); bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/time.Duration(left))
+		defer cancel()
+	}
+	s.mu.Lock()
+	legacy := s.legacy[server.Addr()]
+	s.mu.Unlock()
+	return send(httpapi.WithResponseTime(ctx, ResponseTime), server, legacy)
+}
+
+// ordered returns the servers, starting with the server that responded last.
+func (s *Servers) ordered() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := slices.Clone(s.addrs)
+	if i := slices.Index(out, s.last); i > 0 {
+		out[0], out[i] = out[i], out[0]
+	}
+	return out
+}
+
+func shouldTryNextServer(err error) bool {
+	p, refused := errors.AsType[*httpapi.Problem](err)
+	return !refused || p.Status >= 500 || p.Status == 404
+}
+
+// serverErrors is the error of a request that has failed at one server after another.
+type serverErrors []error
+
+// Error returns the causes on one line, without the details of sockets.
+func (e serverErrors) Error() string {
+	var causes []string
+	for _, err := range e {
+		causes = append(causes, strings.ReplaceAll(dial.Cause(err), "\n", "; "))
+	}
+	return strings.Join(causes, "; ")
+}
+
+func (e serverErrors) Unwrap() []error { return e }
+
+// Unsent marks err as the reason why a [Request] was not sent. Such an attempt costs no traffic.
+func Unsent(err error) error { return unsentError{err} }
+
+type unsentError struct{ error }
+
+func (e unsentError) Unwrap() error { return e.error }
+
+// RetryPolicy returns the policy for a client node's request that has failed with err.
+func RetryPolicy(err error) retry.Policy {
+	all, several := errors.AsType[serverErrors](err)
+	_, unsent := errors.AsType[unsentError](err)
+	switch {
+	case errors.Is(err, httpapi.ErrConflict): // the handover of a collector needs a recent registration
+		return retry.Control
+	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
+		return retry.Unavailable
+	case several: // the next attempt tries all servers again
+		slowest := retry.Poll
+		for _, one := range all {
+			if p := RetryPolicy(one); p.Limit() > slowest.Limit() {
+				slowest = p
+			}
+		}
+		return slowest
+	case unsent:
+		return retry.Poll
+	}
+	return dial.RetryPolicy(err)
+}
+
+// IsSilence reports whether a request failed without any response from the server.
+func IsSilence(err error) bool {
+	return !dial.Connected(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
