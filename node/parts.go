@@ -25,7 +25,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
@@ -33,6 +32,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
@@ -177,8 +177,8 @@ func accessSettings(c config.Config) access.Settings {
 // nodeNames returns the names of the known nodes by id.
 func (n *Node) nodeNames() map[string]string {
 	names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
-	for _, site := range n.network.Sites() {
-		names[site.NodeID] = site.Name
+	for _, s := range n.network.Sites() {
+		names[s.NodeID] = s.Name
 	}
 	all, _ := n.network.Members() // there are none in a static network
 	for _, m := range all.Members {
@@ -187,16 +187,16 @@ func (n *Node) nodeNames() map[string]string {
 	return names
 }
 
-// siteSource adapts the node's sampler to fleet.Source.
+// siteSource adapts the node's sampler to site.Source.
 type siteSource struct{ samples *report.Sampler }
 
-// Sampled implements fleet.Source.
+// Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
-	return fleet.ReportOf(latest.Status, latest.Spools), latest.Outdated()
+	return site.ReportOf(latest.Status, latest.Spools), latest.Outdated()
 }
 
-// Refresh implements fleet.Source.
+// Refresh implements site.Source.
 func (s siteSource) Refresh() { s.samples.Sample() }
 
 // host adapts a Node to network.Host.

@@ -16,7 +16,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -25,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -88,13 +88,13 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		defer n.stop()
 		var reported atomic.Pointer[httpapi.SiteReport]
 		n.loops.Go(func() {
-			for site := fleet.NewReporter(time.Minute, siteSource{n.reporter.Sampler()}); n.life.Err() == nil; {
+			for reports := site.NewReporter(time.Minute, siteSource{n.reporter.Sampler()}); n.life.Err() == nil; {
 				poll := httpapi.Watch{Wait: time.Minute}
-				if site.Attach(&poll); poll.Report != nil {
+				if reports.Attach(&poll); poll.Report != nil {
 					reported.Store(poll.Report)
 				}
 				ctx, cancel := context.WithTimeout(n.life, poll.Wait)
-				site.AwaitUrgent(ctx, time.Now().Add(2*poll.Wait))
+				reports.AwaitUrgent(ctx, time.Now().Add(2*poll.Wait))
 				cancel()
 			}
 		})

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // retryPolicy returns the policy for a request to the network that has failed with err.
 func retryPolicy(isClient bool, err error) retry.Policy {
 	if isClient {
-		return RetryPolicy(err)
+		return site.RetryPolicy(err)
 	}
 	return retry.Control
 }

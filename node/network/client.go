@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // client connects a node to a network of which it is not a member. It follows the table and
@@ -24,7 +25,7 @@ import (
 // balancer in front of members, or a legacy network server.
 type client struct {
 	deps
-	servers  *Servers
+	servers  *site.Servers
 	follower *follower
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
@@ -44,10 +45,10 @@ func newClient(s deps) *client {
 	s.log = s.log.With("component", "network")
 	c := &client{deps: s, missing: map[fsm.CollectorID]time.Time{}}
 	c.follower = newFollower(s, func() []string { return slices.Clone(s.cfg.Network.Servers) }, c.checkNetwork)
-	c.servers = NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
+	c.servers = site.NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
-	c.follower.poller = NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
+	c.follower.poller = site.NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
 	return c
 }
 
@@ -181,7 +182,7 @@ func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpa
 			return err
 		}
 		if err := c.host.RegistrationErr(server.Addr()); err != nil {
-			return Unsent(err)
+			return site.Unsent(err)
 		}
 		if out, err = server.PutCollector(ctx, cluster, id, reg); errors.Is(err, httpapi.ErrForbidden) {
 			server.Close() // the connection may predate the certificate

@@ -16,13 +16,14 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // A registrar is silent while polls carry its heartbeats, and takes over when they do not.
 func TestPollsCarryHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tables, beats := newTableStore(fsm.Table{}), NewHeartbeats(time.Minute)
+		tables, beats := newTableStore(fsm.Table{}), site.NewHeartbeats(time.Minute)
 		network := grantingRegistry(tables, 10100)
 		r := registrarIn(t, t.TempDir(), 10100, network, tables)
 		r.cfg.ID, r.beats = "c1", beats
@@ -72,7 +73,7 @@ func TestAnnouncedHeartbeatIncludesTheDelayOfTheLink(t *testing.T) {
 		const delay = 8 * time.Second
 		network := &fakeRegistry{}
 		r := registrarIn(t, t.TempDir(), 10100, network, newTableStore(fsm.Table{}))
-		r.beats, r.network = NewHeartbeats(2*time.Second), slowRegistry{network, delay}
+		r.beats, r.network = site.NewHeartbeats(2*time.Second), slowRegistry{network, delay}
 		network.put = func(_, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 			return httpapi.Registered{ID: id, Port: reg.Port}, nil
 		}
@@ -129,7 +130,7 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 	}
 	d := deps{
 		id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
-		clients: newClientPool(httpapi.Access{}), beats: NewHeartbeats(time.Minute), resumed: new(broadcast),
+		clients: newClientPool(httpapi.Access{}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	}
 	d.cfg.Network.Servers = []string{server.url}
 	c := newClient(d)

@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // clientOf opens a client of the given servers.
@@ -36,7 +37,7 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 	}
 	log := slog.New(slog.DiscardHandler)
 	c := openClient(deps{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{}),
-		beats: NewHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
+		beats: site.NewHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
 	t.Cleanup(c.clients.close)
 	t.Cleanup(c.close)
 	return c

@@ -13,13 +13,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
-const (
-	// followWait is the duration of a member's long poll. A client node polls at least as long.
-	followWait = 20 * time.Second
-)
+// followWait is the duration of a member's long poll. A client node polls at least as long.
+const followWait = 20 * time.Second
 
 // errNoResponseYet is the obstacle of a follower that has never had a table or a response.
 var errNoResponseYet = errors.New("no server has responded yet")
@@ -36,7 +35,7 @@ type follower struct {
 	onForeign func(ctx context.Context, server *httpapi.Client) error
 	onNative  func(server string) // if not nil, called for a server that speaks this API
 	// poller is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
-	poller *Poller
+	poller *site.Poller
 
 	order   maphash.Seed // determines the order of the servers
 	server  string       // the server of the last request
@@ -49,7 +48,7 @@ type follower struct {
 
 	obstacle  obstacle             // why the table cannot be followed
 	hasLeader atomic.Pointer[bool] // from the last response; false after a failure; nil at first or if the server omits it
-	outage    Outage
+	outage    site.Outage
 	interrupt atomic.Pointer[context.CancelFunc] // ends the current poll or backoff
 }
 
@@ -78,7 +77,7 @@ func (f *follower) restart() {
 // until a request fails, and then moves to the next.
 func (f *follower) follow(ctx context.Context, wanted func() bool) {
 	for ctx.Err() == nil && wanted() {
-		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, ResponseTime))
+		attempt, interrupt := context.WithCancel(httpapi.WithResponseTime(ctx, site.ResponseTime))
 		f.interrupt.Store(&interrupt)
 		if f.attempt(attempt); attempt.Err() != nil {
 			f.backoff.Reset()
@@ -138,12 +137,12 @@ func (f *follower) reportFailure(err error) {
 	switch {
 	case errors.Is(err, httpapi.ErrNoToken):
 		f.rejection = err
-	case IsSilence(err) || errors.Is(err, httpapi.ErrNoNode):
+	case site.IsSilence(err) || errors.Is(err, httpapi.ErrNoNode):
 		err = cmp.Or(f.rejection, err)
 	default:
 		f.rejection = nil
 	}
-	if IsSilence(err) && f.tables.isEmpty() {
+	if site.IsSilence(err) && f.tables.isEmpty() {
 		err = fmt.Errorf("%w: %w", errNoResponseYet, err)
 	} else {
 		err = fmt.Errorf("cannot update the table: %w", err)

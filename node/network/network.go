@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
@@ -48,10 +48,10 @@ type deps struct {
 	log     *slog.Logger
 	tables  *tableStore
 	clients *clientPool
-	guard   *keyring.Guard  // nil without a network key
-	beats   *Heartbeats     // nil unless the node is a client
-	reports *fleet.Reporter // nil unless the node is a client; see Network.ReportWith
-	resumed *broadcast      // see Network.Resumed
+	guard   *keyring.Guard   // nil without a network key
+	beats   *site.Heartbeats // nil unless the node is a client
+	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
+	resumed *broadcast       // see Network.Resumed
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -104,7 +104,7 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), clients: newClientPool(access), guard: guard, resumed: new(broadcast),
 	}, gone: make(chan struct{})}
 	if cfg.Kind() == config.KindClient {
-		n.beats = NewHeartbeats(cfg.Network.Heartbeat)
+		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}
 	n.lifetime, n.end = context.WithCancel(context.Background())
 	if n.isStatic() {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
@@ -46,7 +47,7 @@ type registrar struct {
 	address      string           // the advertised address
 	name         string           // the node's name; for a client node, also its address
 	nodeID       string
-	beats        *Heartbeats // nil on a member, which needs no heartbeat
+	beats        *site.Heartbeats // nil on a member, which needs no heartbeat
 	resumed      *broadcast
 	network      registry
 	tables       *tableStore

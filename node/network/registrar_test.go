@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // fakeRegistry is a registry whose registrations are handled by a function.
@@ -266,7 +267,7 @@ func TestRegistrarRegistersAgainWhenTableDiffers(t *testing.T) {
 			r := registrarIn(t, t.TempDir(), 10100, network, tables)
 			r.cfg.ID, r.address = "c1", "a"
 			if heartbeat > 0 {
-				r.beats = NewHeartbeats(heartbeat)
+				r.beats = site.NewHeartbeats(heartbeat)
 			}
 			defer mustRun(t, r)()
 			synctest.Wait()
@@ -310,7 +311,7 @@ func TestRegistrarCallsLegacyServerOncePerHeartbeat(t *testing.T) {
 			return httpapi.Registered{ID: id, Port: reg.Port}, nil
 		}
 		r := registrarIn(t, t.TempDir(), 10100, network, tables)
-		r.beats = NewHeartbeats(10 * time.Second)
+		r.beats = site.NewHeartbeats(10 * time.Second)
 		defer mustRun(t, r)()
 		time.Sleep(15 * time.Second)
 		tables.replace(tableAt(4, fsm.Collector{ID: r.effective.ID, Cluster: "c", Address: "127.0.0.1", Port: 10100, External: true}))
@@ -355,7 +356,7 @@ func TestRegistrarBacksOffWhenTableNeverMatches(t *testing.T) {
 				return httpapi.Registered{ID: id, Port: reg.Port}, nil
 			}}
 			r := registrarIn(t, t.TempDir(), 10100, network, newTableStore(tableAt(1, c.says)))
-			r.cfg.ID, r.address, r.beats = "c1", "a", NewHeartbeats(10*time.Second)
+			r.cfg.ID, r.address, r.beats = "c1", "a", site.NewHeartbeats(10*time.Second)
 			defer mustRun(t, r)()
 			time.Sleep(59 * time.Second)
 			synctest.Wait()

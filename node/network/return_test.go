@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
@@ -106,7 +107,7 @@ func simulateReturn(t *testing.T, outage time.Duration) (toTunnel, toHeartbeat t
 	c := openClient(deps{
 		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: host, id: identityIn(t, "ours"),
 		tables: newTableStore(fsm.Table{}), log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: link.dial}),
-		beats: NewHeartbeats(time.Minute), resumed: new(broadcast),
+		beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	})
 	n := &Network{deps: c.deps, client: c}
 	host.tunnels = tunnel.NewSite(tunnel.SiteConfig{Servers: servers, Access: plainAccess(link.dial), Interval: time.Minute, Outage: n.Outage, Resumed: n.Resumed})

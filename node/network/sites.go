@@ -14,13 +14,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 // ReportWith sets the source of a client node's reports. Call it before Open. Without it, the
 // node sends no reports.
-func (n *Network) ReportWith(source fleet.Source) {
+func (n *Network) ReportWith(source site.Source) {
 	if n.cfg.Kind() == config.KindClient {
-		n.reports = fleet.NewReporter(n.cfg.Network.Heartbeat, source)
+		n.reports = site.NewReporter(n.cfg.Network.Heartbeat, source)
 	}
 }
 

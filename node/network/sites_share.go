@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 const (
@@ -123,7 +124,7 @@ func (m *member) sharePeers(members []membership.Member) map[sharePeer]bool {
 }
 
 func (m *member) shareWith(ctx context.Context, peer sharePeer) {
-	m.sites.ShareLoop(httpapi.WithResponseTime(ctx, ResponseTime), peer.pause, func(ctx context.Context, records []httpapi.SiteRecord) error {
+	m.sites.ShareLoop(httpapi.WithResponseTime(ctx, site.ResponseTime), peer.pause, func(ctx context.Context, records []httpapi.SiteRecord) error {
 		c, err := m.clients.get(peer.http)
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package network
+package site
 
 import (
 	"errors"

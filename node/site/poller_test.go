@@ -1,4 +1,4 @@
-package network
+package site
 
 import (
 	"errors"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
 // The connection of the first poll may be older than the node's certificate.
@@ -25,7 +24,7 @@ func TestRejectedReportIsRepeatedOnceOnANewConnection(t *testing.T) {
 }
 
 func TestRejectedReportIsRepeatedWithBackoff(t *testing.T) {
-	w := Poller{beats: NewHeartbeats(time.Minute), reports: fleet.NewReporter(time.Minute, nil)}
+	w := Poller{beats: NewHeartbeats(time.Minute), reports: NewReporter(time.Minute, nil)}
 	for _, want := range []time.Duration{250, 500, 1000} {
 		if err := w.recordFailure(nil, httpapi.Watch{Tag: "t", Serial: "r1"}, httpapi.ProblemOf(httpapi.ErrUnavailable)); err != nil {
 			t.Fatal(err)

@@ -1,8 +1,9 @@
-package network
+package site
 
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,6 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
+
+var errRefused = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 
 func TestRetryPolicyDependsOnTheCostOfAnAttempt(t *testing.T) {
 	noTunnel := Unsent(errors.New("no tunnel"))

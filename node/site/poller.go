@@ -1,4 +1,4 @@
-package network
+package site
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
@@ -27,7 +26,7 @@ type Poller struct {
 
 	nodeID  string
 	base    *httpapi.Clusters // the table that tag identifies
-	reports *fleet.Reporter   // nil if the node sends no reports
+	reports *Reporter         // nil if the node sends no reports
 	guard   *keyring.Guard    // nil in an open network
 	// reconnected is set while a rejected report is repeated on a new connection.
 	reconnected bool
@@ -39,7 +38,7 @@ type Poller struct {
 
 // NewPoller returns the Poller of a node. reports is nil if the node sends none, and guard is nil in an open
 // network.
-func NewPoller(nodeID string, beats *Heartbeats, reports *fleet.Reporter, guard *keyring.Guard) *Poller {
+func NewPoller(nodeID string, beats *Heartbeats, reports *Reporter, guard *keyring.Guard) *Poller {
 	return &Poller{nodeID: nodeID, beats: beats, reports: reports, guard: guard}
 }
 
