@@ -7,15 +7,15 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // Join timing. Each node retries one missing node at a time, and the interval grows with the member
 // count. The whole network therefore dials a dead node about once a second.
 const (
-	minJoinBackoff = 200 * time.Millisecond // first retry delay while alone; doubles each time
-	maxJoinBackoff = 15 * time.Second       // maximum retry delay while alone
-	minRejoin      = 3 * time.Second        // minimum interval once joined; one second per member
-	maxRejoin      = 30 * time.Second       // maximum interval once joined
+	minRejoin = 3 * time.Second  // minimum interval once joined; one second per member
+	maxRejoin = 30 * time.Second // maximum interval once joined
 
 	maxGoneTargets     = 8  // failed or stopped nodes to try along with the seeds while alone
 	maxConcurrentJoins = 16 // maximum concurrent joins
@@ -41,7 +41,7 @@ func (p *Pool) joinLoop() {
 // awaitNextJoin waits until the next attempt is due. It returns false if the pool closes. The delay
 // is shorter while this node knows no other live member, so it checks for that once a second.
 func (p *Pool) awaitNextJoin(last time.Time, tries int) bool {
-	wait := jitter(min(minJoinBackoff<<min(max(tries-1, 0), 10), maxJoinBackoff))
+	wait := retry.Control.Delay(tries, nil)
 	for {
 		p.mu.Lock()
 		others := p.table.reachable()

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // transport carries gossip and resolves addresses. It is implemented by sockets, and by an
@@ -143,6 +145,7 @@ func (s *sockets) packetLoop() {
 
 // streamLoop forwards incoming streams to memberlist.
 func (s *sockets) streamLoop() {
+	var backoff retry.Backoff
 	for {
 		conn, err := s.tcp.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -151,11 +154,12 @@ func (s *sockets) streamLoop() {
 		if err != nil {
 			s.logger.Printf("[ERR] memberlist: Error accepting TCP connection: %v", err)
 			select { // wait, since file descriptors may become available
-			case <-time.After(acceptPause):
+			case <-time.After(backoff.Next(retry.Poll)):
 			case <-s.ctx.Done():
 			}
 			continue
 		}
+		backoff.Reset()
 		select {
 		case s.streams <- conn:
 		case <-s.ctx.Done():
@@ -163,9 +167,6 @@ func (s *sockets) streamLoop() {
 		}
 	}
 }
-
-// acceptPause is the delay after a failed Accept.
-const acceptPause = 100 * time.Millisecond
 
 // FinalAdvertiseAddr implements memberlist.Transport. It always returns the listening port.
 func (s *sockets) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {

@@ -5,14 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
-const (
-	// retryInterval is how long the writer waits after a failed write before it tries again to record the gap.
-	retryInterval = 10 * time.Second
-	// chunk is the approximate size of each write, in bytes.
-	chunk = 64 << 10
-)
+// chunk is the approximate size of each write, in bytes.
+const chunk = 64 << 10
 
 // start brings the files up to date at Open. lossCause is why the previous run may have lost events, or "".
 // Every write here may fail on a full disk. The next start then at worst reports a gap that does not exist.
@@ -56,13 +54,18 @@ func (l *Log) writeLoop() {
 	if l.keep > 0 {
 		expiry = time.Tick(expiryInterval)
 	}
+	var backoff retry.Backoff
+	var due <-chan time.Time // the next attempt to record the gap after a failed write
 	for {
-		var retry <-chan time.Time
-		if l.fault.Load() != nil {
-			retry = time.After(retryInterval)
+		if l.fault.Load() == nil {
+			due = nil
+			backoff.Reset()
+		} else if due == nil {
+			due = time.After(backoff.Next(retry.Work))
 		}
 		select {
-		case <-retry:
+		case <-due:
+			due = nil
 			l.writePending()
 		case <-expiry:
 			l.expire()

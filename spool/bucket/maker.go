@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -23,7 +24,7 @@ import (
 // exceeds MaxPending, and at Close. One slot can therefore produce several files. While the first
 // file exists, the second gets ~2 before the suffix, and so on. No file is ever replaced.
 //
-// A failed write is retried with a backoff from 100 ms to 30 s, and does not block other slices. A
+// A failed write is retried with a backoff of up to 30 s, and does not block other slices. A
 // Maker without entries runs no timer.
 type Maker struct {
 	cfg  Config
@@ -162,19 +163,13 @@ func (m *Maker) endLocked() {
 	m.timer.Reset(0)
 }
 
-// Bounds of the backoff after a failed write. It doubles with each failure.
-const (
-	minBackoff = 100 * time.Millisecond
-	maxBackoff = 30 * time.Second
-)
-
 // writeLoop writes each slice when it is due, until Close.
 func (m *Maker) writeLoop() {
 	for s := m.next(); s != nil; s = m.next() {
 		if err := m.write(s); err != nil {
-			s.backoff = min(max(2*s.backoff, minBackoff), maxBackoff)
-			s.due = time.Now().Add(s.backoff)
-			m.cfg.OnError(fmt.Errorf("%w; retrying in %s", err, s.backoff))
+			delay := s.backoff.Next(retry.Work)
+			s.due = time.Now().Add(delay)
+			m.cfg.OnError(fmt.Errorf("%w; retrying in %s", err, delay.Round(time.Millisecond)))
 			continue
 		}
 		m.removeWritten(s)

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -130,8 +131,7 @@ func TestFailedWriteIsRetriedWithoutBlockingOtherSlices(t *testing.T) {
 		if !slices.Equal(got, []string{"10957.1.bucket b"}) {
 			t.Errorf("written while the first slice fails: %q", got)
 		}
-		if len(reported) < 8 || len(reported) > 12 || reported[0] != "write 10957.0.bucket: disk fails; retrying in 100ms" ||
-			!strings.HasSuffix(reported[9], "retrying in 30s") {
+		if len(reported) < 8 || len(reported) > 12 || !strings.HasPrefix(reported[0], "write 10957.0.bucket: disk fails; retrying in ") {
 			t.Errorf("reported errors: %q", reported)
 		}
 		broken.Clear()
@@ -191,7 +191,7 @@ func TestFullBufferRejectsEntriesAndEndsTheSlice(t *testing.T) {
 		if err := m.PutWait(t.Context(), []byte("z")); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(healed); took > maxBackoff { // the slot has hours to go
+		if took := time.Since(healed); took > retry.Work.Limit() { // the slot has hours to go
 			t.Errorf("PutWait returned only after %s", took)
 		}
 		mustClose(t, m)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -17,7 +18,7 @@ type slice struct {
 	bytes   int64         // its part of Maker.pending
 	journal disk.File     // open while the slice receives entries; nil without Config.Journal
 	due     time.Time     // next write: at the end of the slot, or after the backoff
-	backoff time.Duration // backoff after the last attempt
+	backoff retry.Backoff // of its failed writes
 
 	// The remaining work, in the order in which write performs it.
 	entries   [][]byte // not in any file yet, except the journal

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -69,7 +70,7 @@ type seams struct {
 	openDir        func(path string) (disk.Dir, error) // nil: Config.OpenDir
 	commit         func(write func() error) error      // around every ledger transaction; nil: write()
 	now            func() time.Time                    // nil: time.Now
-	retryAfter     time.Duration                       // interval between recovery attempts; 0: 1 s
+	retryAfter     time.Duration                       // interval between recovery attempts; 0: about 1 s
 	idleAfter      time.Duration                       // time from the last group until the inbox is idle; 0: idleAfter
 	syncfsMinFiles int                                 // minimum number of files for a syncfs; 0: syncfsMinFiles
 	resumeFrom     int64                               // minimum size of a part that recovery syncs; it also caps minKeptBytes; 0: 1 MiB
@@ -110,7 +111,7 @@ func (c Config) withDefaults() Config {
 		c.seams.now = time.Now
 	}
 	if c.seams.retryAfter == 0 {
-		c.seams.retryAfter = time.Second
+		c.seams.retryAfter = retry.Poll.Limit() // a recovery is too costly for the shorter delays
 	}
 	if c.seams.idleAfter == 0 {
 		c.seams.idleAfter = idleAfter

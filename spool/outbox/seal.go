@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -21,7 +22,6 @@ import (
 
 const (
 	sealTick  = 100 * time.Millisecond // between checks while files are pending
-	sealRetry = time.Minute            // before a queue is scanned again after an error
 	sealBatch = 512                    // files that share one sync of digests/
 	// syncAllFrom is the batch size from which one sync of the file system replaces a sync per file.
 	syncAllFrom = 32
@@ -262,7 +262,7 @@ func (s *sealer) seal(ctx context.Context, j sealJob, synced bool, now time.Time
 	select {
 	case s.large <- j:
 	default:
-		j.queue.requestScan(scanRequest{since: now.Add(sealRetry)})
+		j.queue.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
 	}
 	return err
 }
@@ -387,9 +387,10 @@ func (s *sealer) report(ctx context.Context, q *Queue, err error) {
 }
 
 // fail shows an error in Stats, logs it unless the previous attempt failed too, and schedules a retry.
+// A retry scans the whole queue, so it always gets the longest delay.
 func (s *sealer) fail(q *Queue, err error) {
 	if s.status.failure.Swap(new(disk.RootCauseText(err))) == nil {
 		s.log.Warn("cannot sync waiting files or record their digests, will retry", "queue", q.name, "err", err)
 	}
-	q.requestScan(scanRequest{since: time.Now().Add(sealRetry)})
+	q.requestScan(scanRequest{since: time.Now().Add(retry.Work.Limit())})
 }

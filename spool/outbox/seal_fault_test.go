@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -90,10 +91,10 @@ func TestSealingErrorIsShownAndRetried(t *testing.T) {
 		return nil
 	})
 	shown := func() bool { return strings.Contains(fmt.Sprint(o.Stats().Fallbacks), syscall.ENOSPC.Error()) }
-	sealAt(t, o, sealRetry/2)
+	sealAt(t, o, retry.Work.Limit()/2)
 	want(t, "error shown", shown(), true)
 	sim.FailWhen(nil)
-	sealAt(t, o, 2*sealRetry)
+	sealAt(t, o, 2*retry.Work.Limit())
 	want(t, "error shown after the retry", shown(), false)
 	want(t, "records", d.digestRecords(), 1)
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // ErrDisk means that a write has failed, so the disk may have lost data.
@@ -46,8 +48,6 @@ type guard struct {
 const (
 	tick      = 375 * time.Millisecond
 	hangAfter = 8 * tick // 3 s
-	// diskFullRetry is the delay before a write to a full disk is retried.
-	diskFullRetry = time.Second
 )
 
 // do calls the function write and waits until it completes or ctx ends. Once ctx
@@ -62,6 +62,7 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	hung := false
+	var backoff retry.Backoff
 	for waited := time.Duration(0); ; {
 		select {
 		case err := <-done:
@@ -73,8 +74,9 @@ func (g *guard) do(ctx context.Context, what string, write func() error) error {
 			}
 			g.recordDiskFull(err, start, !hung)
 			hung = true
+			delay := backoff.Next(retry.Poll) // the node is out of raft until the write succeeds
 			go func() {
-				g.awaitRetry(ctx)
+				g.awaitRetry(ctx, delay)
 				done <- write()
 			}()
 		case <-ctx.Done():
@@ -132,10 +134,10 @@ func (g *guard) recordDiskFull(err error, start time.Time, first bool) {
 	}
 }
 
-// awaitRetry waits for diskFullRetry, or until ctx ends or the guard is stopped.
-func (g *guard) awaitRetry(ctx context.Context) {
+// awaitRetry waits for delay, or until ctx ends or the guard is stopped.
+func (g *guard) awaitRetry(ctx context.Context, delay time.Duration) {
 	select {
-	case <-time.After(diskFullRetry):
+	case <-time.After(delay):
 	case <-ctx.Done():
 	case <-g.stopped:
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"sync/atomic"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
@@ -15,13 +17,10 @@ const (
 	busyInterval = time.Second
 	// actionTimeout limits one action. A leader without a quorum steps down sooner.
 	actionTimeout = 10 * time.Second
-	// retryMax is the maximum backoff for a failed action. The backoff starts at busyInterval and
-	// doubles.
-	retryMax = 30 * time.Second
 	// unloggedFailures is how often an action may fail before the failure is logged. These attempts
 	// take a few seconds, so the failures that are normal during a leadership change are not
 	// logged.
-	unloggedFailures = 3
+	unloggedFailures = 5
 )
 
 // Raft is the interface through which a Loop uses the leader's raft.
@@ -77,9 +76,9 @@ func (l *Loop) Run(ctx context.Context) {
 	l.memory, l.failed = nil, nil
 	defer l.reasons.Store(nil)
 	defer l.successors.Store(nil)
-	for l.Raft.Barrier(ctx) != nil {
+	for backoff := new(retry.Backoff); l.Raft.Barrier(ctx) != nil; {
 		select {
-		case <-time.After(busyInterval):
+		case <-time.After(backoff.Next(retry.Poll)):
 		case <-ctx.Done():
 			return
 		}
@@ -168,7 +167,7 @@ func (l *Loop) act(ctx context.Context, a Action, subject string, index uint64) 
 		f.text = err.Error()
 	}
 	f.tries++
-	f.until = time.Now().Add(min(retryMax, busyInterval<<min(f.tries-1, 10)))
+	f.until = time.Now().Add(retry.Work.Delay(f.tries, nil))
 	l.failed[a.key()] = f
 }
 

@@ -118,7 +118,7 @@ func TestLoopRetriesFailedActionAndContinues(t *testing.T) {
 		after(t, f, time.Second, "put n2 failed")
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		if n := len(f.drainActions()); n < 15 || n > 30 {
+		if n := len(f.drainActions()); n < 15 || n > 40 {
 			t.Errorf("tried %d times in ten minutes", n)
 		}
 		if n := strings.Count(log.String(), "no such luck"); n != 1 {
@@ -138,7 +138,11 @@ func TestLoopDoesNotSpin(t *testing.T) {
 		synctest.Wait()
 		c.change("1", func(m *Member) { m.Leaving = true })
 		after(t, f, 900*time.Millisecond, "transfer to 2")
-		after(t, f, 30*time.Second, "transfer to 2", "transfer to 2", "transfer to 2", "transfer to 2")
+		time.Sleep(30 * time.Second)
+		synctest.Wait()
+		if actions := f.drainActions(); len(actions) < 4 || len(actions) > 8 {
+			t.Errorf("actions within 30 s: %q", actions)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -24,7 +25,7 @@ const (
 	renameTimeout = 10 * time.Minute
 	// dirRenameTimeout is renameTimeout for a directory. A batch job may fill one for hours.
 	dirRenameTimeout = 24 * time.Hour
-	// minCheckPause is the first pause between two checks of a file. A file is observed for at
+	// minCheckPause is the shortest pause between two checks of a file. A file is observed for at
 	// least this long, whatever its ctime says, so that a pending close event can arrive.
 	minCheckPause = 50 * time.Millisecond
 )
@@ -139,13 +140,13 @@ func (f *Finder) checkDoneFile(name string) reason {
 	return reason{}
 }
 
-// backoff returns the delay until the next check, which doubles each time. After maxChecks checks it
+// backoff returns the delay until the next check, which grows each time. After maxChecks checks it
 // returns 0, which leaves the file to the next event or pass.
 func (f *Finder) backoff(file *File, why reason) (reason, time.Duration) {
 	if file.checks >= maxChecks {
 		return why, 0
 	}
-	return reason{text: why.text}, min(f.shortPause()<<file.checks, maxCheckPause)
+	return reason{text: why.text}, min(retry.Work.Delay(file.checks+1, nil), maxCheckPause)
 }
 
 // IsOpenForWriting reports whether some process has a file open for writing.
