@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 )
 
 // proposeTimeout is how long a command or a linearizable read may wait for a quorum,
@@ -143,17 +144,17 @@ func (p *Peer) verify(ctx context.Context) error {
 		if err := p.engine.calls.await(ctx, p.engine.raft.VerifyLeader); err != nil {
 			return p.translateError(ctx, err)
 		}
-		voters, confirming := 0, 0
+		all, confirming := 0, 0
 		for _, s := range p.Servers() {
 			if !s.Voter {
 				continue
 			}
-			voters++
+			all++
 			if s.ID == p.cfg.NodeID || !p.engine.trans.Contact(s.ID).Confirmed.Before(start) {
 				confirming++
 			}
 		}
-		if confirming >= quorum(voters) {
+		if confirming >= voters.Quorum(all) {
 			return nil
 		}
 	}

@@ -182,7 +182,7 @@ func (p *Peer) Remove(ctx context.Context, id string) error {
 	defer done()
 	s, known := p.server(id)
 	if known {
-		if left, healthy := p.countVoters(p.serverHealth(), id); s.Voter && healthy < quorum(left) {
+		if left, healthy := p.countVoters(p.serverHealth(), id); s.Voter && healthy < voters.Quorum(left) {
 			return fmt.Errorf("remove %s: %w: %d other voters would remain, of which %d are healthy", p.DisplayName(id), ErrQuorum, left, healthy)
 		}
 		if id == p.cfg.NodeID {

@@ -136,7 +136,7 @@ func (p *Peer) noLeaderReason(role Role, servers []voters.Server) string {
 			}
 		}
 	}
-	if living < quorum(all) {
+	if living < voters.Quorum(all) {
 		return fmt.Sprintf("no leader: only %d of %d voters are reachable", living, all)
 	}
 	return "no leader: an election is in progress"
@@ -239,7 +239,7 @@ func (p *Peer) Health() (Health, error) {
 	}
 	servers := p.serverHealth()
 	all, healthy := p.countVoters(servers, "")
-	return Health{Servers: servers, FailureTolerance: max(0, healthy-quorum(all))}, nil
+	return Health{Servers: servers, FailureTolerance: max(0, healthy-voters.Quorum(all))}, nil
 }
 
 // serverHealth returns the health of every server. A server that has never responded lags by the whole
@@ -262,26 +262,28 @@ func (p *Peer) serverHealth() []ServerHealth {
 	return all
 }
 
-// respondedRecently reports whether a server responded within two election timeouts. A leader
+// recentContact is how long a response counts as recent, before Config.Multiplier is applied. A leader
 // contacts each responsive server many times per election timeout.
+const recentContact = 2 * electionTimeout
+
+// respondedRecently reports whether a server responded within recentContact.
 func (p *Peer) respondedRecently(s ServerHealth) bool {
-	return s.LastContact >= 0 && s.LastContact <= p.cfg.scale(2*electionTimeout)
+	return s.LastContact >= 0 && s.LastContact <= p.cfg.scale(recentContact)
 }
 
+// isHealthy reports whether gossip reports a server alive and the server has responded recently.
+func (p *Peer) isHealthy(s ServerHealth) bool { return s.Alive && p.respondedRecently(s) }
+
 // countVoters counts the voters, and the healthy voters among them. It skips the voter whose id is
-// the argument without, which may be empty. A voter is healthy if gossip reports it alive and it
-// has responded recently.
+// the argument without, which may be empty.
 func (p *Peer) countVoters(servers []ServerHealth, without string) (all, healthy int) {
 	for _, s := range servers {
 		if s.Voter && s.ID != without {
 			all++
-			if s.Alive && p.respondedRecently(s) {
+			if p.isHealthy(s) {
 				healthy++
 			}
 		}
 	}
 	return all, healthy
 }
-
-// quorum returns the size of a majority of voters.
-func quorum(voters int) int { return voters/2 + 1 }

@@ -39,7 +39,7 @@ func (p *Peer) transfer(ctx context.Context, to string) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(transferTimeout))
 	defer cancel()
 	p.log.Info("transferring leadership", "peer", p.DisplayName(s.ID))
-	since := time.Now().Add(-p.cfg.scale(2 * electionTimeout))
+	since := time.Now().Add(-p.cfg.scale(recentContact))
 	for {
 		if err := p.awaitFollowing(ctx, s.ID, since); err != nil {
 			return fmt.Errorf("transfer leadership to %s: %w: %w", p.DisplayName(s.ID), ErrUnavailable, err)
@@ -97,7 +97,7 @@ func (p *Peer) nextLeader(to string) (voters.Server, error) {
 func (p *Peer) successor() string {
 	best, lag := "", uint64(0)
 	for _, s := range p.serverHealth() {
-		if s.Voter && s.ID != p.cfg.NodeID && s.Alive && p.respondedRecently(s) && (best == "" || s.Lag < lag) {
+		if s.Voter && s.ID != p.cfg.NodeID && p.isHealthy(s) && (best == "" || s.Lag < lag) {
 			best, lag = s.ID, s.Lag
 		}
 	}

@@ -138,6 +138,9 @@ func (s *situation) replaceable(id string) bool {
 	return s.member[id].Leaving || s.deadFor(id) >= swapAfter || s.replaced(id)
 }
 
+// Quorum returns the size of a majority of voters.
+func Quorum(voters int) int { return voters/2 + 1 }
+
 // safe reports whether a majority of the given voters is healthy.
 func (s *situation) safe(voters []string) bool {
 	healthy := 0
@@ -146,7 +149,7 @@ func (s *situation) safe(voters []string) bool {
 			healthy++
 		}
 	}
-	return healthy >= len(voters)/2+1
+	return healthy >= Quorum(len(voters))
 }
 
 func (s *situation) safeWithout(id string) bool { return s.safe(without(s.voters, id)) }
