@@ -96,7 +96,7 @@ func TestCollectorPutRejections(t *testing.T) {
 	}{
 		{"id of another node", ErrTaken, nodePut("theirs", "n", 7)},
 		{"id of an external collector", ErrTaken, nodePut("outside", "n", 7)},
-		{"a node's id, claimed by an external collector", ErrTaken, externalPut("theirs", 7)},
+		{"a node's id, used by an external collector", ErrTaken, externalPut("theirs", 7)},
 		{"address in use", ErrTaken, nodePut("new", "n", 1)},
 		{"address in use, in another form", ErrTaken, change(func(b *CollectorPut) { b.Address, b.Port = "::ffff:a00:1", 1 })},
 		{"address in use by the same node", ErrTaken, nodePut("mine", "n", 3)},

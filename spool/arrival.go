@@ -28,7 +28,7 @@ type Arrival struct {
 	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
 	Sender Sender
 	// Hops lists the ids of the nodes that the file has passed through, separated by commas. The sender
-	// can claim any hops. They are stored in an extended attribute of the file, if the file system
+	// can name any hops. They are stored in an extended attribute of the file, if the file system
 	// supports that.
 	Hops string
 	// PossibleDuplicate reports that another collector may have published the file too.

@@ -12,7 +12,7 @@ const (
 )
 
 // Sender describes the credentials with which a file was sent. Unlike [Arrival.Hops], it holds nothing
-// that the sender merely claims. The texts are empty unless Proof is ProofToken.
+// that the sender merely states. The texts are empty unless Proof is ProofToken.
 type Sender struct {
 	Proof Proof
 	Token string // id of the token

@@ -171,7 +171,7 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 		name += " (sender not verified)"
 	}
 	if len(d.ClaimedHops) > 0 {
-		name += " (claimed route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
+		name += " (unverified route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
 	}
 	return t.row(d.Time.UTC().Format(stepTime), sender, collector, strconv.FormatInt(d.Size, 10), console.Printable(cmp.Or(d.SHA256, "-")), name)
 }

@@ -262,7 +262,7 @@ func fromSender(s httpapi.Step) (text string) {
 		text += " (not verified)"
 	}
 	if len(s.ClaimedHops) > 0 {
-		text += " (claimed route: " + strings.Join(s.ClaimedHops, ", ") + ")"
+		text += " (unverified route: " + strings.Join(s.ClaimedHops, ", ") + ")"
 	}
 	return text
 }

@@ -89,7 +89,7 @@ func (r Reader) deliveryOf(e history.Event, names map[string]string) httpapi.Del
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if e.Kind == history.Received {
-		d.Sender, d.SenderVerified, d.Token, d.ClaimedHops = e.SenderName(names), e.Verified, e.Token, e.ClaimedHops(names)
+		d.Sender, d.SenderVerified, d.Token, d.ClaimedHops = e.SenderName(names), e.Verified, e.Token, e.UnverifiedHops(names)
 		if e.Token != "" && e.Sender == "" && e.Peer == r.NodeID { // a site may not know the name that the members list it under
 			d.Sender = e.Peer
 		}

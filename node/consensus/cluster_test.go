@@ -39,12 +39,12 @@ func TestClusterGrowsAndShrinks(t *testing.T) {
 		c.leave("n5")
 		c.awaitShape(16*time.Second, "n1 n2 n3 n4 n6")
 		c.leave(c.leader().cfg.NodeID)
-		c.until(5*time.Second, "three voters and a spare", func() bool {
+		c.until(5*time.Second, "three voters and a standby", func() bool {
 			return len(strings.Fields(c.shape())) == 4 && strings.Count(c.shape(), "(") == 1
 		})
 		c.leave(strings.Trim(strings.Fields(c.shape())[3], "()"))
 		c.leave(c.leader().cfg.NodeID)
-		c.until(5*time.Second, "one voter and a spare", func() bool {
+		c.until(5*time.Second, "one voter and a standby", func() bool {
 			return len(strings.Fields(c.shape())) == 2 && strings.Count(c.shape(), "(") == 1
 		})
 		c.leave(c.leader().cfg.NodeID)
@@ -78,8 +78,8 @@ func TestClusterForms(t *testing.T) {
 	})
 }
 
-// A spare voter replaces a dead voter. When the dead voter returns, it learns of its demotion and
-// becomes the spare.
+// A standby voter replaces a dead voter. When the dead voter returns, it learns of its demotion and
+// becomes the standby.
 func TestClusterSwapsAVoter(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.begin("n1", "n2", "n3", "n4")
@@ -110,7 +110,7 @@ func (c *cluster) begin(ids ...string) {
 	})
 }
 
-// The network has as many voters as it may have, so a replaced voter is not needed as a spare
+// The network has as many voters as it may have, so a replaced voter is not needed as a standby
 // voter. It learns on its return that it is no longer a raft server, and follows the table.
 func TestClusterNotifiesAReplacedVoter(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {

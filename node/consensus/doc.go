@@ -10,7 +10,7 @@
 // each other.
 //
 // The configuration is raft's list of servers. A server is a voter or a nonvoter; the manual calls
-// a nonvoter a spare voter. A node withdraws from raft, by closing all its raft connections, while
+// a nonvoter a standby voter. A node withdraws from raft, by closing all its raft connections, while
 // its disk hangs or is full.
 //
 // The package relies on gossip for failure detection. It does not serve HTTP or forward commands to

@@ -118,7 +118,7 @@ func (p *Peer) DisplayName(id string) string {
 func (p *Peer) Answer(q voters.Query) voters.Answer { return p.bootstrapper.Answer(q) }
 
 // Reasons explains, by node id, why members are not healthy voters, for example because they are
-// rejected, not yet ready or spare. The map is empty on a node that is not the leader.
+// rejected, not yet ready or on standby. The map is empty on a node that is not the leader.
 func (p *Peer) Reasons() map[string]string { return p.loop.Reasons() }
 
 // Successor returns the id of the member that has taken over the name of the dead node with the

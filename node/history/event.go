@@ -44,7 +44,7 @@ type Event struct {
 	To    string       `json:"to,omitempty"`    // for Moved, the new queue
 	Peer  string       `json:"peer,omitempty"`  // id of the receiving or sending node
 	// Verified reports that the sender of a received file has authenticated itself. Peer, Sender and Token
-	// then identify it, as far as its credentials do. Otherwise Peer is only what the sender claimed.
+	// then identify it, as far as its credentials do. Otherwise Peer is only what the sender stated.
 	Verified bool   `json:"verified,omitempty"`
 	Sender   string `json:"sender,omitempty"` // the name that the sender's token was issued for
 	Token    string `json:"token,omitempty"`  // id of the sender's token
@@ -71,8 +71,8 @@ func (e *Event) SenderName(names map[string]string) string {
 	return name
 }
 
-// ClaimedHops returns the names or ids in Hops. It omits the last hop if that names the sender.
-func (e *Event) ClaimedHops(names map[string]string) (hops []string) {
+// UnverifiedHops returns the names or ids in Hops. It omits the last hop if that names the sender.
+func (e *Event) UnverifiedHops(names map[string]string) (hops []string) {
 	for id := range strings.SplitSeq(e.Hops, ", ") {
 		hops = append(hops, cmp.Or(names[id], id))
 	}

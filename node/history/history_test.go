@@ -328,8 +328,8 @@ func TestLatestSpansSegments(t *testing.T) {
 
 // New events replace the oldest ones.
 func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
-	dir, spare := t.TempDir(), int64(1<<30)
-	l, _ := mustOpen(t, dir, 1<<20, func(c *Config) { c.FreeBytes = func() int64 { return spare } })
+	dir, free := t.TempDir(), int64(1<<30)
+	l, _ := mustOpen(t, dir, 1<<20, func(c *Config) { c.FreeBytes = func() int64 { return free } })
 	fill := func(name string) int64 {
 		for range 5 {
 			l.Add(slices.Repeat([]Event{event(name)}, 900)) // about a segment
@@ -338,7 +338,7 @@ func TestHistoryDoesNotGrowWithoutFreeSpace(t *testing.T) {
 		return sizeOf(t, dir)
 	}
 	full := fill("a")
-	spare = 1
+	free = 1
 	if got := fill("b"); got > full+l.files.segmentLimit {
 		t.Errorf("the history grew from %d to %d bytes", full, got)
 	}

@@ -38,7 +38,7 @@ func (r *Ring) Seal(packet []byte, known KeyID) []byte {
 	return m.packets.Seal(out, out[packetHead:], packet, out[:packetHead])
 }
 
-// IsSealed reports whether a packet claims to be sealed.
+// IsSealed reports whether a packet is marked as sealed.
 func IsSealed(packet []byte) bool { return len(packet) > 0 && packet[0] == sealedPacket }
 
 // Open decrypts a sealed packet in place. It returns ErrPacket if no network key of the ring

@@ -54,9 +54,9 @@ func (t Token) May(scope string) bool {
 	return slices.Contains(t.Scopes, scope) || of && slices.Contains(t.Scopes, kind+":*")
 }
 
-// claims is the JWT payload of a token. CA is the public key of the network's CA, with which the
+// payload holds the fields of a token's JWT. CA is the public key of the network's CA, with which the
 // holder authenticates the network's nodes.
-type claims struct {
+type payload struct {
 	Scope string `json:"scope"` // separated by spaces, as in RFC 8693
 	CA    string `json:"ca"`
 	jwt.RegisteredClaims
@@ -72,7 +72,7 @@ func (r *Ring) Sign(t *Token, with KeyID) string {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
 	t.ID = fmt.Sprintf("%x", id)
-	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, claims{
+	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, payload{
 		Scope: strings.Join(t.Scopes, " "),
 		CA:    base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
 		RegisteredClaims: jwt.RegisteredClaims{
@@ -100,11 +100,11 @@ func (r *Ring) tokenKeys() tokenKeys {
 
 // check verifies a token at the time now. It returns ErrToken, ErrTokenKey or ErrTokenExpired.
 func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
-	var c claims
+	var p payload
 	_, err := jwt.NewParser(
 		jwt.WithValidMethods([]string{jwt.SigningMethodEdDSA.Alg()}), jwt.WithExpirationRequired(), jwt.WithStrictDecoding(),
 		jwt.WithLeeway(clockLeeway), jwt.WithTimeFunc(func() time.Time { return now }),
-	).ParseWithClaims(text, &c, func(t *jwt.Token) (any, error) {
+	).ParseWithClaims(text, &p, func(t *jwt.Token) (any, error) {
 		id, _ := t.Header["kid"].(string)
 		if key, ok := keys[id]; ok {
 			return key, nil
@@ -116,17 +116,17 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 		return Token{}, ErrTokenKey
 	case errors.Is(err, jwt.ErrTokenExpired):
 		return Token{}, fmt.Errorf("%w: it was valid until %s, and the clock of the node that checked it shows %s; create a new token, or correct the clock", ErrTokenExpired,
-			c.ExpiresAt.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
-	case err != nil || c.ID == "":
+			p.ExpiresAt.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+	case err != nil || p.ID == "":
 		return Token{}, ErrToken
 	}
-	return c.token(), nil
+	return p.token(), nil
 }
 
-func (c claims) token() Token {
-	t := Token{ID: c.ID, Scopes: strings.Fields(c.Scope), Expires: c.ExpiresAt.UTC(), Holder: c.Subject}
-	if c.IssuedAt != nil {
-		t.Made = c.IssuedAt.UTC()
+func (p payload) token() Token {
+	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject}
+	if p.IssuedAt != nil {
+		t.Made = p.IssuedAt.UTC()
 	}
 	return t
 }
@@ -134,9 +134,9 @@ func (c claims) token() Token {
 // readToken parses the caller's own token without verifying it. It also returns the ID of the
 // network key and the public key of the network's CA.
 func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
-	var c claims
-	parsed, _, err := jwt.NewParser().ParseUnverified(text, &c)
-	if err != nil || c.ExpiresAt == nil {
+	var p payload
+	parsed, _, err := jwt.NewParser().ParseUnverified(text, &p)
+	if err != nil || p.ExpiresAt == nil {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
 	name, _ := parsed.Header["kid"].(string)
@@ -144,7 +144,7 @@ func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
 	if err != nil {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
-	raw, err := base64.RawURLEncoding.DecodeString(c.CA)
+	raw, err := base64.RawURLEncoding.DecodeString(p.CA)
 	if err != nil {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
@@ -152,5 +152,5 @@ func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
 	if err != nil {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
-	return c.token(), id, public, nil
+	return p.token(), id, public, nil
 }

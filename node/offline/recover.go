@@ -18,7 +18,7 @@ import (
 )
 
 // ErrOthersAnswer is returned by Recover when another server of the network is still running. In
-// this package, a server is a member that takes part in raft: a voter or a spare voter. If the
+// this package, a server is a member that takes part in raft: a voter or a standby voter. If the
 // running servers are a majority, no recovery is needed. Otherwise stop them first, because they
 // must not continue with their old state.
 var ErrOthersAnswer = errors.New("other nodes of the network are still running")

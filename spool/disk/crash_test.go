@@ -11,7 +11,7 @@ import (
 )
 
 // Every declared crash point must be used, and every used crash point must be declared. Otherwise
-// the kill tests would cover less than they claim.
+// the kill tests would cover less than they seem to.
 func TestEveryCrashPointIsUsed(t *testing.T) {
 	fset := token.NewFileSet()
 	values := map[string]CrashPoint{} // by the constant's name

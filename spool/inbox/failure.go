@@ -11,7 +11,7 @@ import (
 )
 
 // syncFailed records a failed sync of a file or of stage/. The affected content is dropped, so one
-// failure costs at most one item or group. Two failures within syncFailureWindow indicate a failing
+// failure costs at most one item or group. Two failures within syncFailureInterval indicate a failing
 // disk and stop the inbox. A file system with delayed allocation also reports a full disk as a
 // failed sync, and that does not count.
 func (p *publisher) syncFailed(err error) {
@@ -21,11 +21,11 @@ func (p *publisher) syncFailed(err error) {
 	p.in.counts.syncFailures.Add(1)
 	now := p.in.cfg.seams.now()
 	p.mu.Lock()
-	again := !p.lastSyncFailure.IsZero() && now.Sub(p.lastSyncFailure) < syncFailureWindow
+	again := !p.lastSyncFailure.IsZero() && now.Sub(p.lastSyncFailure) < syncFailureInterval
 	p.lastSyncFailure = now
 	p.mu.Unlock()
 	if again {
-		p.fail(fmt.Errorf("two syncs failed within %s: %w", syncFailureWindow, err))
+		p.fail(fmt.Errorf("two syncs failed within %s: %w", syncFailureInterval, err))
 	}
 }
 

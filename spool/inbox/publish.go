@@ -17,9 +17,9 @@ const (
 	// maxConcurrentSyncs limits concurrent file syncs, each of which occupies a thread. Concurrent
 	// syncs share the commits of the file system's journal.
 	maxConcurrentSyncs = 64
-	// syncFailureWindow is the period in which two failed syncs stop the inbox. It then rejects
+	// syncFailureInterval is the period in which two failed syncs stop the inbox. It then rejects
 	// files until a disk test succeeds.
-	syncFailureWindow = time.Minute
+	syncFailureInterval = time.Minute
 )
 
 // PublishAll is like Publish for several distinct Stagings of this inbox, and ends all of them.

@@ -218,7 +218,7 @@ func TestUnfinishedUploadInTheSpareIsNotPublished(t *testing.T) {
 }
 
 // The write-ahead row is removed first, and then the spare. Without a sync in between, a power cut
-// could bring back the row but not the spare. The row would then claim that the file was published.
+// could bring back the row but not the spare. The row would then indicate that the file was published.
 func TestWriteAheadRowIsDurablyRemovedBeforeTheSpare(t *testing.T) {
 	withSpare(t, func(t *testing.T, in *spareInbox) {
 		in.fill(2, "b", "two")

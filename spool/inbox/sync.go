@@ -108,7 +108,7 @@ func (p *publisher) syncAll(files int) {
 		// The error may belong to another program and may recur. An fsync reports only the errors
 		// of its own file.
 		p.syncfsFailures.Add(1)
-		p.pauseSyncfs(ended.Add(syncFailureWindow))
+		p.pauseSyncfs(ended.Add(syncFailureInterval))
 		p.syncFailed(p.lastSyncfs.err)
 	case took > max(slowSync, fsyncCost*time.Duration(files)):
 		p.pauseSyncfs(ended.Add(pauseFactor * took))

@@ -135,7 +135,7 @@ func TestFailedSyncfsAffectsUploadsInFlight(t *testing.T) {
 	dir, fd := disktest.MemDir(t), disktest.New(t)
 	now := time.Date(2026, 7, 1, 0, 0, 0, 0, time.UTC)
 	in := mustFaultInbox(t, dir, fd, func(c *Config) {
-		c.seams.now = func() time.Time { now = now.Add(syncFailureWindow); return now } // no two failures fall within the window
+		c.seams.now = func() time.Time { now = now.Add(syncFailureInterval); return now } // no two failures fall within the interval
 		c.seams.syncfsMinFiles = 2
 	})
 	inFlight := stagedItems(t, in, 1, "in flight", "likewise")

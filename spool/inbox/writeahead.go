@@ -22,7 +22,7 @@ import (
 const (
 	// aheadName is the name of the write-ahead file in stage/. The name makes a downgrade safe.
 	// Version 0.2.0 knows nothing of the spare and removes it at startup. If the row survived that,
-	// it would claim after the next upgrade that the file was published. But 0.2.0 uses this name
+	// it would indicate after the next upgrade that the file was published. But 0.2.0 uses this name
 	// for its own test file, and so removes the row first. At worst, it publishes that one file a
 	// second time.
 	aheadName = "probe.new"

@@ -67,7 +67,7 @@ func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
 	if err := os.Rename(filepath.Join(mid.dir, name), filepath.Join(second.dir, name)); err != nil {
 		t.Fatal(err)
 	}
-	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2 \(not verified\) \(claimed route: n1\)`,
+	way := append(hop, at+`n2 .* was taken from outbox second`, at+`n3 .* was published in the inbox of collector end_1, from n2 \(not verified\) \(unverified route: n1\)`,
 		at+`n2 .* was delivered to collector end_1 on n3`, `now +n3 .* is in the inbox of collector end_1 .*`, ` +remedy: .*`)
 	n1.awaitTrace(name, way...)
 	if errText := client.awaitTrace(name, way...); errText != "" {

@@ -101,7 +101,7 @@ func (s *situation) freeAddress(id, address string) []Action {
 // placeholderAddress returns an unresolvable address (RFC 2606) that is unique to the server.
 func placeholderAddress(id string) string { return id + ".invalid:1" }
 
-// additions adds the nodes that were chosen as spare voters to the configuration, as nonvoters.
+// additions adds the nodes that were chosen as standby voters to the configuration, as nonvoters.
 func (s *situation) additions() []Action {
 	var actions []Action
 	for _, id := range s.standbys {
@@ -144,7 +144,7 @@ func (s *situation) removals() []Action {
 		case dead >= s.policy.DeadAfter:
 			remove(v, fmt.Sprintf("dead for %s", s.policy.DeadAfter))
 		case !slices.Contains(s.standbys, v.ID) && s.healthy(v.ID) && s.Contacts[v.ID].Lag == 0:
-			remove(v, "there are enough voters and spare voters")
+			remove(v, "there are enough voters and standby voters")
 		}
 	}
 	return actions

@@ -32,7 +32,7 @@ func (s *situation) trackHandovers() {
 func (s *situation) handedOver(id string) bool {
 	h, grace := s.memory[id].handover, startGrace
 	if h.collecting {
-		grace = claimGrace
+		grace = successorGrace
 	}
 	return !s.Collecting[id] || h.successor != "" && s.now.Sub(h.since) >= grace
 }

@@ -21,7 +21,7 @@ func TestReplacedNodeKeepsItsCollectorsForItsSuccessor(t *testing.T) {
 		t.Errorf("deleted while the successor is starting, or wrong successors: %v", s.successors())
 	}
 	s.Collecting["3"] = true
-	if deletedAfter(time.Minute) || deletedAfter(claimGrace-time.Second) {
+	if deletedAfter(time.Minute) || deletedAfter(successorGrace-time.Second) {
 		t.Error("deleted while the successor is registering")
 	}
 	if !deletedAfter(time.Second) {

@@ -61,7 +61,7 @@ type failure struct {
 }
 
 // Reasons explains, by node id, why members are not healthy voters, for example because they are
-// rejected, not yet ready or spare. The map is empty on a node that is not the leader. Reasons is
+// rejected, not yet ready or on standby. The map is empty on a node that is not the leader. Reasons is
 // safe for concurrent use.
 func (l *Loop) Reasons() map[string]string {
 	if reasons := l.reasons.Load(); reasons != nil {

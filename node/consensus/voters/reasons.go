@@ -32,7 +32,7 @@ func (s *situation) reason(id string) string {
 	case s.replaced(id):
 		return "dead; replaced by a new node with the same name"
 	case s.deadFor(id) > 0 && server.Voter:
-		return fmt.Sprintf("dead; a spare voter, if there is one, replaces it after %s", swapAfter)
+		return fmt.Sprintf("dead; a standby voter, if there is one, replaces it after %s", swapAfter)
 	case s.deadFor(id) > 0:
 		return fmt.Sprintf("dead; will be removed after %s", s.policy.DeadAfter)
 	case !s.alive(id) || server.Voter:
@@ -52,9 +52,9 @@ func (s *situation) outsideReason(m Member) string {
 		return "follows the table without raft: its version is too old to join raft; upgrade it"
 	}
 	if slices.Contains(s.standbys, m.ID) {
-		return "about to be added as a spare voter"
+		return "about to be added as a standby voter"
 	}
-	return fmt.Sprintf("follows the table without raft: voters and spare voters already add up to %d", s.policy.MaxVoters)
+	return fmt.Sprintf("follows the table without raft: voters and standby voters already add up to %d", s.policy.MaxVoters)
 }
 
 func (s *situation) nonvoterReason(m Member) string {
@@ -66,7 +66,7 @@ func (s *situation) nonvoterReason(m Member) string {
 	case !s.stable(m):
 		return fmt.Sprintf("cannot vote until it has been alive for %s", stableFor)
 	default:
-		return fmt.Sprintf("spare voter: %d voters are enough for now", len(s.voters))
+		return fmt.Sprintf("standby voter: %d voters are enough for now", len(s.voters))
 	}
 }
 

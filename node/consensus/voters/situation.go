@@ -18,7 +18,7 @@ const (
 	// stableFor is how long a nonvoter must be alive before it is promoted. It is also how long a
 	// node must be dead before a new node can take its name.
 	stableFor = 10 * time.Second
-	// swapAfter is how long a voter must be dead before a spare voter replaces it.
+	// swapAfter is how long a voter must be dead before a standby voter replaces it.
 	swapAfter = 30 * time.Second
 	// silentAfter is how long a nonvoter may be unresponsive before another node is tried in its
 	// place.
@@ -26,10 +26,10 @@ const (
 	// startGrace is how long the collectors of a replaced node stay in the table if its successor
 	// has registered no collector yet. The successor may still be opening its spools.
 	startGrace = 10 * time.Minute
-	// claimGrace is how long the collectors of a replaced node stay in the table once its successor
+	// successorGrace is how long the collectors of a replaced node stay in the table once its successor
 	// has registered a collector. The successor is then running and retries its other registrations
 	// at least every 5 s, so a short time is enough.
-	claimGrace = 15 * time.Second
+	successorGrace = 15 * time.Second
 	// maxLag is how many log entries a server may lag by and still count as caught up, as in
 	// Consul's autopilot.
 	maxLag = 250
@@ -52,7 +52,7 @@ type situation struct {
 	rejected map[string]string // id → reason for rejection
 	voters   []string          // ids, sorted
 	live     []string          // ids of the voters that are not to be replaced
-	standbys []string          // ids of the nodes chosen as spare voters, best first
+	standbys []string          // ids of the nodes chosen as standby voters, best first
 }
 
 // newSituation indexes the state of gossip and raft. Call memory.remember and then classify to fill in
@@ -74,7 +74,7 @@ func newSituation(now time.Time, self string, policy Policy, members []Member, s
 	return s
 }
 
-// classify determines the name holders, the rejected members, the voters and the spare voters.
+// classify determines the name holders, the rejected members, the voters and the standby voters.
 func (s *situation) classify() {
 	s.holder, s.rejected = make(map[string]string), make(map[string]string)
 	s.assignNames()
@@ -119,7 +119,7 @@ func (s *situation) healthy(id string) bool {
 // isCaughtUp reports whether a server is healthy and has nearly the whole log.
 func (s *situation) isCaughtUp(id string) bool { return s.healthy(id) && s.Contacts[id].Lag <= maxLag }
 
-// ready reports whether a spare voter may be promoted.
+// ready reports whether a standby voter may be promoted.
 func (s *situation) ready(id string) bool { return s.isCaughtUp(id) && s.stable(s.member[id]) }
 
 // stable reports whether a member has been alive for stableFor.
@@ -174,7 +174,7 @@ func (s *situation) allIDs() []string {
 	return slices.Compact(ids)
 }
 
-// chooseStandbys returns the nodes that should be spare voters (nonvoters), up to MaxVoters minus
+// chooseStandbys returns the nodes that should be standby voters (nonvoters), up to MaxVoters minus
 // the number of live voters. Current nonvoters are preferred unless they are unresponsive.
 func (s *situation) chooseStandbys() []string {
 	var ids []string

@@ -33,7 +33,7 @@ func (s *situation) target() int {
 }
 
 // promotions promotes ready nonvoters while there are fewer live voters than the target. A dead
-// voter is therefore replaced by promoting a spare voter first and demoting the dead voter
+// voter is therefore replaced by promoting a standby voter first and demoting the dead voter
 // afterwards, so that there is briefly one voter too many rather than one too few.
 func (s *situation) promotions() []Action {
 	if len(s.live) >= s.target() || len(s.staying()) > s.target() {
@@ -52,7 +52,7 @@ func (s *situation) promotions() []Action {
 }
 
 // dropExcess demotes one voter if there are more than the target. This happens in two cases. After
-// a spare voter was promoted in place of a dead voter, it demotes the dead voter, which learns of
+// a standby voter was promoted in place of a dead voter, it demotes the dead voter, which learns of
 // this when it returns. After a voter has left permanently, it demotes a live voter, because an
 // even number of voters tolerates no more failures than the odd number below it, and has one more
 // node that can fail. A live voter is demoted only while s.settled reports true.

@@ -42,7 +42,7 @@ var (
 	errClosed    = errors.New("the raft transport is closed")
 )
 
-// maxReplied limits the size of stream.replied, because a dialler can claim any id.
+// maxReplied limits the size of stream.replied, because a dialler can state any id.
 const maxReplied = 1000
 
 // listen opens a stream. The advertised address has the listener's port, and the host cfg.Advertise
