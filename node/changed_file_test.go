@@ -79,7 +79,7 @@ func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	table := fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}
-	up := delivery.Open(delivery.Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
+	up := delivery.Open(delivery.Config{MaxConn: 8, MaxLoaded: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		ob, open, delivery.Routes{Rules: toClusterC{}, Table: table})
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

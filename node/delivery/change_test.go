@@ -17,7 +17,7 @@ import (
 func TestMoveDeliversTheFilesOfARemovedCollector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.cfg.Window = 1
+		b.cfg.MaxLoaded = 1
 		b.unreachable("a")
 		b.start()
 		files := numbered("f", 456)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -12,23 +13,25 @@ import (
 // claimLoop claims ready files into their recipients' queues, starting with the claims of spool
 // format version 1. It sleeps while there is nothing to do.
 func (u *Uploader) claimLoop() {
-	retry := time.NewTimer(0)
-	defer retry.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var backoff retry.Backoff
 	for {
 		select {
 		case <-u.ctx.Done():
 			return
 		case <-u.outbox.Wake():
-		case <-retry.C:
+		case <-timer.C:
 		}
 		for more := true; more && u.ctx.Err() == nil && !u.closing.Load(); {
 			var err error
 			if more, err = u.claimBatch(); err == nil || u.stopped(err) {
 				u.claimErr.Store(nil)
+				backoff.Reset()
 				continue
 			}
 			u.claimErr.Store(&err)
-			retry.Reset(diskRetryDelay)
+			timer.Reset(backoff.Next(retry.Poll))
 		}
 	}
 }

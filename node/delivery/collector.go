@@ -2,16 +2,14 @@ package delivery
 
 import (
 	"context"
-	"errors"
-	"io"
 	"log/slog"
-	"net"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // tableEntry is what the table says about a collector and its cluster.
@@ -30,7 +28,6 @@ type tableEntry struct {
 type collector struct {
 	id       fsm.CollectorID
 	log      *slog.Logger
-	near     func(address string) bool // Config.Near
 	schedule *schedule.Schedule[*file] // the queue's; gets the collector's health and capabilities
 
 	tableEntry
@@ -61,14 +58,13 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 		c.learnCapabilities()
 	}
 	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
-		c.schedule.Breaker.Reset()
+		c.schedule.Recover()
 		c.failure, c.hasEarlierMarks = nil, false
 	}
 	if !c.listed || e.token != c.token { // the collector has returned to the table, or has a new token
-		c.schedule.Breaker.EndBackoff(now)
+		c.schedule.RestartBackoff(now)
 	}
 	c.tableEntry = e
-	c.schedule.SetDistant(c.distant())
 }
 
 // unlist records that the collector has left the table or the cluster cl. cl is zero if the
@@ -85,17 +81,16 @@ func (c *collector) unlist(cl fsm.Cluster, now time.Time) {
 // setGossip records whether gossip considers the collector's node failed. If so, the collector is
 // probed at once. If the node has returned, the backoff ends.
 func (c *collector) setGossip(down bool, now time.Time) {
-	breaker := &c.schedule.Breaker
 	switch {
 	case down:
-		if !breaker.Open() {
+		if c.schedule.Health().OK() {
 			c.failure = &link.Error{Code: codeGossip, Detail: "the members have lost contact with its node"}
 		}
-		breaker.Suspect(now)
+		c.schedule.Suspect(now)
 	case c.failureCode() == codeGossip: // gossip was the only evidence of a failure
 		c.markHealthy()
 	default:
-		breaker.EndBackoff(now)
+		c.schedule.RestartBackoff(now)
 	}
 }
 
@@ -127,70 +122,55 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	if failure == nil || stopping {
 		return
 	}
-	if !c.schedule.Breaker.Open() || failure.Code != c.failureCode() {
+	if c.schedule.Health().OK() || failure.Code != c.failureCode() {
 		c.log.Debug("collector is failing; backing off", "collector", c.id, "code", failure.Code, "err", failure)
 	}
 	c.failure = failure
-	c.schedule.Breaker.Fail(now, schedule.Failure{
-		Unreachable: failure.Code == link.CodeUnreachable, NotReady: failure.Unavailable(), RetryAfter: failure.RetryAfter,
-		Metered: c.metered(r.took), Progressed: progressed(failure, r.took), Cheap: failure.Code == link.CodeNoToken,
+	c.schedule.Fail(now, schedule.Failure{
+		Policy: c.retryPolicy(failure, failure.Unavailable()), RetryAfter: failure.RetryAfter,
+		Unreachable: failure.Code == link.CodeUnreachable, Progressed: progressed(failure, r.took),
 	})
 }
 
-// distant reports whether the collector may be beyond the LAN.
-func (c *collector) distant() bool { return c.near != nil && !c.near(c.endpoint.Address) }
-
-// localFailure is a threshold: an attempt that fails sooner than this has not left this host or the
-// LAN.
-const localFailure = 10 * time.Millisecond
-
-// metered reports whether a failed attempt may have left the LAN. It also checks how long the attempt
-// took, because a collector on the LAN counts as distant if it has been down since this node started.
-func (c *collector) metered(took time.Duration) bool { return took >= localFailure && c.distant() }
-
-// progressed reports whether a request broke only after it had made progress. A request without
-// progress times out sooner.
-func progressed(e *link.Error, took time.Duration) bool {
-	return (e.Code == link.CodeCut || e.Code == link.CodeStalled) && took >= 15*time.Second
-}
-
-// connected reports whether a probe failed only after it had opened a connection, which may have been
-// a connection to a gateway.
-func connected(e *link.Error) bool {
-	via, ok := errors.AsType[interface {
-		error
-		Connected() bool
-	}](e.Err)
-	return e.Code != link.CodeUnreachable || ok && via.Connected() || e.Err != nil && !isNetworkError(e.Err)
-}
-
-// isNetworkError reports whether err may come from a link that is down. A failed TLS handshake does not.
-func isNetworkError(err error) bool {
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		return op.Op != "remote error" // how crypto/tls reports an alert
+// retryPolicy returns the policy for the backoff after a failure of the collector. On a LAN, a collector that
+// may return at any time is polled. Beyond the LAN, traffic may be metered, and the cost of an attempt decides.
+func (c *collector) retryPolicy(e *link.Error, mayReturn bool) retry.Policy {
+	switch local := c.link.Path().Near || e.Cost == link.CostNone; {
+	case local && mayReturn:
+		return retry.Poll
+	case local:
+		return retry.Work
+	case e.Cost == link.CostDial:
+		return retry.Offline
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, io.EOF)
+	return retry.Rejected
+}
+
+// progressTime is the duration from which a request has made progress. Without progress, it times out sooner.
+const progressTime = 15 * time.Second
+
+// progressed reports whether a request broke only after it had made progress.
+func progressed(e *link.Error, took time.Duration) bool {
+	return e.Interrupted() && took >= progressTime
 }
 
 // recordProbe updates the collector's health from the result of a probe.
-func (c *collector) recordProbe(generation int, err error, began, now time.Time) {
+func (c *collector) recordProbe(generation int, err error, now time.Time) {
 	switch {
 	case generation != c.generation:
 	case err == nil:
 		c.markHealthy()
-	case c.schedule.Breaker.Open():
+	case !c.schedule.Health().OK():
 		c.failure = link.ErrorOf(err)
-		c.schedule.Breaker.Fail(now, schedule.Failure{
-			Unreachable: true, Metered: c.metered(now.Sub(began)), Connected: connected(c.failure), Cheap: c.failure.Code == link.CodeNoToken,
-		})
+		c.schedule.Fail(now, schedule.Failure{Policy: c.retryPolicy(c.failure, true), Unreachable: true})
 	}
 }
 
 func (c *collector) markHealthy() {
-	if c.schedule.Breaker.Open() {
+	if !c.schedule.Health().OK() {
 		c.log.Debug("collector has recovered", "collector", c.id)
 	}
-	c.schedule.Breaker.Reset()
+	c.schedule.Recover()
 	c.failure = nil
 }
 
@@ -212,7 +192,7 @@ func (c *collector) learnCapabilities() {
 }
 
 // healthy reports whether the collector is in the table and not failing.
-func (c *collector) healthy() bool { return c.listed && !c.schedule.Breaker.Open() }
+func (c *collector) healthy() bool { return c.listed && c.schedule.Health().OK() }
 
 // failureCode returns the code of the last failure, or "" if there is none.
 func (c *collector) failureCode() string {

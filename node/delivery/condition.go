@@ -54,7 +54,7 @@ func (d diagnosis) sending() spool.Condition {
 		return d.unlisted()
 	case !q.pause.OK():
 		return q.pause
-	case q.schedule.Breaker.Open():
+	case !q.schedule.Health().OK():
 		return period.annotate(d.failing(), q.u.cfg.SendWindow)
 	case period.closed && d.files > q.schedule.FilesInFlight():
 		return period.condition(q.u.cfg.SendWindow)
@@ -96,7 +96,7 @@ func (d diagnosis) unlisted() spool.Condition {
 // not authorized to receive them.
 func (d diagnosis) failing() spool.Condition {
 	q := d.q
-	c := spool.Condition{Status: spool.StatusWaiting, Reason: d.failure(), Since: q.schedule.Breaker.Since()}
+	c := spool.Condition{Status: spool.StatusWaiting, Reason: d.failure(), Since: q.schedule.Health().Since}
 	switch q.collector.failureCode() {
 	case link.CodePlainOnly:
 		c.Remedy = fmt.Sprintf("configure a token on the node of collector %s; for a Node.js collector, add its address to plain_from on this node and reload", q.id)

@@ -13,19 +13,13 @@ import (
 
 // Config configures an Uploader.
 type Config struct {
-	MaxConn int           // maximum concurrent requests per collector; at least 1
-	Window  int           // files in memory, shared by the collectors
-	MaxAge  time.Duration // older files become dead letters; 0 means no limit
-	Rate    int64         // rate limit of the links in bytes per second; 0 for no limit
+	MaxConn   int           // maximum concurrent requests per collector; at least 1
+	MaxLoaded int           // files in memory, shared by the collectors
+	MaxAge    time.Duration // older files become dead letters; 0 means no limit
+	Rate      int64         // rate limit of the links in bytes per second; 0 for no limit
 	// SendWindow says when files without high priority may be sent. The zero value is always open.
 	SendWindow sendwindow.Windows
-	// Near reports whether the last connection to an address showed that it is on the LAN. It must not
-	// block. If it is nil, all collectors count as near.
-	Near func(address string) bool
-	// RoundTrip returns the round-trip time to an address, excluding queueing delay, or 0 if it is
-	// unknown. It must not block, and may be nil.
-	RoundTrip func(address string) time.Duration
-	Network   func() string // returns the id of the table's network, or ""
+	Network    func() string // returns the id of the table's network, or ""
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
 	// must not block or call the Uploader. If it is nil, messages name only the collector.
 	NodeName func(node string) string

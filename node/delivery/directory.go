@@ -11,17 +11,14 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-const (
-	// diskRetryDelay is the delay before a failed disk operation is retried.
-	diskRetryDelay = time.Second
-	// vanishedLogDelay is how long vanished files are counted before one log line reports them.
-	// Thousands may vanish at once.
-	vanishedLogDelay = time.Second
-)
+// vanishedLogDelay is how long vanished files are counted before one log line reports them.
+// Thousands may vanish at once.
+const vanishedLogDelay = time.Second
 
 // The disk operations of a queue, as they appear in a reason when they fail.
 const (
@@ -44,6 +41,7 @@ type directory struct {
 
 	mu             sync.Mutex       // guards the fields below; acquired after queue.mu
 	faults         map[string]error // the last error of each operation that is failing
+	backoff        retry.Backoff    // of all operations; reset when none is failing
 	unremoved      []*file          // delivered files whose removal has failed
 	removeAt       time.Time        // when to retry their removal
 	vanished       int              // vanished files that are not logged yet
@@ -84,7 +82,7 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 	}
 	d.mu.Lock()
 	if len(failed) > 0 && len(d.unremoved) == 0 {
-		d.removeAt = time.Now().Add(diskRetryDelay)
+		d.removeAt = time.Now().Add(d.backoff.Next(retry.Poll))
 	}
 	d.unremoved = append(d.unremoved, failed...)
 	allRemoved := len(d.unremoved) == 0
@@ -184,13 +182,22 @@ func (d *directory) setFault(op string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
-		delete(d.faults, op)
+		if delete(d.faults, op); len(d.faults) == 0 && len(d.unremoved) == 0 {
+			d.backoff.Reset()
+		}
 		return
 	}
 	if d.faults == nil {
 		d.faults = map[string]error{}
 	}
 	d.faults[op] = err
+}
+
+// retryAt returns when to repeat an operation that has just failed.
+func (d *directory) retryAt() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().Add(d.backoff.Next(retry.Poll))
 }
 
 // fault describes one disk operation that is failing, or returns "" if there is none.

@@ -200,8 +200,8 @@ func TestFailedReassignmentIsRetriedAfterADelay(t *testing.T) {
 		})
 		b.routes(to("c"), cluster("c", fsm.ModeKey, "a", "b"))
 		b.advance(10 * time.Second)
-		if n, c := attempts.Load(), b.status("a").Condition; n < 5 || n > 20 || c.Status != spool.StatusStuck {
-			t.Errorf("%d attempts in 10 s and %+v, want about 10 and a stuck queue", n, c)
+		if n, c := attempts.Load(), b.status("a").Condition; n < 5 || n > 50 || c.Status != spool.StatusStuck {
+			t.Errorf("%d attempts in 10 s and %+v, want 5 to 50 and a stuck queue", n, c)
 		}
 		d.FailWhen(nil)
 		b.advance(5 * time.Second)

@@ -26,7 +26,7 @@ func TestDrainingCollectorGetsOnlyEarlierFiles(t *testing.T) {
 		t.Run(after, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
-				b.cfg.Window = 1
+				b.cfg.MaxLoaded = 1
 				dead := b.unreachable("a")
 				b.start()
 				old := numbered("f", 400)

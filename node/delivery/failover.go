@@ -6,6 +6,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -54,7 +55,7 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 	for f := range fo.q.schedule.Waiting() {
 		at, movable := f.movableAt(fo.q.collector.failoverAfter)
 		if !at.After(now) {
-			at = now.Add(time.Second) // already due, but no collector could take it
+			at = now.Add(retry.Poll.Limit()) // already due, but no collector could take it
 		}
 		if movable && (!ok || at.Before(first)) {
 			first, ok = at, true
@@ -122,7 +123,7 @@ func (fo *failover) passOn(files []*file) {
 	defer q.mu.Unlock()
 	for _, f := range refusedByAll {
 		f.tried = nil
-		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts)))
+		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts, 0)))
 	}
 	signal(q.wake)
 }
@@ -155,7 +156,7 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	q.dir.setFault(opMove, err)
 	if err != nil {
 		q.mu.Lock()
-		fo.reassignAt = time.Now().Add(diskRetryDelay)
+		fo.reassignAt = q.dir.retryAt()
 		q.mu.Unlock()
 	}
 	kept := make([]*file, len(left))

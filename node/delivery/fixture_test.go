@@ -100,7 +100,7 @@ func newFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) *fixture {
 		t: t, dir: t.TempDir(),
 		// Without a delay, the goroutine scheduler would decide which collector is free first.
 		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Watermark{}, delay: time.Millisecond},
-		cfg: Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
+		cfg: Config{MaxConn: 8, MaxLoaded: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		r:   Routes{Rules: rules, Table: tableOf(cs...)},
 	}
 	t.Cleanup(func() { b.stop() })
@@ -365,7 +365,7 @@ func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Wate
 	return nil
 }
 
-func (l *fakeLink) Path() link.Path { return link.Path{} }
+func (l *fakeLink) Path() link.Path { return link.Path{Near: true} }
 
 func (l *fakeLink) Capabilities() link.Capabilities {
 	l.net.mu.Lock()

@@ -67,7 +67,7 @@ func (q *queue) startProbe() {
 	at, idle := q.recheckAtLocked()
 	recheck := idle && !now.Before(at)
 	if recheck {
-		q.schedule.Breaker.Suspect(now)
+		q.schedule.Suspect(now)
 	}
 	if q.u.closing.Load() || !recheck && !q.neededLocked() || !q.schedule.StartProbe(now) {
 		return
@@ -77,12 +77,11 @@ func (q *queue) startProbe() {
 	q.collector.cancelProbe = cancel
 	q.u.wg.Go(func() {
 		defer cancel()
-		began := time.Now()
 		err := target.Probe(ctx)
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		q.schedule.EndProbe()
-		q.collector.recordProbe(generation, err, began, time.Now())
+		q.collector.recordProbe(generation, err, time.Now())
 		signal(q.wake) // the probe blocked all requests, even to a new address
 	})
 }
@@ -97,7 +96,7 @@ const recheckDelay = 10 * time.Second
 // false in any other state, and for a failure that lasts until an operator acts.
 func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 	at, ok = q.schedule.RetryAt()
-	if !ok || q.schedule.Breaker.Health() != schedule.Failing || !q.collector.listed || q.loaded > 0 && !q.u.period.Load().closed {
+	if !ok || q.schedule.Health().State != schedule.Failing || !q.collector.listed || q.loaded > 0 && !q.u.period.Load().closed {
 		return at, false
 	}
 	code := q.collector.failureCode()
@@ -160,7 +159,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 	}
 	items, err := take(q.u.ctx, n)
 	if err != nil {
-		q.loadAt = now.Add(diskRetryDelay)
+		q.loadAt = q.dir.retryAt()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -184,6 +183,7 @@ func (q *queue) startRequests() {
 		return
 	}
 	period := q.u.period.Load()
+	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
 	q.schedule.SetUrgentOnly(period.closed)
 	for {
 		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
@@ -201,7 +201,7 @@ func (q *queue) startRequests() {
 // which need none.
 func (q *queue) wakePool() {
 	q.mu.Lock()
-	listed, mayHaveCapacity := q.collector.listed, q.schedule.Breaker.Open() || q.spareLocked() > 0
+	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0
 	inPooledMode := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
 	if !listed || !mayHaveCapacity && !inPooledMode {
@@ -291,7 +291,7 @@ func (q *queue) renew(ctx context.Context, files []*file) {
 	}
 	for _, it := range failed {
 		f := newFile(it, now)
-		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts)))
+		q.schedule.Delay(f, now.Add(q.schedule.Backoff(f.attempts, 0)))
 	}
 	signal(q.wake)
 }

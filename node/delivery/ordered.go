@@ -124,7 +124,7 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 		return c
 	}
 	c.Reason += fmt.Sprintf("; the ordered queue waits with %s in front", first.item.Name)
-	if q.collector.listed && q.schedule.Breaker.Open() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
+	if q.collector.listed && !q.schedule.Health().OK() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
 		c.Remedy = fmt.Sprintf("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
 			"run `bucket-relay drain %s` (in a static network, remove it from the static file) and `bucket-relay queue move %s`", d.collector(), q.id, q.name)
 	}
@@ -156,8 +156,8 @@ func (q *queue) fileStatusInOrderLocked(s FileStatus, id spool.ID) FileStatus {
 	if _, until, isDelayed := q.schedule.FirstDelayed(); isDelayed {
 		s.NextAttempt = until
 	}
-	if q.collector.listed && q.schedule.Breaker.Open() && q.schedule.Breaker.Until().After(s.NextAttempt) {
-		s.NextAttempt = q.schedule.Breaker.Until()
+	if q.collector.listed && !q.schedule.Health().OK() && q.schedule.Health().Until.After(s.NextAttempt) {
+		s.NextAttempt = q.schedule.Health().Until
 	}
 	return s
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -33,6 +34,7 @@ func (p *pool) loop() {
 	// Scan once, so that files from an earlier run are counted even if no collector takes files.
 	first, _ := p.files.Dequeue(p.u.ctx, 1) // a lasting error recurs in distribute
 	p.files.Return(first...)
+	var backoff retry.Backoff
 	for {
 		wake, files := p.wake, p.files.Wake()
 		if p.fault != nil { // only this loop changes it
@@ -54,10 +56,11 @@ func (p *pool) loop() {
 		p.fault = err
 		p.u.mu.Unlock()
 		timer.Stop()
-		switch {
-		case err != nil:
-			timer.Reset(diskRetryDelay)
-		case p.u.cfg.MaxAge > 0 && p.files.Len() > 0:
+		if err != nil {
+			timer.Reset(backoff.Next(retry.Poll))
+			continue
+		}
+		if backoff.Reset(); p.u.cfg.MaxAge > 0 && p.files.Len() > 0 {
 			timer.Reset(expiryInterval(p.u.cfg.MaxAge))
 		}
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// backlog exceeds the window, so its end is only in the queue's directory or in the pool.
+// backlog exceeds MaxLoaded, so its end is only in the queue's directory or in the pool.
 const backlog = 700
 
 // newSlowFixture returns a fixture whose two collectors each accept about ten files a second.
 func newSlowFixture(t *testing.T, mode fsm.Mode) *fixture {
 	b := newFixture(t, to("c"), cluster("c", mode, "a", "b"))
-	b.cfg.Window, b.cfg.Rate, b.net.delay = 256, 1000, time.Second
+	b.cfg.MaxLoaded, b.cfg.Rate, b.net.delay = 256, 1000, time.Second
 	b.r.Urgent = func(name string) bool { return strings.HasPrefix(name, "alarm") }
 	return b
 }
@@ -101,7 +101,7 @@ func TestSmallFileWaitsBrieflyAtALowRate(t *testing.T) {
 		{1000, 1 << 20, 1500, 1}, // the small file exceeds the budget
 		{1000, 50_000, 4000, 1},
 		{10_000, 1 << 20, 100, 1},
-		{10_000, 1 << 20, 30_000, 1},
+		{10_000, 1 << 20, 16 << 10, 1},
 		{100_000, 4 << 20, 100, 1},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
@@ -151,6 +151,8 @@ func (l distantLink) Probe(ctx context.Context) error {
 	return l.Link.Probe(ctx)
 }
 
+func (distantLink) Path() link.Path { return link.Path{RoundTrip: 100 * time.Millisecond} }
+
 func (l distantLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
 	if l.cuts.Add(-1) < 0 {
 		return l.Link.Send(ctx, offers)
@@ -161,7 +163,6 @@ func (l distantLink) Send(ctx context.Context, offers []link.Offer) []spool.Resu
 
 func (b *fixture) startDistant() (probes, cuts *atomic.Int32) {
 	probes, cuts = new(atomic.Int32), new(atomic.Int32)
-	b.cfg.Near = func(string) bool { return false }
 	b.startWith(func(to link.Endpoint) link.Link { return distantLink{b.net.open(to), probes, cuts} })
 	return probes, cuts
 }

@@ -50,7 +50,7 @@ func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
 	})
 	q := &queue{
 		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
-		schedule: s, collector: collector{id: id, log: u.cfg.Logger, near: u.cfg.Near, schedule: s, unlistedSince: time.Now()},
+		schedule: s, collector: collector{id: id, log: u.cfg.Logger, schedule: s, unlistedSince: time.Now()},
 	}
 	q.failover.q = q
 	return q
@@ -82,10 +82,10 @@ func (q *queue) updateCollector(update func(*collector)) {
 }
 
 // configure sets the number of files that the queue may keep in memory, and its pause.
-func (q *queue) configure(window int, p spool.Condition) {
+func (q *queue) configure(maxLoaded int, p spool.Condition) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.schedule.SetWindow(window)
+	q.schedule.SetMaxLoaded(maxLoaded)
 	if !q.pause.OK() && p.OK() {
 		q.resumedAt = time.Now()
 	}
@@ -118,7 +118,7 @@ func (q *queue) available(now time.Time) bool {
 func (q *queue) acceptsUrgent() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return !q.schedule.Breaker.Open() && q.availableLocked(time.Now(), false)
+	return q.schedule.Health().OK() && q.availableLocked(time.Now(), false)
 }
 
 // capacity returns how many more files the collector can accept and how full its queue is, from 0
@@ -130,10 +130,10 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 	switch {
 	case !q.availableLocked(now, alone):
 		return 0, 1
-	case q.schedule.Breaker.Open():
+	case !q.schedule.Health().OK():
 		return 1, 0
 	}
-	n, pace := q.spareLocked(), q.schedule.Pace()
+	n, pace := q.capacityLocked(), q.schedule.Pace()
 	if bulk && n*4 < pace { // each move costs two syncs
 		return 0, 1
 	}
@@ -144,7 +144,7 @@ func (q *queue) availableLocked(now time.Time, alone bool) bool {
 	switch {
 	case !q.collector.listed || q.collector.draining || !q.pause.OK():
 		return false
-	case q.schedule.Breaker.Open():
+	case !q.schedule.Health().OK():
 		// A file that is still on disk can serve for the trial.
 		return q.schedule.NeedsTrialFile(now, alone) && q.depthLocked() <= q.loaded
 	}
@@ -159,14 +159,14 @@ func (q *queue) depthLocked() int {
 	return q.promised + q.dir.files.Len()
 }
 
-// spareLocked returns how many more files the collector may be given.
-func (q *queue) spareLocked() int {
+// capacityLocked returns how many more files the collector may be given.
+func (q *queue) capacityLocked() int {
 	unsent := q.depthLocked()
 	if q.dir != nil {
 		n, _ := q.dir.pendingRemovals()
 		unsent -= n
 	}
-	return q.schedule.Spare(unsent)
+	return q.schedule.Capacity(unsent)
 }
 
 // neededLocked reports whether the collector's return matters: files are queued for it, or other
@@ -177,7 +177,7 @@ func (q *queue) neededLocked() bool {
 
 // wakeLocked wakes the loop, and first starts it if the collector needs probing.
 func (q *queue) wakeLocked() {
-	if q.schedule.Breaker.Health() == schedule.Unreachable && q.neededLocked() {
+	if q.schedule.Health().State == schedule.Unreachable && q.neededLocked() {
 		q.startLoopLocked()
 	}
 	signal(q.wake)
@@ -193,7 +193,7 @@ func (q *queue) startLoopLocked() {
 }
 
 // release ends a disk operation on n files, and wakes the loop. The files in kept are still in the
-// queue and return to the schedule after diskRetryDelay.
+// queue and return to the schedule after a delay.
 func (q *queue) release(n int, kept []*file) {
 	if n == 0 {
 		return
@@ -201,8 +201,11 @@ func (q *queue) release(n int, kept []*file) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.loaded -= n - len(kept)
-	for _, f := range kept {
-		q.schedule.Delay(f, time.Now().Add(diskRetryDelay))
+	if len(kept) > 0 {
+		retryAt := q.dir.retryAt()
+		for _, f := range kept {
+			q.schedule.Delay(f, retryAt)
+		}
 	}
 	signal(q.wake)
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
-// Files beyond the window stay on disk, and all of them arrive when the collector returns.
+// Files beyond MaxLoaded stay on disk, and all of them arrive when the collector returns.
 func TestDeadCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, byPrefix("other", "c"),
 			cluster("c", fsm.ModeAll, "a", "b"), cluster("other", fsm.ModeAll, "o"))
-		b.cfg.Window = 1 // each collector gets the minimum window
+		b.cfg.MaxLoaded = 1 // each collector gets the minimum
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if to == "b" {
 				return failWith(link.Refused, link.CodeUnreachable)
@@ -60,7 +60,7 @@ func TestSlowCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, byPrefix("other", "c"),
 			cluster("c", fsm.ModeAll, "slow"), cluster("other", fsm.ModeAll, "o"))
-		b.cfg.Window = 1 // each collector gets the minimum window
+		b.cfg.MaxLoaded = 1 // each collector gets the minimum
 		b.net.hang = map[string]bool{"slow": true}
 		others := numbered("x", 700)
 		b.drop(numbered("f", 2000)...)
@@ -80,7 +80,7 @@ func TestSlowCollectorDelaysOnlyItsOwnFiles(t *testing.T) {
 func TestTwoCollectorsDieInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
-		b.cfg.Window = 1
+		b.cfg.MaxLoaded = 1
 		down := map[string]bool{"b": true}
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if down[to] {
@@ -224,7 +224,7 @@ func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
 	begun := time.Now()
 	meanwhile := begun.Add(time.Microsecond)
 	for name, set := range map[string]func(q *queue){
-		"end of a backoff": func(q *queue) { q.schedule.Breaker.Suspect(meanwhile) },
+		"end of a backoff": func(q *queue) { q.schedule.Suspect(meanwhile) },
 		"retry of a load":  func(q *queue) { q.loadAt = meanwhile },
 	} {
 		q := newIdleQueue()
@@ -240,7 +240,7 @@ func TestLoopWakesForADeadlineThatPassedDuringWork(t *testing.T) {
 // would bounce between it and the other collectors.
 func TestFailingCollectorWithRequestsInFlightGetsNoFile(t *testing.T) {
 	q := newIdleQueue()
-	q.schedule.Breaker.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
+	q.schedule.Fail(time.Now().Add(-time.Minute), schedule.Failure{})
 	if n, _ := q.capacity(time.Now(), false, false); n != 1 {
 		t.Errorf("capacity is %d, want 1 for a trial", n)
 	}

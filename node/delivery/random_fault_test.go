@@ -29,7 +29,7 @@ func TestEverythingArrivesAfterAnyChange(t *testing.T) {
 			ids := []string{"a", "b", "d"}
 			mode := modes[seed%3]
 			b := newFixture(t, to("c"), cluster("c", mode, ids...))
-			b.dir, b.cfg.Window = disktest.MemDir(t), 1
+			b.dir, b.cfg.MaxLoaded = disktest.MemDir(t), 1
 			var mu sync.Mutex
 			fault := map[string]int{}
 			b.net.setResponder(func(to string, o link.Offer, _ bool) error {

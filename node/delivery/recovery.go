@@ -20,7 +20,7 @@ const recoveryTime = 10 * time.Second
 // body marks the collector as healthy once it has been read for recoveryTime. Other failures need a
 // response, because they may recur at the end of the upload.
 func (r *request) watchRecovery(o link.Offer) io.ReaderAt {
-	brokenLink := r.failure != nil && (r.failure.Code == link.CodeCut || r.failure.Code == link.CodeStalled)
+	brokenLink := r.failure != nil && r.failure.Interrupted()
 	if !brokenLink || o.Size <= schedule.MaxBufferedSize { // a smaller file is read before the link connects
 		return o.Body
 	}

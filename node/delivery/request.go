@@ -184,10 +184,7 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 	if !stopping {
 		summary = r.summarize()
 	}
-	if roundTrip := q.u.cfg.RoundTrip; roundTrip != nil {
-		summary.RoundTrip = roundTrip(q.collector.endpoint.Address)
-	}
-	q.schedule.SetDistant(q.collector.distant()) // the request has measured the round trip
+	q.schedule.SetPath(schedule.Path(r.link.Path())) // the request may have measured it
 	q.schedule.Finish(now, r.Request, summary)
 	q.u.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)

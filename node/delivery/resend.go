@@ -11,17 +11,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-const (
-	// maxResendBytes ends a batch of copies, so that sending starts early and progress is visible.
-	maxResendBytes = 64 << 20
-	// maxResendPoll is the longest time between two checks of the queues while a resend waits.
-	maxResendPoll = 250 * time.Millisecond
-)
+// maxResendBytes ends a batch of copies, so that sending starts early and progress is visible.
+const maxResendBytes = 64 << 20
 
 // Resend sends archived files of one outbox again. It is not safe for concurrent use.
 type Resend struct {
@@ -187,16 +184,19 @@ func (r *Resend) isSending(before time.Time) bool {
 	})
 }
 
-// poll calls done at growing intervals until it returns true.
+// poll calls done until it returns true. A file often leaves its queue within milliseconds, so no delay
+// exceeds the time that has already passed. Such a short wait is not reported.
 func poll(ctx context.Context, done func() bool, progress ResendProgress, reason string) error {
-	for wait := time.Millisecond; !done(); wait = min(2*wait, maxResendPoll) {
-		if wait == maxResendPoll {
+	var backoff retry.Backoff
+	for began := time.Now(); !done(); {
+		delay, waited := backoff.Next(retry.Poll), time.Since(began)+time.Millisecond
+		if waited > delay {
 			progress.Waiting(reason)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(wait):
+		case <-time.After(min(delay, waited)):
 		}
 	}
 	return nil

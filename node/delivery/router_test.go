@@ -164,7 +164,7 @@ func TestNewRulesDoNotAffectQueuedFiles(t *testing.T) {
 func TestReloadKeepsFilesThatAreNotLoaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c1", "c2"), cluster("c1", fsm.ModeAll, "a"), cluster("c2", fsm.ModeAll, "b"))
-		b.cfg.Window = 1
+		b.cfg.MaxLoaded = 1
 		taken := 1 << 20
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if taken--; to == "b" && (taken > 1<<19 || taken < 0) {
@@ -201,7 +201,7 @@ func BenchmarkThousandCollectors(b *testing.B) {
 			b.Fatal(err)
 		}
 		r := Routes{Rules: to("c"), Table: tableOf(cluster("c", mode, numbered("a", 1000)...))}
-		cfg := Config{MaxConn: 8, Window: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)}
+		cfg := Config{MaxConn: 8, MaxLoaded: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)}
 		up := Open(cfg, ob, (&fakeNet{}).open, r)
 		b.Run(string(mode)+"/file", func(b *testing.B) {
 			for b.Loop() {

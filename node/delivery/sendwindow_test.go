@@ -36,7 +36,7 @@ func TestOnlyUrgentFilesGoOutsideTheSendWindow(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newWindowFixture(t, "02:00-03:00 Europe/Berlin", mode)
-			b.cfg.Window = 16 // most files stay on disk
+			b.cfg.MaxLoaded = 16 // most files stay on disk
 			b.start()
 			files := numbered("f", 100)
 			b.drop(files...)
@@ -153,7 +153,7 @@ func TestUrgentFilesBeyondTheMemoryLimitNeedNoSendWindow(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newWindowFixture(t, "12:00-13:00", mode)
 				// The normal files fill the smallest window, so the queue stops reading its directory for them.
-				b.dir, b.cfg.Window, b.limits = disktest.MemDir(t), 1, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
+				b.dir, b.cfg.MaxLoaded, b.limits = disktest.MemDir(t), 1, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
 				down, normal, urgent := b.unreachable("a"), numbered("f", 300), numbered("urgent", 100)
 				b.start()
 				for _, names := range [][]string{normal, urgent} {

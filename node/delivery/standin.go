@@ -112,7 +112,7 @@ func (fo *failover) chooseStandInLocked(f *file, cl fsm.Cluster, others []fsm.Co
 	}
 	untried := f.untried(others)
 	if len(untried) == 0 { // every stand-in has failed once: start another round after a backoff
-		f.tried, f.standIn.retryAt = nil, now.Add(fo.q.schedule.Backoff(f.attempts))
+		f.tried, f.standIn.retryAt = nil, now.Add(fo.q.schedule.Backoff(f.attempts, 0))
 		return ""
 	}
 	return preferredFor(f, cl, untried)

@@ -97,8 +97,8 @@ func (q *queue) status() QueueStatus {
 		s.State = StateGone
 	case !q.pause.OK():
 		s.State = StatePaused
-	case q.schedule.Breaker.Open():
-		s.State, s.NextAttempt = StateBackoff, q.schedule.Breaker.Until()
+	case !q.schedule.Health().OK():
+		s.State, s.NextAttempt = StateBackoff, q.schedule.Health().Until
 	case c.draining:
 		s.State = StateDraining
 	}
@@ -144,8 +144,8 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	if q.u.outbox.Ordered() {
 		return q.fileStatusInOrderLocked(s, id)
 	}
-	if q.collector.listed && q.schedule.Breaker.Open() {
-		s.NextAttempt = q.schedule.Breaker.Until()
+	if q.collector.listed && !q.schedule.Health().OK() {
+		s.NextAttempt = q.schedule.Health().Until
 		return s
 	}
 	if q.collector.listed && (q.dir == nil || q.dir.fault() == "") {

@@ -27,7 +27,7 @@ func TestTableChangesDoNotResendFiles(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				home := cluster("c", fsm.ModeAll, "a", "b")
 				b := newFixture(t, to("c"), home)
-				b.cfg.Window = 1
+				b.cfg.MaxLoaded = 1
 				dead := b.unreachable("a")
 				b.start()
 				b.drop(numbered("f", 600)...)
@@ -103,7 +103,7 @@ func TestFilesWaitForACollectorThatLeft(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
-			b.cfg.Window = 1
+			b.cfg.MaxLoaded = 1
 			dead := b.unreachable("b")
 			b.start()
 			files := numbered("f", 700)

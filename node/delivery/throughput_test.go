@@ -3,7 +3,6 @@ package delivery
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -55,7 +53,9 @@ func (n *linkNet) Send(ctx context.Context, offers []link.Offer) []spool.Result 
 	return results
 }
 
-func (n *linkNet) Path() link.Path { return link.Path{} }
+func (n *linkNet) Path() link.Path {
+	return link.Path{RoundTrip: n.roundTrip, Near: n.roundTrip <= 2*time.Millisecond}
+}
 
 func (n *linkNet) Probe(context.Context) error { return nil }
 
@@ -114,9 +114,8 @@ func (n *linkNet) goodput(from, to float64) float64 {
 	return float64(b-a) / n.arrivals[b].Sub(n.arrivals[a]).Seconds()
 }
 
-// overLink sends files over a link. If fixed is 30, that many requests are in flight. If it is 0, the
-// limiter chooses.
-func overLink(t *testing.T, net *linkNet, files, fixed int) {
+// overLink sends files of 1 KiB over a link.
+func overLink(t *testing.T, net *linkNet, files int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -127,13 +126,7 @@ func overLink(t *testing.T, net *linkNet, files, fixed int) {
 				t.Fatal(err)
 			}
 		}
-		table := b.r.Table
-		b.r.Table = fsm.Table{} // no file is claimed before the schedule is replaced
 		b.startWith(net.open)
-		b.up.mu.Lock()
-		*b.up.queueLocked("c", "a").schedule = *schedule.New[*file](schedule.Config{MaxRequests: 30, BaseRequests: fixed, Rand: rand.New(rand.NewPCG(1, 2))})
-		b.up.mu.Unlock()
-		b.routes(to("c"), table.Clusters["c"])
 		for len(b.remaining()) > 0 {
 			b.advance(10 * time.Second)
 		}
@@ -148,8 +141,7 @@ var links = []struct {
 	name    string
 	profile profile
 	files   int
-	// best is the files per second at the best fixed number of requests up to 30.
-	// TestUploaderFillsTheLinkLikeTheBestFixedNumber measures it.
+	// best is the files per second that the profile allows with 30 requests.
 	best  float64
 	quick bool // small enough to run without BUCKET_RELAY_FULL
 }{
@@ -157,11 +149,12 @@ var links = []struct {
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
 	{"200 ms", profile{roundTrip: 200 * time.Millisecond, shared: 8 << 20}, 20_000, 6350, false},
 	{"200 ms, slow connections", profile{roundTrip: 200 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 40_000, 1650, false},
+	{"LAN, slow connections", profile{roundTrip: 2 * time.Millisecond, perConn: 89e3, shared: 4 << 20}, 20_000, 2000, false},
 	{"20 ms, Node.js", profile{roundTrip: 20 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 1470, true},
 	{"200 ms, Node.js", profile{roundTrip: 200 * time.Millisecond, shared: 4 << 20, legacy: true}, 1_000, 150, true},
 }
 
-// After the limiter has settled, the goodput is at least 80 % of that of the best fixed limit.
+// In the second half of a backlog, the goodput is at least 80 % of the best possible.
 func TestUploaderFillsTheLink(t *testing.T) {
 	for _, c := range links {
 		t.Run(c.name, func(t *testing.T) {
@@ -170,31 +163,11 @@ func TestUploaderFillsTheLink(t *testing.T) {
 			}
 			t.Parallel()
 			net := &linkNet{profile: c.profile}
-			overLink(t, net, c.files, 0)
+			overLink(t, net, c.files)
 			g := net.goodput(0.5, 0.95)
 			t.Logf("%.0f files/s, %.0f over all, at most %d requests", g, net.goodput(0, 1), net.peak)
 			if g < 0.8*c.best {
 				t.Errorf("%.0f files a second, want 0.8 of %.0f", g, c.best)
-			}
-		})
-	}
-}
-
-// This test verifies the reference values in links. On each link, 30 requests give at least as much
-// goodput as 1, 4 or 16.
-func TestUploaderFillsTheLinkLikeTheBestFixedNumber(t *testing.T) {
-	for _, c := range links {
-		t.Run(c.name, func(t *testing.T) {
-			if os.Getenv("BUCKET_RELAY_FULL") != "1" {
-				t.Skip("many files: set BUCKET_RELAY_FULL=1")
-			}
-			t.Parallel()
-			net := &linkNet{profile: c.profile}
-			overLink(t, net, c.files, 30)
-			best := net.goodput(0.5, 0.95)
-			t.Logf("%.0f files/s, %.0f over all", best, net.goodput(0, 1))
-			if best > 1.05*c.best || best < 0.95*c.best {
-				t.Errorf("30 requests give %.0f files a second, the table says %.0f", best, c.best)
 			}
 		})
 	}

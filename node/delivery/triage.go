@@ -76,7 +76,7 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 	if t.final(f, e) {
 		return false
 	}
-	collectorFails, unrelatedToFile := t.schedule.Breaker.Open(), e.Unavailable() || e.Throttled()
+	collectorFails, unrelatedToFile := !t.schedule.Health().OK(), e.Unavailable() || e.Throttled()
 	switch {
 	case e.Code == link.CodeDigestMismatch:
 		t.delay(f, 0)
@@ -107,7 +107,7 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 
 // failedAtStandIn handles a failure at the stand-in id.
 func (t *triage) failedAtStandIn(f *file, e *link.Error, id fsm.CollectorID) (requeue bool) {
-	retryAt := t.now.Add(t.schedule.Backoff(f.attempts))
+	retryAt := t.now.Add(t.schedule.Backoff(f.attempts, 0))
 	if e.Code == link.CodeSource {
 		f.standIn.retryAt = retryAt
 		t.unreadable(f, e.Err)
@@ -184,5 +184,5 @@ func corruptDeadLetterRemedy(it outbox.Item) string {
 
 // delay retries a file after its own backoff, or after the collector's retryAfter if that is longer.
 func (t *triage) delay(f *file, retryAfter time.Duration) {
-	t.schedule.Delay(f, t.now.Add(max(t.schedule.Backoff(f.attempts), min(retryAfter, schedule.MaxBackoff))))
+	t.schedule.Delay(f, t.now.Add(t.schedule.Backoff(f.attempts, retryAfter)))
 }

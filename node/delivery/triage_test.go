@@ -132,11 +132,11 @@ func undeliverable(t *testing.T, n int) {
 	b.stop()
 }
 
-// More files are undeliverable than fit into the window. The files behind them still arrive.
+// More files are undeliverable than fit into memory. The files behind them still arrive.
 func TestManyUndeliverableFilesDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
-		b.cfg.Window = 1
+		b.cfg.MaxLoaded = 1
 		b.net.setResponder(func(_ string, o link.Offer, _ bool) error {
 			if strings.HasPrefix(o.Name, "bad") {
 				return failWith(link.Transient, link.CodeUnderWay)

@@ -125,7 +125,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		if !listed[q] { // the queue remains, and other collectors take the files that may be reassigned
 			q.updateCollector(func(c *collector) { c.unlist(r.Table.Clusters[q.cluster], now) })
 		}
-		q.configure(u.cfg.Window/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
+		q.configure(u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
 	for _, p := range u.router.pools {
 		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())
@@ -166,7 +166,7 @@ func (u *Uploader) EndBackoff() {
 	defer u.mu.Unlock()
 	now := time.Now()
 	for _, q := range u.queues {
-		q.updateCollector(func(c *collector) { c.schedule.Breaker.EndBackoff(now) })
+		q.updateCollector(func(c *collector) { c.schedule.EndBackoff(now) })
 	}
 }
 

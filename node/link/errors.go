@@ -219,6 +219,9 @@ func (e *Error) Unavailable() bool {
 	return e.Code == CodeUnreachable || e.Status == serviceUnavailable
 }
 
+// Interrupted reports whether the connection broke or stalled during the request.
+func (e *Error) Interrupted() bool { return e.Code == CodeCut || e.Code == CodeStalled }
+
 // Throttled reports whether the collector, or a proxy in front of it, asked for fewer requests.
 func (e *Error) Throttled() bool {
 	const tooManyRequests = 429

@@ -188,7 +188,7 @@ func (m *machine) addUploader(dir string, route rules, to ...*collector) {
 			return nil, err
 		}
 		links := httplink.NewPool(httplink.Config{})
-		u := delivery.Open(delivery.Config{MaxConn: 8, Window: 256, Network: func() string { return "" }, Logger: quiet},
+		u := delivery.Open(delivery.Config{MaxConn: 8, MaxLoaded: 256, Network: func() string { return "" }, Logger: quiet},
 			ob, links.Open, delivery.Routes{Rules: route, Table: table})
 		return func() {
 			ended, cancel := context.WithCancel(context.Background())

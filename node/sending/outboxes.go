@@ -15,7 +15,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
@@ -115,8 +114,6 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
-		Near:      func(address string) bool { return dial.Measured(address).Near },
-		RoundTrip: func(address string) time.Duration { return dial.Measured(address).RoundTrip },
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

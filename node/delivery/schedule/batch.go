@@ -37,13 +37,13 @@ func (b batchLimit) reachedBy(files int, bytes int64) bool {
 }
 
 // batchLimit returns the current size of a full batch. It is one file for a collector that is
-// failing or may not support batches. Concurrent requests share the window and the budget.
+// failing or may not support batches. Concurrent requests share the loaded files and the budget.
 //
 // A fast collector gets more bytes, because each request costs it syncs.
 func (s *Schedule[F]) batchLimit() batchLimit {
 	limit := batchLimit{files: 1, bytes: batchBytes, work: s.budget.work / int64(s.Limit())}
-	if s.batching == BatchingSupported && !s.Breaker.Open() {
-		limit.files = min(MaxBatchFiles, max(minBatchFiles, s.window/(2*s.Limit())))
+	if s.batching == BatchingSupported && s.breaker.OK() {
+		limit.files = min(MaxBatchFiles, max(minBatchFiles, s.maxLoaded/(2*s.Limit())))
 	}
 	if s.pace >= MaxBatchFiles {
 		limit.bytes = fastBatchBytes

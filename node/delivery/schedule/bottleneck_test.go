@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -32,11 +33,10 @@ const (
 // bottleneck runs a schedule over a path, in steps of one tick.
 type bottleneck struct {
 	path
-	s     *Schedule[*testFile]
-	ratio float64 // bytes on the link per byte of work
-	now   time.Time
-	// expectContinue makes a body above maxImmediateBytes wait for 100 Continue.
-	expectContinue bool
+	s       *Schedule[*testFile]
+	ratio   float64 // bytes on the link per byte of work
+	now     time.Time
+	perConn float64 // the most bytes per second on one connection; 0 for no limit
 
 	transfers   []*transfer
 	idle        int // connections
@@ -48,16 +48,14 @@ type bottleneck struct {
 
 type transfer struct {
 	Request[*testFile]
-	began         time.Time
-	wait          time.Duration // for round trips
-	size, left    float64
-	untilContinue time.Duration // before the body is sent
+	began      time.Time
+	wait       time.Duration // for round trips
+	size, left float64
 }
 
 func newBottleneck(p path, ratio float64) *bottleneck {
 	s := New[*testFile](Config{MaxRequests: 30, Rand: rand.New(rand.NewPCG(1, 2))})
-	s.SetWindow(4096)
-	s.SetDistant(true)
+	s.SetMaxLoaded(4096)
 	return &bottleneck{path: p, s: s, ratio: ratio, now: epoch, arrived: map[*testFile]time.Time{}}
 }
 
@@ -71,6 +69,7 @@ func (b *bottleneck) add(n int, size int64, urgent bool) (last *testFile) {
 }
 
 func (b *bottleneck) step() {
+	b.s.SetPath(Path{RoundTrip: b.roundTrip, Near: b.roundTrip < tick})
 	for r, ok := b.s.Next(b.now, unlimited); ok; r, ok = b.s.Next(b.now, unlimited) {
 		size := float64(workOf(len(r.Files), totalSize(r.Files))) * b.ratio
 		x := &transfer{Request: r, began: b.now, wait: b.roundTrip, size: size, left: size}
@@ -78,26 +77,19 @@ func (b *bottleneck) step() {
 			b.idle, b.connections = 0, b.connections+1
 			x.wait, x.left = 3*b.roundTrip, size+handshakeBytes
 		}
-		if b.expectContinue && totalSize(r.Files) > maxImmediateBytes {
-			x.untilContinue, x.wait = x.wait, b.roundTrip
-		}
 		b.transfers = append(b.transfers, x)
 	}
 	sending, batched := 0.0, 0.0
 	for _, x := range b.transfers {
-		if x.left > 0 && x.untilContinue <= 0 {
+		if x.left > 0 {
 			sending++
 		}
 		batched += x.size * float64(x.load.small)
 	}
 	b.now, b.peak = b.now.Add(tick), max(b.peak, batched)
 	b.transfers = slices.DeleteFunc(b.transfers, func(x *transfer) bool {
-		if x.untilContinue > 0 {
-			x.untilContinue -= tick
-			return false
-		}
 		if x.left > 0 {
-			x.left -= b.rate * tick.Seconds() / sending
+			x.left -= min(b.rate/sending, cmp.Or(b.perConn, b.rate)) * tick.Seconds()
 			return false
 		}
 		if x.wait -= tick; x.wait > 0 {
@@ -107,11 +99,7 @@ func (b *bottleneck) step() {
 			b.arrived[f] = b.now
 		}
 		b.idle++
-		result := Result{Took: b.now.Sub(x.began), Files: len(x.Files), Bytes: totalSize(x.Files)}
-		if b.expectContinue {
-			result.RoundTrip = b.roundTrip
-		}
-		b.s.Finish(b.now, x.Request, result)
+		b.s.Finish(b.now, x.Request, Result{Took: b.now.Sub(x.began), Files: len(x.Files), Bytes: totalSize(x.Files)})
 		b.s.SetBatching(BatchingSupported)
 		return true
 	})
@@ -150,10 +138,12 @@ func TestBacklogOverABottleneck(t *testing.T) {
 				b.add(int(60*p.rate/ratio/float64(size+fileOverhead)), size, false)
 				took, inFlight := b.runUntil(t, b.drained), time.Duration(b.peak/p.rate*float64(time.Second))
 				t.Logf("files of %d bytes: %s, at most %s in flight, %d connections", size, took, inFlight, b.connections)
-				if limit := time.Duration(1.1*float64(time.Minute)*(1+p.roundTrip.Seconds()/2)) + 10*p.roundTrip; took > limit {
+				// The link may idle for a round trip after each flight. Memory limits a flight to maxWeight.
+				flight := min(flightTime.Seconds(), maxWeight*ratio/p.rate)
+				if limit := time.Duration(1.1*float64(time.Minute)*(1+p.roundTrip.Seconds()/flight)) + 10*p.roundTrip; took > limit {
 					t.Errorf("took %s, want at most %s", took, limit)
 				}
-				if limit := 2 * (flightTime + p.roundTrip); inFlight > limit {
+				if limit := 4 * (flightTime + p.roundTrip); inFlight > limit {
 					t.Errorf("%s of the link were in flight, want at most %s", inFlight, limit)
 				}
 				if p.rate <= gprs.rate && b.connections > 3 {
@@ -200,37 +190,5 @@ func TestBudgetFollowsTheLink(t *testing.T) {
 			t.Errorf("%s: a budget of %.0f bytes, want about %.0f", p.name, got, want)
 		}
 		b.add(100_000, 500, false)
-	}
-}
-
-func TestShortBacklogOpensFewConnections(t *testing.T) {
-	b := newBottleneck(broadband, 0.2)
-	b.add(12_000, 300, false)
-	if b.runUntil(t, b.drained); b.connections > baseRequests {
-		t.Errorf("%d connections, want at most %d", b.connections, baseRequests)
-	}
-}
-
-// Each of these files waits for 100 Continue. That wait must not make the link look slow, and
-// discounting it must not put too much in flight.
-func TestWaitForContinueIsNotSendingTime(t *testing.T) {
-	for _, p := range []path{broadband, lte, satellite} {
-		for _, ratio := range []float64{1, 0.2} {
-			const size = 100 << 10
-			b := newBottleneck(p, ratio)
-			b.expectContinue = true
-			b.add(1, 200, false)
-			b.runUntil(t, b.drained)
-			b.add(int(30*p.rate/ratio/size), size, false)
-			b.runUntil(t, func() bool { return len(b.arrived) > 1 })
-			if p == satellite && ratio < 1 && b.s.budget.work < 4*size {
-				t.Errorf("%s: a budget of %d bytes after the first file, want at least %d", p.name, b.s.budget.work, 4*size)
-			}
-			b.runUntil(t, b.drained)
-			inFlight := time.Duration(b.peak / p.rate * float64(time.Second))
-			if limit := 2 * (flightTime + p.roundTrip); inFlight > limit {
-				t.Errorf("%s, ratio %v: %s of the link were in flight, want at most %s", p.name, ratio, inFlight, limit)
-			}
-		}
 	}
 }

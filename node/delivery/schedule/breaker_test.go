@@ -1,48 +1,36 @@
 package schedule
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
-
-const ms = time.Millisecond
-
-func TestBackoffDoublesToItsLimit(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
-	for n, want := range map[int]time.Duration{0: 250 * ms, 1: 250 * ms, 2: 500 * ms, 7: 16 * time.Second, 8: MaxBackoff, 1000: MaxBackoff} {
-		for range 50 {
-			if d := Backoff(n, rng); d < want/2 || d > want {
-				t.Fatalf("Backoff(%d) = %s, want %s to %s", n, d, want/2, want)
-			}
-		}
-	}
-}
 
 func TestBreakerDelay(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		failure  Failure
-		times    int // one minute apart
-		health   Health
-		min, max time.Duration
+		name    string
+		failure Failure
+		times   int // one minute apart
+		state   State
+		most    time.Duration // jitter takes up to a quarter off
 	}{
-		{"first failure", Failure{}, 1, Failing, 125 * ms, 250 * ms},
-		{"third failure", Failure{}, 3, Failing, 500 * ms, time.Second},
-		{"unreachable", Failure{Unreachable: true}, 1, Unreachable, 100 * ms, minPoll},
-		{"long outage", Failure{Unreachable: true}, 20, Unreachable, 600 * ms, maxPoll},
-		{"not ready", Failure{NotReady: true}, 20, Failing, 600 * ms, maxPoll},
-		{"requested delay", Failure{RetryAfter: 5 * time.Second}, 1, Failing, 5 * time.Second, 5 * time.Second},
-		{"excessive requested delay", Failure{RetryAfter: time.Hour}, 1, Failing, MaxBackoff, MaxBackoff},
+		{"first failure", Failure{Policy: retry.Work}, 1, Failing, 250 * ms},
+		{"third failure", Failure{Policy: retry.Work}, 3, Failing, time.Second},
+		{"progress between failures", Failure{Policy: retry.Work, Progressed: true}, 9, Failing, 250 * ms},
+		{"unreachable", Failure{Policy: retry.Poll, Unreachable: true}, 1, Unreachable, 150 * ms},
+		{"requested delay", Failure{RetryAfter: 5 * time.Second}, 1, Failing, 5 * time.Second},
+		{"excessive requested delay", Failure{RetryAfter: time.Hour}, 1, Failing, retry.Work.Limit()},
 	} {
-		b, now := &newFixture(1).Breaker, epoch
+		x, now := newFixture(1), epoch
 		for i := range c.times {
 			now = epoch.Add(time.Duration(i) * time.Minute)
-			b.Fail(now, c.failure)
-			b.Fail(now, Failure{RetryAfter: time.Hour}) // a concurrent request is ignored
+			x.Fail(now, c.failure)
+			x.Fail(now, Failure{RetryAfter: time.Hour}) // a concurrent request is ignored
 		}
-		if d := b.Until().Sub(now); b.Health() != c.health || d < c.min || d > c.max || !b.Since().Equal(epoch) {
-			t.Errorf("%s: health %d since %v with a delay of %s, want %d and %s to %s", c.name, b.Health(), b.Since(), d, c.health, c.min, c.max)
+		h := x.Health()
+		if d := h.Until.Sub(now); h.State != c.state || d < c.most*3/4 || d > c.most || h.Since.Equal(epoch) == c.failure.Progressed {
+			t.Errorf("%s: %+v with a delay of %s, want state %d and about %s", c.name, h, d, c.state, c.most)
 		}
 	}
 }
@@ -58,89 +46,37 @@ func TestOneProbeAtATime(t *testing.T) {
 	want("healthy", false)
 	x.add(1, small)
 	x.dispatch(epoch)
-	x.Breaker.Suspect(epoch)
+	x.Suspect(epoch)
 	want("with a request in flight", false)
 	x.finish(0)
 	want("suspected", true)
 	want("with a probe in flight", false)
 	x.EndProbe()
-	x.Breaker.Fail(epoch, Failure{Unreachable: true})
+	x.Fail(epoch, Failure{Unreachable: true})
 	want("during the backoff", false)
-	x.Breaker.EndBackoff(epoch)
+	x.EndBackoff(epoch)
 	want("after the backoff", true)
 }
 
-func TestAttemptsDuringALongOutage(t *testing.T) {
-	for _, c := range []struct {
-		name     string
-		failure  Failure
-		outage   time.Duration
-		attempts int           // at most
-		delay    time.Duration // at most
+func TestDelayAfterASignal(t *testing.T) {
+	for name, c := range map[string]struct {
+		signal func(*fixture, time.Time)
+		short  bool
 	}{
-		{"LAN", Failure{Unreachable: true}, 24 * time.Hour, 150_000, maxPoll},
-		{"short silence", Failure{Unreachable: true, Metered: true}, 20 * time.Second, 100, time.Second},
-		{"no connection", Failure{Unreachable: true, Metered: true}, 24 * time.Hour, 600, 5 * time.Minute},
-		{"failed handshake", Failure{Unreachable: true, Connected: true, Metered: true}, 24 * time.Hour, 100, 30 * time.Minute},
-		{"rejected requests", Failure{Metered: true}, 24 * time.Hour, 250, 15 * time.Minute},
-		{"progress between cuts", Failure{Metered: true, Progressed: true}, time.Hour, 30_000, minBackoff},
+		"end":      {(*fixture).EndBackoff, false},
+		"restart":  {(*fixture).RestartBackoff, true},
+		"recovery": {func(x *fixture, now time.Time) { x.Recover(); x.Suspect(now) }, true},
 	} {
-		b, attempts, longest := &newFixture(1).Breaker, 0, time.Duration(0)
-		for now := epoch; now.Sub(epoch) < c.outage; now = b.Until() {
-			b.Fail(now, c.failure)
-			attempts, longest = attempts+1, max(longest, b.Until().Sub(now))
+		x, failure, signal := newFixture(1), Failure{Policy: retry.Rejected}, epoch.Add(24*time.Hour)
+		for now := epoch; now.Before(signal); now = x.Health().Until {
+			x.Fail(now, failure)
 		}
-		if attempts > c.attempts || longest > c.delay {
-			t.Errorf("%s: %d attempts up to %s apart, want at most %d and %s", c.name, attempts, longest, c.attempts, c.delay)
+		if c.signal(x, signal); !x.Health().Until.Equal(signal) {
+			t.Errorf("%s: no attempt is due at once", name)
 		}
-	}
-}
-
-// A vehicle's link returns after a day, and the first probe fails after its handshake.
-func TestDelayStaysShortWhenALinkReturns(t *testing.T) {
-	b, now := &newFixture(1).Breaker, epoch
-	for ; now.Sub(epoch) < 24*time.Hour; now = b.Until() {
-		b.Fail(now, Failure{Unreachable: true, Metered: true})
-	}
-	b.Fail(now, Failure{Unreachable: true, Connected: true, Metered: true})
-	if delay := b.Until().Sub(now); delay > maxPoll {
-		t.Errorf("the next probe is due in %v", delay)
-	}
-}
-
-// The table shows that a site has returned, but its tunnel opens 20 s later.
-func TestEarlySignalIsFollowedByQuickProbes(t *testing.T) {
-	for _, f := range []Failure{{Unreachable: true, Metered: true}, {Unreachable: true, Connected: true, Metered: true}} {
-		b := &newFixture(1).Breaker
-		failUntil := func(from, until time.Time) {
-			for now := from; now.Before(until); now = b.Until() {
-				b.Fail(now, f)
-			}
+		x.Fail(signal, failure)
+		if delay := x.Health().Until.Sub(signal); delay < time.Second != c.short {
+			t.Errorf("%s: the second attempt is %s after the signal", name, delay)
 		}
-		signal := epoch.Add(24 * time.Hour)
-		failUntil(epoch, signal)
-		b.EndBackoff(signal)
-		failUntil(signal, signal.Add(20*time.Second))
-		if next := b.Until().Sub(signal); next > 70*time.Second {
-			t.Errorf("%+v: the next probe is %v after the signal", f, next)
-		}
-		failUntil(b.Until(), signal.Add(2*time.Minute))
-		if next := b.Until().Sub(signal); next < 3*time.Minute {
-			t.Errorf("%+v: the probes stay frequent; the next is %v after the signal", f, next)
-		}
-	}
-}
-
-// Each trial request to a collector with a full disk carries a file over the metered link.
-func TestSignalIsFollowedByOneTrialRequest(t *testing.T) {
-	b, rejected := &newFixture(1).Breaker, Failure{Metered: true}
-	signal := epoch.Add(24 * time.Hour)
-	for now := epoch; now.Before(signal); now = b.Until() {
-		b.Fail(now, rejected)
-	}
-	b.EndBackoff(signal)
-	b.Fail(signal, rejected)
-	if next := b.Until().Sub(signal); next < maxMeteredRetry/2 {
-		t.Errorf("the second trial request is %v after the signal", next)
 	}
 }

@@ -3,35 +3,34 @@ package schedule
 import "time"
 
 const (
-	minWindow = 256 // files in memory, however many queues share the uploader's window
+	minLoaded = 256 // files that may be in memory, however many queues the uploader has
 	minPace   = 16  // initial and minimum pace, in files
 
-	// delayedWindows limits the delayed files that do not count against the window, as a multiple
-	// of the window.
-	delayedWindows = 8
+	// delayedFactor limits the delayed files that do not count as loaded, as a multiple of maxLoaded.
+	delayedFactor = 8
 )
 
-// SetWindow sets how many files the owner may keep in memory. Values below 256 are raised to 256.
-func (s *Schedule[F]) SetWindow(files int) { s.window = max(minWindow, files) }
+// SetMaxLoaded sets how many files the owner may keep in memory. Values below 256 are raised to 256.
+func (s *Schedule[F]) SetMaxLoaded(files int) { s.maxLoaded = max(minLoaded, files) }
 
 // ToLoad returns how many files the owner should read from disk, given the number that it has in
-// memory. It returns 0 until enough of the window is free to make a read worthwhile. Delayed files
+// memory. It returns 0 until there is enough room to make a read worthwhile. Delayed files
 // do not count, up to a limit, so that they do not block the files behind them.
 func (s *Schedule[F]) ToLoad(loaded int) int {
-	used := loaded - min(len(s.delayed), delayedWindows*s.window)
-	if used > max(s.window/2, s.window-2*MaxBatchFiles) {
+	used := loaded - min(len(s.delayed), delayedFactor*s.maxLoaded)
+	if used > max(s.maxLoaded/2, s.maxLoaded-2*MaxBatchFiles) {
 		return 0
 	}
-	return s.window - used
+	return s.maxLoaded - used
 }
 
-// UrgentToLoad is like ToLoad for urgent files, which are read even if the window is full. They get
-// a quarter of the window, so that normal files are still read during a backlog of urgent ones.
+// UrgentToLoad is like ToLoad for urgent files, which are read even if there is no room. They get
+// a quarter of the limit, so that normal files are still read during a backlog of urgent ones.
 func (s *Schedule[F]) UrgentToLoad(loaded int) int {
-	if loaded >= (delayedWindows+2)*s.window {
+	if loaded >= (delayedFactor+2)*s.maxLoaded {
 		return 0
 	}
-	return max(0, s.window/4-s.urgent.len())
+	return max(0, s.maxLoaded/4-s.urgent.len())
 }
 
 // Pace returns the estimated number of files that the collector accepts in a second. It starts at
@@ -39,10 +38,10 @@ func (s *Schedule[F]) UrgentToLoad(loaded int) int {
 // measured rate.
 func (s *Schedule[F]) Pace() int { return s.pace }
 
-// Spare returns how many more files the queue should be given if other collectors could also take
+// Capacity returns how many more files the queue should be given if other collectors could also take
 // them. The result is between 0 and the pace, so a slow collector holds few such files. unsent is
 // the number of undelivered files in the queue, on disk or in memory. Delayed files use no capacity.
-func (s *Schedule[F]) Spare(unsent int) int {
+func (s *Schedule[F]) Capacity(unsent int) int {
 	return max(0, min(s.pace, s.pace-unsent+len(s.delayed)))
 }
 
@@ -53,7 +52,7 @@ func (s *Schedule[F]) Spare(unsent int) int {
 // bounce between this queue and healthy ones. The result is therefore false during that time,
 // unless alone reports that there is no healthy queue.
 func (s *Schedule[F]) NeedsTrialFile(now time.Time, alone bool) bool {
-	return s.Breaker.health == Failing && s.Breaker.due(now) && (alone || s.inFlight.requests() == 0) && !s.hasTrusted()
+	return s.breaker.State == Failing && s.breaker.due(now) && (alone || s.inFlight.requests() == 0) && !s.hasTrusted()
 }
 
 // updatePace records a successful request. requests is the number in flight, including that one.

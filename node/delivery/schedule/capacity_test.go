@@ -26,8 +26,8 @@ func TestPace(t *testing.T) {
 	}
 }
 
-func TestToLoadAndSpare(t *testing.T) {
-	for _, c := range []struct{ window, files, delayed, load, spare int }{
+func TestToLoadAndCapacity(t *testing.T) {
+	for _, c := range []struct{ maxLoaded, files, delayed, load, capacity int }{
 		{256, 0, 0, 256, minPace},
 		{256, 10, 0, 246, minPace - 10},
 		{256, 128, 0, 128, 0},
@@ -38,12 +38,12 @@ func TestToLoadAndSpare(t *testing.T) {
 		{256, 9 * 256, 9 * 256, 0, minPace},
 	} {
 		x := newFixture(4)
-		x.SetWindow(c.window)
+		x.SetMaxLoaded(c.maxLoaded)
 		for range c.delayed {
 			x.Delay(&testFile{}, epoch)
 		}
-		if load, spare := x.ToLoad(c.files), x.Spare(c.files); load != c.load || spare != c.spare {
-			t.Errorf("%+v: ToLoad = %d, Spare = %d", c, load, spare)
+		if load, capacity := x.ToLoad(c.files), x.Capacity(c.files); load != c.load || capacity != c.capacity {
+			t.Errorf("%+v: ToLoad = %d, Capacity = %d", c, load, capacity)
 		}
 	}
 }
@@ -52,8 +52,8 @@ func TestNeedsTrialFile(t *testing.T) {
 	x := newFixture(4)
 	x.add(1, small)
 	x.dispatch(epoch)
-	x.Breaker.Fail(epoch, Failure{})
-	due := x.Breaker.Until()
+	x.Fail(epoch, Failure{})
+	due := x.Health().Until
 	want := func(when string, now time.Time, alone, want bool) {
 		t.Helper()
 		if got := x.NeedsTrialFile(now, alone); got != want {

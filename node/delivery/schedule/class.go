@@ -10,8 +10,6 @@ type class[F File] struct {
 
 func (c *class[F]) len() int { return c.small.len() + c.large.len() }
 
-func (c *class[F]) bytes() int64 { return c.small.bytes + c.large.bytes }
-
 // divide moves files between the lanes, so that the small lane has those of at most maxSmall bytes.
 func (c *class[F]) divide(maxSmall int64) {
 	grown := c.small.remove(func(f F) bool { return f.Size() > maxSmall })
@@ -45,12 +43,11 @@ func (s *Schedule[F]) hasTrusted() bool {
 	return slices.ContainsFunc(lanes[:], (*lane[F]).hasTrusted)
 }
 
-// applyBudget updates the limits that follow from the budget.
+// applyBudget moves files between the lanes after a change of the budget.
 //
 // A file that takes seconds on this link counts as large, so that smaller files overtake it. With a
 // single request slot nothing can overtake, and the files keep their order.
 func (s *Schedule[F]) applyBudget() {
-	s.limiter.ceiling = s.budget.requests()
 	if size := s.budget.maxSmallSize(); size != s.maxSmall && s.maxRequests > 1 {
 		s.maxSmall = size
 		s.urgent.divide(size)

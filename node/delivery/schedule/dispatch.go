@@ -5,17 +5,8 @@ import (
 	"time"
 )
 
-// eagerRequests is the number of batches in flight below which a partial batch may start. On a
-// long link, four evenly spaced requests delay a file by an eighth of its transfer time. More would
-// make the batches small.
-const eagerRequests = 4
-
 // maxOvertakes is the number of consecutive urgent requests after which waiting normal files get one.
 const maxOvertakes = 4
-
-// overtakeRatio is how many times smaller than the large file in flight a file of the large lane must
-// be to overtake it. Files of similar size keep their order and share one connection.
-const overtakeRatio = 8
 
 // Next starts the next request. ok is false if none may start now. The owner calls Next until then,
 // and again after any change to the schedule.
@@ -23,18 +14,17 @@ const overtakeRatio = 8
 // freeDescriptors is the unused part of the budget of file descriptors that all queues share. It
 // may be negative.
 func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok bool) {
-	s.share.advance(now, s.inFlight.small)
 	if s.inFlight.requests() == 0 {
-		s.budget.expire(now)
+		s.budget.expire(now, s.path)
 		s.applyBudget()
 	}
 	var files []F
 	descriptors := 0
 	switch {
-	case s.inFlight.requests() >= s.maxRequests || s.probing:
+	case s.inFlight.requests() >= s.maxRequests || s.breaker.probing:
 	case s.ordered:
 		files, descriptors = s.takeInOrder(now, freeDescriptors)
-	case s.Breaker.Open():
+	case !s.breaker.OK():
 		files = s.takeTrial(now)
 	case s.batching == BatchingUnknown && s.inFlight.small > 0:
 		// Wait for the first response, which shows whether the collector accepts batches. A large file in
@@ -49,19 +39,19 @@ func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok
 }
 
 // Limit returns how many requests may be in flight at the moment. A collector that accepts only
-// single files gets the maximum, as far as the budget allows.
+// single files gets the maximum for small files, and the budget limits their bytes.
 func (s *Schedule[F]) Limit() int {
 	if s.batching == BatchingUnsupported {
 		return s.maxRequests
 	}
-	return s.limiter.current()
+	return s.concurrency.limit(s.budget.work)
 }
 
 // takeTrial returns one file for a failing collector, if a trial request is due. It prefers a file
 // that is not suspect, then a small file, and then an urgent one. A small file does not wait for a
 // large one in flight, which may take hours.
 func (s *Schedule[F]) takeTrial(now time.Time) []F {
-	if s.Breaker.health == Unreachable || s.inFlight.small > 0 || !s.Breaker.due(now) {
+	if s.breaker.State == Unreachable || s.inFlight.small > 0 || !s.breaker.due(now) {
 		return nil
 	}
 	lanes := []*lane[F]{&s.urgent.small, &s.normal.small}
@@ -119,22 +109,7 @@ func (s *Schedule[F]) takeFrom(c *class[F], freeDescriptors int) (files []F, des
 		c.smallWasLast = false
 		return c.large.take(1), 0
 	}
-	return s.takeOvertaker(c), 0
-}
-
-// takeOvertaker returns a file of the large lane that may start beside the only large file in flight,
-// or nil. On a slow link, even a file of 2 KiB is in the large lane, and it would otherwise wait for
-// hours. The request leaves one slot for a batch and one for an urgent large file.
-func (s *Schedule[F]) takeOvertaker(c *class[F]) []F {
-	most := min(MaxBufferedSize, s.inFlight.largeBytes/overtakeRatio)
-	if s.inFlight.large != 1 || s.inFlight.large+2 >= s.maxRequests || most <= s.maxSmall {
-		return nil
-	}
-	i := slices.IndexFunc(c.large.files, func(f F) bool { return f.Size() <= most })
-	if i < 0 {
-		return nil
-	}
-	return c.large.takeAt(i)
+	return nil, 0
 }
 
 // largeIsDue reports whether the next request must carry a large file. Without this rule, a steady
@@ -159,7 +134,16 @@ func (s *Schedule[F]) mayStartSmall(c *class[F]) bool {
 	case s.inFlight.requests() >= s.Limit(), s.inFlight.weight >= maxWeight, s.inFlight.work >= s.budget.work:
 		return false
 	}
-	return s.inFlight.small < eagerRequests || s.batchLimit().reachedBy(c.small.len(), c.small.bytes)
+	return s.inFlight.small < baseRequests || s.hasFullBatch(c)
+}
+
+func (s *Schedule[F]) hasFullBatch(c *class[F]) bool {
+	return s.batchLimit().reachedBy(c.small.len(), c.small.bytes)
+}
+
+// hasBacklog reports whether enough files wait for another full request.
+func (s *Schedule[F]) hasBacklog() bool {
+	return s.urgent.large.len()+s.normal.large.len() > 0 || s.hasFullBatch(&s.urgent) || s.hasFullBatch(&s.normal)
 }
 
 // mayStartLarge reports whether a large file waits and may start. Large files leave a quarter of
@@ -173,6 +157,6 @@ func (s *Schedule[F]) mayStartLarge(c *class[F]) bool {
 	case c == &s.urgent && s.inFlight.urgentLarge == 0:
 		return s.inFlight.large < s.maxRequests-1
 	}
-	limit := min(s.Limit(), s.budget.requests())
+	limit := s.concurrency.limit(s.budget.work)
 	return s.batching != BatchingUnknown && s.inFlight.large < limit*3/4 && s.inFlight.requests() < limit
 }

@@ -24,7 +24,7 @@ func describe(requests []Request[*testFile]) string {
 }
 
 func TestNext(t *testing.T) {
-	failing := func(x *fixture) { x.Breaker.Fail(epoch.Add(-time.Minute), Failure{}) }
+	failing := func(x *fixture) { x.Fail(epoch.Add(-time.Minute), Failure{}) }
 	for _, c := range []struct {
 		name         string
 		maxRequests  int
@@ -35,16 +35,16 @@ func TestNext(t *testing.T) {
 		{"nothing waits", 4, 0, 0, nil, ""},
 		{"a partial batch starts at once", 4, 3, 0, nil, "3"},
 		{"full batches up to the limit", 4, 4096, 0, nil, "512 512 512 512"},
-		{"many requests share the window", 8, 2100, 0, nil, "256 256 256 256 256 256 256 256"},
+		{"many requests share the loaded files", 8, 2100, 0, nil, "256 256 256 256 256 256 256 256"},
 		{"beyond four requests only full batches start", 8, 5*256 + 10, 0, nil, "256 256 256 256 256"},
-		{"a small window keeps 64 files per batch", 4, 200, 0, func(x *fixture) { x.SetWindow(1) }, "64 64 64 8"},
+		{"a low limit of loaded files keeps 64 files per batch", 4, 200, 0, func(x *fixture) { x.SetMaxLoaded(1) }, "64 64 64 8"},
 		{"large files leave a quarter of the slots", 8, 0, 20, nil, "L L L L L L"},
 		{"small files leave the last slot", 4, 4096, 2, nil, "512 512 512 L"},
 		{"unknown batching", 8, 5, 5, func(x *fixture) { x.SetBatching(BatchingUnknown) }, "1"},
-		{"no batching", 6, 10, 0, func(x *fixture) { x.SetBatching(BatchingUnsupported); x.limiter.limit = 4 }, "1 1 1 1 1 1"},
-		{"backoff", 4, 5, 5, func(x *fixture) { x.Breaker.Fail(epoch, Failure{}) }, ""},
-		{"unreachable", 4, 5, 5, func(x *fixture) { x.Breaker.Suspect(epoch) }, ""},
-		{"probe in flight", 4, 5, 5, func(x *fixture) { x.Breaker.Suspect(epoch); x.StartProbe(epoch); x.Breaker.Reset() }, ""},
+		{"no batching", 6, 10, 0, func(x *fixture) { x.SetBatching(BatchingUnsupported); x.concurrency.reset() }, "1 1 1 1 1 1"},
+		{"backoff", 4, 5, 5, func(x *fixture) { x.Fail(epoch, Failure{}) }, ""},
+		{"unreachable", 4, 5, 5, func(x *fixture) { x.Suspect(epoch) }, ""},
+		{"probe in flight", 4, 5, 5, func(x *fixture) { x.Suspect(epoch); x.StartProbe(epoch); x.Recover() }, ""},
 		{"a trial prefers a small file", 4, 5, 5, failing, "1"},
 		{"a trial avoids a suspect file", 4, 1, 1, func(x *fixture) { failing(x); x.normal.small.files[0].suspect = true }, "L"},
 		{"a trial uses a suspect file if there is no other", 4, 1, 0, func(x *fixture) { failing(x); x.normal.small.files[0].suspect = true }, "1"},
@@ -95,7 +95,7 @@ func TestLargeFileGetsTheFirstFreeSlot(t *testing.T) {
 	}
 }
 
-// While both lanes have files, each has a request in flight, whatever the limiter does. With one
+// While both lanes have files, each has a request in flight, whatever the limit is. With one
 // slot, the lanes alternate.
 func TestNeitherLaneStarves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -103,7 +103,7 @@ func TestNeitherLaneStarves(t *testing.T) {
 		x.refill(true)
 		x.dispatch(epoch)
 		for range rapid.IntRange(1, 60).Draw(t, "requests") {
-			x.limiter.limit = rapid.IntRange(1, x.maxRequests).Draw(t, "limit")
+			x.budget.set(float64(rapid.IntRange(minBudget, 1<<20).Draw(t, "budget")))
 			ended := x.finish(rapid.IntRange(0, len(x.running)-1).Draw(t, "ends"))
 			x.refill(true)
 			x.dispatch(epoch)
@@ -221,32 +221,5 @@ func TestBorrowIgnoresTheLimitAndIsNotMeasured(t *testing.T) {
 	}
 	if _, ok := x.Borrow([]*testFile{{size: MaxBufferedSize + 1}}, 0); ok {
 		t.Error("a second batch started without a free descriptor")
-	}
-}
-
-func TestMuchSmallerFileOvertakesInTheLargeLane(t *testing.T) {
-	for _, c := range []struct {
-		name        string
-		maxRequests int
-		sizes, want []int64
-	}{
-		{"one file overtakes at a time", 30, []int64{1 << 20, 1 << 20, 9000, 5000}, []int64{1 << 20, 9000}},
-		{"a similar file waits", 30, []int64{40_000, 9000}, []int64{40_000}},
-		{"a file above 64 KiB waits", 30, []int64{1 << 30, 70_000}, []int64{1 << 30}},
-		{"two slots stay free", 3, []int64{1 << 20, 9000}, []int64{1 << 20}},
-	} {
-		x := newFixture(c.maxRequests)
-		x.budget.set(minBudget)
-		x.applyBudget()
-		for _, size := range c.sizes {
-			x.add(1, size)
-		}
-		var got []int64
-		for _, r := range x.dispatch(epoch) {
-			got = append(got, totalSize(r.Files))
-		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: started files of %v bytes, want %v", c.name, got, c.want)
-		}
 	}
 }

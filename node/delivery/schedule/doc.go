@@ -22,9 +22,10 @@
 //     each large file has its own request.
 //   - The budget (budget.go), which limits the bytes in flight to about two seconds of the link.
 //   - The dispatch rules (dispatch.go), which choose the lane and the size of the next request.
-//   - The limiter (limiter.go), which chooses how many requests may be in flight.
+//   - The concurrency (concurrency.go), which is the number of requests that may be in flight.
 //   - The pace (capacity.go), which says how many more files the queue should be given.
-//   - The [Breaker] (breaker.go), which holds requests back while the collector fails.
+//   - The breaker (breaker.go), which holds requests back while the collector fails. See [Health].
 //
-// The package knows nothing about protocols, the table of collectors or the causes of failures.
+// The package knows nothing about protocols, the table of collectors or the causes of failures. Its
+// delays come from package retry.
 package schedule

@@ -12,6 +12,8 @@ const (
 	unlimited = math.MaxInt / 4 // free descriptors
 )
 
+const ms = time.Millisecond
+
 var epoch = time.Unix(1e9, 0)
 
 type testFile struct {
@@ -38,9 +40,11 @@ type fixture struct {
 // newFixture returns a fixture for a collector that supports batches, with a fixed request limit
 // and a fast link.
 func newFixture(maxRequests int) *fixture {
-	s := New[*testFile](Config{MaxRequests: maxRequests, BaseRequests: maxRequests, Rand: rand.New(rand.NewPCG(1, 2))})
+	s := New[*testFile](Config{MaxRequests: maxRequests, Rand: rand.New(rand.NewPCG(1, 2))})
 	s.SetBatching(BatchingSupported)
-	s.SetWindow(4096)
+	s.SetMaxLoaded(4096)
+	s.SetPath(Path{Near: true})
+	s.concurrency.extra = maxRequests
 	s.budget.set(maxBudget)
 	s.applyBudget()
 	return &fixture{Schedule: s, free: unlimited}

@@ -59,12 +59,7 @@ func (l *lane[F]) take(n int) []F {
 
 // takeTrial removes the first file that is not suspect, or the first file if all are suspect.
 func (l *lane[F]) takeTrial() []F {
-	return l.takeAt(max(0, l.firstTrusted()))
-}
-
-// takeAt removes and returns the i-th file. It returns nil if the lane is empty.
-func (l *lane[F]) takeAt(i int) []F {
-	if i > 0 {
+	if i := l.firstTrusted(); i > 0 {
 		f := l.files[i]
 		l.files = slices.Insert(slices.Delete(l.files, i, i+1), 0, f)
 	}

@@ -14,9 +14,9 @@ func (s *Schedule[F]) takeInOrder(now time.Time, freeDescriptors int) (files []F
 	switch {
 	case line.len() == 0 || len(s.delayed) > 0 || s.urgentOnly:
 		return nil, 0
-	case s.Breaker.Open() && (s.Breaker.health == Unreachable || !s.Breaker.due(now)):
+	case s.breaker.State == Unreachable || !s.breaker.due(now):
 		return nil, 0
-	case s.Breaker.Open() || line.files[0].Suspect() || IsLarge(line.files[0].Size()):
+	case !s.breaker.OK() || line.files[0].Suspect() || IsLarge(line.files[0].Size()):
 		return line.take(1), 0
 	}
 	small := line.files[:min(line.len(), MaxBatchFiles)]

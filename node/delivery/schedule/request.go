@@ -10,12 +10,9 @@ type Request[F File] struct {
 	// budget until the request ends. Large files and trial requests are not charged.
 	Descriptors int
 
-	load     inFlight      // the request's share of Schedule.inFlight
-	full     bool          // a large file or a full batch
-	era      int           // the limiter's era when the request started
-	share    time.Duration // Schedule.share when the request started
-	budget   int64         // the budget when the request started
-	borrowed bool          // the files belong to another queue
+	load     inFlight // the request's share of Schedule.inFlight
+	budget   int64    // the budget when the request started
+	borrowed bool     // the files belong to another queue
 }
 
 // Result summarizes a finished request. The zero value says nothing about the collector's speed,
@@ -24,8 +21,6 @@ type Result struct {
 	Took  time.Duration
 	Files int   // acknowledged files
 	Bytes int64 // size of the acknowledged files
-	// RoundTrip is the link's round-trip time, excluding queueing delay, or 0 if it is unknown.
-	RoundTrip time.Duration
 	// Failed reports that the connection or the collector failed, and not only individual files.
 	// It is ignored if Files is not 0.
 	Failed bool
@@ -36,7 +31,6 @@ type inFlight struct {
 	small, large             int   // requests
 	urgentSmall, urgentLarge int   // how many of those requests are urgent
 	work                     int64 // of the requests for small files; see workOf
-	largeBytes               int64 // of the large files
 	files                    int   // small and large files
 	unbuffered               int   // small files that hold a descriptor
 	weight                   int64 // of the small files; see loadOf
@@ -51,7 +45,6 @@ func (t *inFlight) add(r inFlight, sign int) {
 	t.urgentSmall += sign * r.urgentSmall
 	t.urgentLarge += sign * r.urgentLarge
 	t.work += int64(sign) * r.work
-	t.largeBytes += int64(sign) * r.largeBytes
 	t.files += sign * r.files
 	t.unbuffered += sign * r.unbuffered
 	t.weight += int64(sign) * r.weight
@@ -69,7 +62,7 @@ func (s *Schedule[F]) loadOf(files []F) inFlight {
 		urgent = 1
 	}
 	if len(files) == 1 && files[0].Size() > s.maxSmall {
-		return inFlight{large: 1, urgentLarge: urgent, largeBytes: files[0].Size(), files: 1}
+		return inFlight{large: 1, urgentLarge: urgent, files: 1}
 	}
 	load := inFlight{small: 1, urgentSmall: urgent, files: len(files), work: workOf(len(files), totalSize(files))}
 	for _, f := range files {
@@ -87,7 +80,7 @@ func (s *Schedule[F]) loadOf(files []F) inFlight {
 // any number of small files. ok is false if too few file descriptors are free.
 //
 // The request ignores the limits on requests in flight, because the schedule's own files could
-// occupy all slots indefinitely. It counts toward the budget, but not toward the pace or the limiter.
+// occupy all slots indefinitely. It counts toward the budget, but not toward the pace or the concurrency.
 func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok bool) {
 	n, descriptors := 1, 0
 	if !IsLarge(files[0].Size()) {
@@ -103,44 +96,30 @@ func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok b
 
 // Finish ends a request. The owner gets its files back.
 func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
-	s.share.advance(now, s.inFlight.small)
-	if result.Files > 0 {
-		s.budget.record(now, s.sharedLoad(r, result), result.Took)
-		if result.Bytes > maxImmediateBytes {
-			s.budget.recordSending(workOf(result.Files, result.Bytes), result.Took, result.RoundTrip)
-		}
-	} else if result.Failed {
-		s.budget.fail(r.budget)
-	}
 	switch {
-	case r.borrowed:
 	case result.Files > 0:
-		requests := s.inFlight.requests()
-		s.limiter.record(now, sample{
-			era: r.era, took: result.Took, files: result.Files, bytes: result.Bytes, full: r.full, inFlight: requests,
-			waiting: s.urgent.bytes() + s.normal.bytes(),
-		})
-		s.updatePace(result, requests)
+		s.budget.record(now, s.path, s.sharedLoad(r, result), result.Took)
+		if !r.borrowed {
+			s.concurrency.record(result, s.path, s.budget.work, s.hasBacklog())
+			s.updatePace(result, s.inFlight.requests())
+		}
 	case result.Failed:
-		s.limiter.fallBack(r.era)
+		s.budget.fail(s.path, r.budget)
+		s.concurrency.reset()
 	}
 	s.inFlight.add(r.load, -1)
 	s.applyBudget()
 }
 
 // sharedLoad estimates the work that the link delivered during a request that is still counted as in
-// flight. Connections get equal shares, so that is the request's own work times the mean number of
+// flight. Connections get equal shares, so that is the request's own work times the number of
 // requests of its kind.
 func (s *Schedule[F]) sharedLoad(r Request[F], result Result) int64 {
 	own := workOf(result.Files, result.Bytes)
 	if r.load.large > 0 {
 		return own * int64(s.inFlight.large)
 	}
-	batches := float64(s.inFlight.small)
-	if alone := s.share.total - r.share; alone > 0 {
-		batches = result.Took.Seconds() / alone.Seconds()
-	}
-	return max(own, int64(min(float64(own)*batches, float64(r.budget))))
+	return max(own, min(own*int64(s.inFlight.small), r.budget))
 }
 
 // FilesInFlight returns the number of files in unfinished requests.
@@ -148,11 +127,7 @@ func (s *Schedule[F]) FilesInFlight() int { return s.inFlight.files }
 
 // start counts a request for files that are in no list.
 func (s *Schedule[F]) start(files []F, descriptors int) Request[F] {
-	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), era: s.limiter.era, budget: s.budget.work, share: s.share.total}
-	r.full = r.load.large > 0 || s.batchLimit().reachedBy(len(files), totalSize(files))
-	if s.batching == BatchingUnknown || s.Breaker.Open() {
-		r.era = noEra // a trial request says nothing about throughput
-	}
+	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), budget: s.budget.work}
 	s.inFlight.add(r.load, 1)
 	return r
 }

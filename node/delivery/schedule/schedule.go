@@ -1,11 +1,12 @@
 package schedule
 
 import (
-	"cmp"
 	"iter"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // File is the schedule's view of a queued file. The results of its methods must not change while
@@ -49,9 +50,6 @@ const (
 type Config struct {
 	// MaxRequests is the maximum number of requests in flight. It must be at least 1.
 	MaxRequests int
-	// BaseRequests is the number of requests in flight unless MaxRequests gives more throughput.
-	// 0 means 4.
-	BaseRequests int
 	// Rate is the most bytes per second that the owner sends, or 0 if it has no limit.
 	Rate int64
 	// Ordered sends the files in the order in which they were added. MaxRequests is then ignored.
@@ -63,27 +61,24 @@ type Config struct {
 // Schedule holds the waiting files of one queue and counts its requests in flight. It is not safe
 // for concurrent use.
 type Schedule[F File] struct {
-	// Breaker tracks the collector's health. The owner reports failures and recoveries to it.
-	Breaker Breaker
-
 	maxRequests int
 	ordered     bool
-	window      int // files that the owner may keep in memory
+	maxLoaded   int // files that the owner may keep in memory
 	batching    Batching
+	path        Path
 	rand        *rand.Rand
 
 	urgent, normal class[F]
 	maxSmall       int64        // size of the largest file in a small lane
 	delayed        []delayed[F] // soonest first
 
-	inFlight   inFlight
-	urgentOnly bool // no request starts for normal files
-	probing    bool // a probe is in flight
-	overtakes  int  // urgent requests since the last normal one, while normal files waited
-	budget     budget
-	share      shareClock
-	limiter    limiter
-	pace       int // files that the collector accepts in about a second
+	inFlight    inFlight
+	urgentOnly  bool // no request starts for normal files
+	overtakes   int  // urgent requests since the last normal one, while normal files waited
+	breaker     breaker
+	budget      budget
+	concurrency concurrency
+	pace        int // files that the collector accepts in about a second
 }
 
 // delayed is a file in its own backoff.
@@ -99,11 +94,11 @@ func New[F File](cfg Config) *Schedule[F] {
 	}
 	s := &Schedule[F]{
 		ordered:     cfg.Ordered,
-		Breaker:     Breaker{rand: cfg.Rand},
+		breaker:     breaker{backoff: retry.Backoff{Rand: cfg.Rand}},
 		maxRequests: cfg.MaxRequests,
-		window:      minWindow,
+		maxLoaded:   minLoaded,
 		rand:        cfg.Rand,
-		limiter:     newLimiter(cmp.Or(cfg.BaseRequests, baseRequests), cfg.MaxRequests),
+		concurrency: concurrency{most: cfg.MaxRequests},
 		pace:        minPace,
 		budget:      newBudget(cfg.Rate),
 		maxSmall:    MaxSmallSize,
@@ -115,11 +110,8 @@ func New[F File](cfg Config) *Schedule[F] {
 // SetBatching records what the collector supports.
 func (s *Schedule[F]) SetBatching(b Batching) { s.batching = b }
 
-// SetDistant records whether the collector may be beyond the LAN, where traffic is slow or costs
-// money. It is false for a new Schedule.
-func (s *Schedule[F]) SetDistant(distant bool) {
-	s.budget.distant, s.limiter.distant = distant, distant
-}
+// SetPath records what is known about the path to the collector.
+func (s *Schedule[F]) SetPath(p Path) { s.path = p }
 
 // SetUrgentOnly holds the files without high priority back, or releases them. They keep their positions.
 func (s *Schedule[F]) SetUrgentOnly(only bool) { s.urgentOnly = only }
@@ -155,8 +147,11 @@ func (s *Schedule[F]) Delay(f F, until time.Time) {
 	s.delayed = slices.Insert(s.delayed, i, delayed[F]{f, until})
 }
 
-// Backoff returns the delay after the n-th consecutive failure of a file. See [Backoff].
-func (s *Schedule[F]) Backoff(n int) time.Duration { return Backoff(n, s.rand) }
+// Backoff returns the delay after the n-th consecutive failure of a file. retryAfter is the delay that the
+// collector has requested, or 0.
+func (s *Schedule[F]) Backoff(n int, retryAfter time.Duration) time.Duration {
+	return atLeastRequested(retry.Work.Delay(n, s.rand), retryAfter)
+}
 
 // Advance moves the files whose delay has ended to their lanes.
 func (s *Schedule[F]) Advance(now time.Time) {
@@ -231,27 +226,3 @@ func (s *Schedule[F]) FirstDelayed() (f F, until time.Time, ok bool) {
 	}
 	return s.delayed[0].file, s.delayed[0].until, true
 }
-
-// RetryAt returns when the next probe or trial request may start. ok is false if the collector is
-// healthy, or if a request or probe has to end first.
-func (s *Schedule[F]) RetryAt() (at time.Time, ok bool) {
-	blocking := s.inFlight.requests()
-	if s.Breaker.health == Failing { // see takeTrial
-		blocking = s.inFlight.small
-	}
-	return s.Breaker.until, s.Breaker.Open() && blocking == 0 && !s.probing
-}
-
-// StartProbe reports whether an unreachable collector is due for a probe. If so, no request starts
-// until the owner calls EndProbe.
-func (s *Schedule[F]) StartProbe(now time.Time) bool {
-	at, ok := s.RetryAt()
-	if !ok || now.Before(at) || s.Breaker.health != Unreachable {
-		return false
-	}
-	s.probing = true
-	return true
-}
-
-// EndProbe records the end of a probe. The owner reports its result to the Breaker.
-func (s *Schedule[F]) EndProbe() { s.probing = false }

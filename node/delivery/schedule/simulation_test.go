@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // simulation plays the owner of a schedule and a collector that fails at random. Like a real owner,
@@ -42,11 +44,11 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 		faultsUntil: epoch.Add(time.Duration(rng.IntN(120)) * time.Second),
 		batching:    []Batching{BatchingSupported, BatchingSupported, BatchingUnsupported}[rng.IntN(3)],
 	}
-	m.s.SetWindow(rng.IntN(2048))
+	m.s.SetMaxLoaded(rng.IntN(2048))
 	sizes := []int64{0, 1 << 10, 1 << 10, MaxBufferedSize, MaxBufferedSize + 1, MaxSmallSize, large}
 	sizes = sizes[:1+rng.IntN(len(sizes))]
 	urgentPercent := []int{0, 2, 60}[rng.IntN(3)]
-	m.s.SetDistant(rng.IntN(2) == 0)
+	m.s.SetPath(Path{Near: rng.IntN(2) == 0})
 	for seq := range uint64(rng.IntN(1500)) {
 		m.files = append(m.files, &testFile{size: sizes[rng.IntN(len(sizes))], seq: seq, urgent: rng.IntN(100) < urgentPercent})
 	}
@@ -79,7 +81,7 @@ func (m *simulation) later() time.Time { return m.now.Add(time.Duration(1+m.rng.
 
 func (m *simulation) startWork() {
 	if m.chance(2) {
-		m.s.Breaker.Suspect(m.now)
+		m.s.Suspect(m.now)
 	}
 	if m.chance(5) { // an operator's command unloads some files
 		m.onDisk = append(m.onDisk, m.s.Remove(func(*testFile, bool) bool { return m.chance(30) })...)
@@ -130,9 +132,9 @@ func (m *simulation) endWork() {
 		m.probeEnds = time.Time{}
 		m.s.EndProbe()
 		if m.chance(50) {
-			m.s.Breaker.Fail(m.now, Failure{Unreachable: true})
+			m.s.Fail(m.now, Failure{Unreachable: true})
 		} else {
-			m.s.Breaker.Reset()
+			m.s.Recover()
 		}
 	}
 	m.flights = slices.DeleteFunc(m.flights, func(f flight) bool {
@@ -149,37 +151,37 @@ func (m *simulation) respond(f flight) {
 	result := Result{Took: m.now.Sub(f.began), Failed: m.chance(20)}
 	if result.Failed {
 		m.s.Finish(m.now, f.Request, result)
-		m.s.Breaker.Fail(m.now, Failure{Unreachable: m.chance(30), NotReady: m.chance(30)})
+		m.s.Fail(m.now, Failure{Unreachable: m.chance(30), Policy: retry.Work})
 		m.s.Requeue(f.Files)
 		return
 	}
 	for _, file := range f.Files {
 		if m.chance(5) {
 			file.suspect = m.chance(50)
-			m.s.Delay(file, m.now.Add(m.s.Backoff(m.rng.IntN(9))))
+			m.s.Delay(file, m.now.Add(m.s.Backoff(m.rng.IntN(9), 0)))
 			continue
 		}
 		m.delivered = append(m.delivered, file)
 		result.Files, result.Bytes = result.Files+1, result.Bytes+file.size
 	}
 	m.s.Finish(m.now, f.Request, result)
-	m.s.Breaker.Reset()
+	m.s.Recover()
 	m.s.SetBatching(m.batching)
 }
 
 // checkRequest checks a request that has just started and is not yet in m.flights.
 func (m *simulation) checkRequest(r Request[*testFile]) {
-	n, b := len(r.Files), &m.s.Breaker
+	n, b := len(r.Files), m.s.Health()
 	switch {
 	case n == 0 || n > MaxBatchFiles || n > 1 && totalSize(r.Files) >= fastBatchBytes+MaxSmallSize:
 		m.t.Fatalf("a request has %d files of %d bytes", n, totalSize(r.Files))
 	case n > 1 && slices.ContainsFunc(r.Files, func(f *testFile) bool { return IsLarge(f.size) }):
 		m.t.Fatal("a large file is in a batch")
-	case n > 1 && (m.s.batching != BatchingSupported || b.Open()):
+	case n > 1 && (m.s.batching != BatchingSupported || !b.OK()):
 		m.t.Fatal("a batch goes to a collector that must get single files")
-	case b.Health() == Unreachable || !m.probeEnds.IsZero():
+	case b.State == Unreachable || !m.probeEnds.IsZero():
 		m.t.Fatal("a request goes to a collector that must get only probes")
-	case b.Open() && (m.s.inFlight.small > 1 || r.load.large > 0 && len(m.flights) > 0 || m.now.Before(b.Until())):
+	case !b.OK() && (m.s.inFlight.small > 1 || r.load.large > 0 && len(m.flights) > 0 || m.now.Before(b.Until)):
 		m.t.Fatal("a trial request started too early")
 	}
 }
