@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"net/http"
 	"time"
 )
 
@@ -38,13 +37,6 @@ type ActivityRate struct {
 	Collector string  `json:"collector"`
 	FilesPerS float64 `json:"files_per_s"`
 	BytesPerS float64 `json:"bytes_per_s,omitempty"` // outbox only
-}
-
-func (a *admin) activity(w http.ResponseWriter, r *http.Request) error {
-	if a.cfg.Activity == nil {
-		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
-	}
-	return writeJSON(w, a.cfg.Activity())
 }
 
 // Activity returns the node's traffic in the last hour. An older node returns ErrNotFound.

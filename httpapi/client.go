@@ -31,9 +31,9 @@ const (
 	// bulkTimeout is the additional timeout for a bulk change. It allows about a million renames on
 	// a slow disk.
 	bulkTimeout = time.Hour
-	// maxResponseBytes limits the size of a response in bytes. A table of 100,000 collectors takes a
+	// MaxResponseBytes limits the size of a response in bytes. A table of 100,000 collectors takes a
 	// fifth of it.
-	maxResponseBytes = 64 << 20
+	MaxResponseBytes = 64 << 20
 )
 
 // Client calls the admin API of one node. Its methods are safe for concurrent use and block until

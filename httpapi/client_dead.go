@@ -13,8 +13,6 @@ import (
 	"time"
 )
 
-var _ DeadLetters = (*Client)(nil)
-
 // Dead returns the first page of dead letters. Use ListDead to page through all of them.
 func (c *Client) Dead(ctx context.Context) (DeadList, error) {
 	return get[DeadList](ctx, c, "/v1/dead")
@@ -45,7 +43,7 @@ func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit
 	return list, err
 }
 
-// deadValues is the inverse of deadQuery.
+// deadValues returns the query of GET /v1/dead.
 func deadValues(f DeadFilter, after string, limit int) url.Values {
 	q := url.Values{"limit": {strconv.Itoa(limit)}}
 	for key, value := range map[string]string{

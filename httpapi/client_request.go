@@ -96,7 +96,7 @@ func (c *Client) exchange(ctx context.Context, req clientRequest) (*http.Respons
 	}
 	defer func() { _ = resp.Body.Close() }()
 	var read bytes.Buffer
-	if err := copyBounded(&read, resp.Body, maxResponseBytes); err != nil {
+	if err := copyBounded(&read, resp.Body, MaxResponseBytes); err != nil {
 		return nil, fmt.Errorf("%s %s at %s: read response: %w", req.method, req.path, c.base, err)
 	}
 	data := read.Bytes()

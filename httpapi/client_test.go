@@ -1,86 +1,19 @@
 package httpapi
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 )
-
-func TestClientDecodesResponses(t *testing.T) {
-	t.Parallel()
-	f := newFakeNode()
-	f.spools = Spools{Spools: []Spool{{Name: "in", Kind: KindInbox, Targets: []Target{}, Inbox: &InboxCounts{Collector: "c1", Published: 3}}}}
-	f.dead = DeadList{Dead: []DeadFile{{ID: testID, Delivered: []string{"c1"}, At: time.Unix(0, 0).UTC()}}, More: true}
-	var index uint64
-	table := f.clusters
-	f.clusters = func(ctx context.Context, i uint64, w time.Duration) (Clusters, error) {
-		index = i
-		return table(ctx, i, w)
-	}
-	c := newTestClient(t, newTestAdmin(f))
-	ctx := t.Context()
-
-	status, err := c.Status(ctx)
-	check(t, f.status, status, err)
-	spools, err := c.Spools(ctx)
-	check(t, f.spools, spools, err)
-	dead, err := c.Dead(ctx)
-	check(t, f.dead, DeadList{Dead: dead.Dead, More: dead.More}, err)
-	want, _ := table(ctx, 0, 0)
-	clusters, err := c.Clusters(ctx, 6, time.Second)
-	check(t, want, clusters, err)
-	if index != 6 {
-		t.Errorf("the node was asked to wait for index %d, want 6", index)
-	}
-	one, err := c.Cluster(ctx, "keyed")
-	check(t, want.Clusters["keyed"], one, err)
-}
-
-func TestClientChangesDeadLetters(t *testing.T) {
-	t.Parallel()
-	f := newFakeNode()
-	var retried, removed string
-	f.retry = func(id string) error { retried = id; return nil }
-	f.remove = func(id string) error { removed = id; return ErrNotFound }
-	c := newTestClient(t, newTestAdmin(f))
-	if err := c.RetryDead(t.Context(), testID); err != nil || retried != testID {
-		t.Errorf("retried %q, %v", retried, err)
-	}
-	if err := c.RemoveDead(t.Context(), "a/../b ?"); !errors.Is(err, ErrNotFound) || removed != "a/../b ?" {
-		t.Errorf("removed %q, %v, want ErrNotFound", removed, err)
-	}
-}
-
-func TestClientReportsStaticNetwork(t *testing.T) {
-	t.Parallel()
-	c := newTestClient(t, newTestAdmin(newFakeNode()))
-	ctx := t.Context()
-	calls := map[string]func() error{
-		"members": func() error { _, err := c.Members(ctx); return err },
-		"health":  func() error { _, err := c.Health(ctx); return err },
-		"set":     func() error { return c.SetCluster(ctx, "c", ClusterSpec{Mode: "all"}) },
-		"drain":   func() error { return c.Drain(ctx, "c1") },
-		"leave":   func() error { return c.Leave(ctx) },
-		"remove":  func() error { return c.RemoveMember(ctx, "n1") },
-		"save":    func() error { return c.SaveSnapshot(ctx, io.Discard) },
-		"restore": func() error { return c.RestoreSnapshot(ctx, strings.NewReader("x"), false) },
-	}
-	for name, call := range calls {
-		err := call()
-		p, ok := errors.AsType[*Problem](err)
-		if !errors.Is(err, ErrStaticNetwork) || !ok || p.Status != 501 || !strings.Contains(err.Error(), "static network") {
-			t.Errorf("%s: got %v, want ErrStaticNetwork with an explanation", name, err)
-		}
-	}
-	if err := c.Drain(ctx, "unknown"); !errors.Is(err, ErrNotFound) {
-		t.Errorf("drain of an unknown collector: got %v, want ErrNotFound", err)
-	}
-}
 
 func TestClientErrors(t *testing.T) {
 	t.Parallel()
@@ -133,5 +66,74 @@ func TestClientCompletesAnAddress(t *testing.T) {
 		if (err == nil) != (want != "") || err == nil && c.Addr() != want {
 			t.Errorf("%q: %v, %v; want %q", addr, c, err, want)
 		}
+	}
+}
+
+// The limit applies to the decompressed size.
+func TestClientLimitsResponseSize(t *testing.T) {
+	t.Parallel()
+	var bomb bytes.Buffer
+	zw, _ := gzip.NewWriterLevel(&bomb, gzip.BestSpeed) // the level is valid
+	_, _ = zw.Write(make([]byte, MaxResponseBytes+1))   // writes to memory cannot fail
+	_ = zw.Close()
+	c := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Encoding", "gzip")
+		_, _ = w.Write(bomb.Bytes())
+	}))
+	if _, err := c.Status(t.Context()); !errors.Is(err, errResponseTooLarge) {
+		t.Errorf("%d bytes: %v", bomb.Len(), err)
+	}
+	for size, want := range map[int]error{8: nil, 9: errResponseTooLarge} {
+		if err := copyBounded(io.Discard, strings.NewReader("123456789"[:size]), 8); !errors.Is(err, want) {
+			t.Errorf("%d bytes of 8: %v, want %v", size, err, want)
+		}
+	}
+}
+
+// newTokenClient returns a client that sends the token "whole" or its short form to h. It uses the
+// scheme https without encryption.
+func newTokenClient(t *testing.T, h http.HandlerFunc, onTime func(time.Time)) *Client {
+	server := httptest.NewServer(h)
+	t.Cleanup(server.Close)
+	c, err := NewClientWith(Access{
+		Secure:       func(ctx context.Context, address string, dial Dial) (net.Conn, error) { return dial(ctx, address) },
+		Token:        func(string) string { return "whole" },
+		ShortToken:   func(string) string { return "short" },
+		OnMemberTime: onTime,
+	}, server.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func TestWatchSendsWholeTokenIfShortFormIsRejected(t *testing.T) {
+	t.Parallel()
+	sent := make(chan string, 3)
+	c := newTokenClient(t, func(w http.ResponseWriter, r *http.Request) {
+		if sent <- r.Header.Get("Authorization"); r.Header.Get("Authorization") != "Bearer whole" {
+			WriteProblem(w, r, ErrNoToken)
+			return
+		}
+		w.WriteHeader(http.StatusNoContent)
+	}, nil)
+	got, err := c.Watch(t.Context(), Watch{Tag: "t", Wait: time.Second})
+	if err != nil || got != (Watched{Tag: "t"}) || len(sent) != 2 || <-sent != "Bearer short" {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestClientLearnsAndReportsAnotherClock(t *testing.T) {
+	t.Parallel()
+	member := time.Now().AddDate(0, 0, 40).UTC().Truncate(time.Second)
+	var learned time.Time
+	c := newTokenClient(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Date", member.Format(http.TimeFormat))
+		WriteProblem(w, r, fmt.Errorf("%w: the token has expired", ErrNoToken))
+	}, func(at time.Time) { learned = at })
+	_, err := c.Status(t.Context())
+	if !errors.Is(err, ErrNoToken) || !strings.Contains(err.Error(), "the clock of this machine shows 2") || !learned.Equal(member) {
+		t.Errorf("got %v and the time %v, want the local clock in the error and the time %v", err, learned, member)
 	}
 }

@@ -13,6 +13,23 @@ import (
 	"time"
 )
 
+const (
+	// MaxWait bounds how long a request waits for a change of the table.
+	MaxWait = 5 * time.Minute
+	// MaxWatchHeartbeats limits the number of collectors whose heartbeats one [Watch] carries.
+	MaxWatchHeartbeats = 100
+
+	// HeaderIndex carries the table's index in a response.
+	HeaderIndex = "Relay-Index"
+	// HeaderTag carries a digest of the table in a response. Its presence also tells a client that the
+	// node serves POST /v1/watch.
+	HeaderTag = "Relay-Tag"
+	// HeaderReport, in a response to a site's poll, asks the site to repeat the poll with its report.
+	HeaderReport = "Relay-Report"
+	// SiteTagPrefix starts the tag of a site's view. It tells the site that the member accepts reports.
+	SiteTagPrefix = "2."
+)
+
 // Watch is a long poll for the table that needs few bytes. It can carry the heartbeats of a client
 // node's collectors, and the node's report.
 type Watch struct {
@@ -103,7 +120,7 @@ func (w Watch) path() string {
 		}
 		return path + "?site=" + url.QueryEscape(w.Site)
 	}
-	path := fmt.Sprintf("%s?index=%d&tag=%s&wait=%s", pathWatch, w.Index, url.QueryEscape(w.Tag), w.Wait)
+	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), w.Wait)
 	if w.AcceptsReports() {
 		path += "&site=" + url.QueryEscape(w.Site)
 	}

@@ -2,12 +2,8 @@ package httpapi
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"path"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -50,6 +46,21 @@ type DeadFile struct {
 	Output string `json:"output,omitempty"`
 }
 
+// WithoutOutput returns the dead letter without anything that a command of 'bucket-relay each'
+// printed. That output may quote the file, so only callers with [RightOperate] may see it.
+func (d DeadFile) WithoutOutput() DeadFile {
+	if d.Output == "" {
+		return d
+	}
+	// The reason is "<cause>: <last line printed>". Only the cause "signal: <name>" has a colon.
+	rest, _ := strings.CutPrefix(d.Reason, "signal: ")
+	if at := strings.Index(rest, ": "); at >= 0 {
+		d.Reason = d.Reason[:len(d.Reason)-len(rest)+at]
+	}
+	d.Output = ""
+	return d
+}
+
 // DeadFilter selects the dead letters that match all fields that are set. An empty filter selects
 // all dead letters.
 type DeadFilter struct {
@@ -66,22 +77,6 @@ type DeadFilter struct {
 	IDs []string `json:"ids,omitzero"`
 	// Before selects files that became dead letters before that time. By default there is no limit.
 	Before time.Time `json:"before,omitzero"`
-}
-
-// DeadLetters lists, retries and removes the dead letters of a node.
-//
-// Each method's running time must be subquadratic in the number of dead letters. The caller
-// validates the filters. RetryDeadAll and RemoveDeadAll have no timeout, continue after a file
-// fails, and make their changes durable before they return. When the context ends, they stop
-// between two files and return its error. They report every file that was changed or failed. An
-// unknown id counts as a failure; a file that another caller handled first does not.
-type DeadLetters interface {
-	// ListDead returns up to limit dead letters whose ids sort after the id in the argument
-	// "after". That id need not exist any more. They are in id order: by outbox and then by claim,
-	// oldest first. With limit 0 it only counts.
-	ListDead(ctx context.Context, f DeadFilter, after string, limit int) (DeadList, error)
-	RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)
-	RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error)
 }
 
 // MaxDeadIDs limits the ids in a [DeadChanged], successes and failures combined. If all were
@@ -172,103 +167,3 @@ func (f DeadFilter) Matcher() func(DeadFile) bool {
 // without pagination see only the first page, and because a node may scan a whole directory for
 // each page.
 const MaxDeadPage = 10_000
-
-func (a *admin) dead(w http.ResponseWriter, r *http.Request) error {
-	f, after, limit, err := deadQuery(r)
-	if err != nil {
-		return err
-	}
-	now := time.Now().UTC()
-	list, err := a.cfg.Node.ListDead(r.Context(), f, after, limit)
-	if err != nil {
-		return err
-	}
-	if list.Dead == nil {
-		list.Dead = []DeadFile{}
-	}
-	list.Time = now
-	return writeJSON(w, list)
-}
-
-// deadQuery parses the parameters of GET /v1/dead. It rejects unknown parameters, because a
-// mistyped filter would list everything.
-func deadQuery(r *http.Request) (f DeadFilter, after string, limit int, err error) {
-	limit = MaxDeadPage
-	q, err := query(r)
-	if err != nil {
-		return f, after, limit, err
-	}
-	texts := map[string]*string{
-		"spool": &f.Spool, "collector": &f.Collector, "cluster": &f.Cluster, "code": &f.Code, "name": &f.Name, "after": &after,
-	}
-	for key := range q {
-		value := q.Get(key)
-		switch text := texts[key]; {
-		case text != nil:
-			*text = value
-		case key == "before":
-			if f.Before, err = time.Parse(time.RFC3339, value); err != nil {
-				return f, after, limit, badQuery("before=%.40q: want a time like 2026-07-01T12:00:00Z", value)
-			}
-		case key == "limit":
-			n, err := strconv.ParseUint(value, 10, 31)
-			if err != nil {
-				return f, after, limit, badQuery("limit=%.40q: want a number of files", value)
-			}
-			limit = min(int(n), MaxDeadPage)
-		default:
-			return f, after, limit, badQuery("unknown parameter %.40q", key)
-		}
-	}
-	return f, after, limit, f.Check()
-}
-
-func (a *admin) retryDeadAll(w http.ResponseWriter, r *http.Request) error {
-	return a.changeDead(w, r, "dead letters requeued", a.cfg.Node.RetryDeadAll)
-}
-
-func (a *admin) removeDeadAll(w http.ResponseWriter, r *http.Request) error {
-	return a.changeDead(w, r, "dead letters removed", a.cfg.Node.RemoveDeadAll)
-}
-
-func (a *admin) changeDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
-	var f DeadFilter
-	if err := readBody(r, &f); err != nil {
-		return err
-	}
-	if err := f.Check(); err != nil {
-		return err
-	}
-	done, err := change(r.Context(), f)
-	if done.Files > 0 || done.Failed > 0 {
-		filter, _ := json.Marshal(f) // strings and a time always marshal
-		a.cfg.Logger.Info("dead letters changed by request", "change", action, "filter", truncate(string(filter)),
-			"files", done.Files, "failed", done.Failed, "peer", r.RemoteAddr)
-	}
-	if err != nil {
-		return err
-	}
-	return writeJSON(w, done)
-}
-
-func (a *admin) retryDead(w http.ResponseWriter, r *http.Request) error {
-	return a.changeOneDead(w, r, "dead letter requeued", a.cfg.Node.RetryDeadAll)
-}
-
-func (a *admin) removeDead(w http.ResponseWriter, r *http.Request) error {
-	return a.changeOneDead(w, r, "dead letter removed", a.cfg.Node.RemoveDeadAll)
-}
-
-func (a *admin) changeOneDead(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, DeadFilter) (DeadChanged, error)) error {
-	id := r.PathValue("id")
-	done, err := change(r.Context(), DeadFilter{IDs: []string{id}})
-	if err == nil && done.Files == 0 {
-		err = ErrNotFound
-	}
-	if err != nil {
-		return fmt.Errorf("dead letter %q: %w", id, err)
-	}
-	a.cfg.Logger.Info("dead letter changed by request", "change", action, "item", id, "peer", r.RemoteAddr)
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}

@@ -35,3 +35,14 @@ func (t *DeliveryTimes) Join(other DeliveryTimes) {
 func DeliveryTimesOf(counts [len(deliveryBounds) + 1]uint64, sum float64) DeliveryTimes {
 	return DeliveryTimes{files: counts, sum: sum}
 }
+
+// Cumulative returns the number of files, their total time, and the number of files up to each bound.
+// Times are in seconds.
+func (t DeliveryTimes) Cumulative() (count uint64, sum float64, upTo map[float64]uint64) {
+	upTo = map[float64]uint64{}
+	for i, bound := range deliveryBounds {
+		count += t.files[i]
+		upTo[bound] = count
+	}
+	return count + t.files[len(deliveryBounds)], t.sum, upTo
+}

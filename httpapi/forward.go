@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
@@ -51,6 +52,17 @@ func SiteOf(ctx context.Context) string {
 	return site
 }
 
+type heartbeatKey struct{}
+
+// IsHeartbeat reports whether the registration with this context only repeats an entry of the local
+// table, on behalf of a poll.
+func IsHeartbeat(ctx context.Context) bool { return ctx.Value(heartbeatKey{}) != nil }
+
+// AsHeartbeat returns a context for which IsHeartbeat is true.
+func AsHeartbeat(ctx context.Context) context.Context {
+	return context.WithValue(ctx, heartbeatKey{}, struct{}{})
+}
+
 // markForwarded sets headerForwarded on an outgoing request if its context comes from Forward.
 func markForwarded(req *http.Request) {
 	if id, ok := req.Context().Value(outgoingKey{}).(string); ok {
@@ -74,4 +86,21 @@ func ReadForwarded(r *http.Request) (*http.Request, error) {
 	}
 	ctx := WithSite(r.Context(), r.Header.Get(headerSite))
 	return r.WithContext(context.WithValue(ctx, incomingKey{}, ids[0])), nil
+}
+
+type indexKey struct{}
+
+// TellIndex records the index of the first table that includes a change, for use in the response.
+// ctx is the context of the request for the change. A [Client] calls TellIndex when another node
+// has made the change.
+func TellIndex(ctx context.Context, index uint64) {
+	if recorded, ok := ctx.Value(indexKey{}).(*atomic.Uint64); ok {
+		recorded.Store(index)
+	}
+}
+
+// WithIndexSlot returns a context for a request, and the variable in which TellIndex stores the index.
+func WithIndexSlot(ctx context.Context) (context.Context, *atomic.Uint64) {
+	index := new(atomic.Uint64)
+	return context.WithValue(ctx, indexKey{}, index), index
 }

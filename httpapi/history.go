@@ -1,15 +1,9 @@
 package httpapi
 
 import (
-	"context"
 	"fmt"
-	"iter"
-	"maps"
-	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -98,15 +92,6 @@ const maxHistorySites = 100
 // MaxHistoryPage is the most deliveries in a [HistoryPage].
 const MaxHistoryPage = 2000
 
-// Historian lists deliveries. Its methods receive a filter that has passed Check.
-type Historian interface {
-	// Deliveries yields the deliveries of all nodes, oldest first and each once. The function "nodes"
-	// may be called after the sequence has ended. A node that fails is reported there.
-	Deliveries(ctx context.Context, f HistoryFilter) (all iter.Seq[Delivery], nodes func() []HistoryNode)
-	// Page returns up to limit of this node's own records. It returns ErrInvalid for an unknown cursor.
-	Page(ctx context.Context, f HistoryFilter, after string, limit int) (HistoryPage, error)
-}
-
 // Check returns an error that names the cause if the filter is invalid.
 func (f HistoryFilter) Check() error {
 	if _, err := spool.ParsePattern(f.Match); err != nil {
@@ -138,79 +123,6 @@ func (f HistoryFilter) values() url.Values {
 	return q
 }
 
-// historyQuery parses the filter of a request. It rejects parameters other than the filter's and
-// those in others, because a mistyped filter would list everything.
-func (a *admin) historyQuery(r *http.Request, others ...string) (f HistoryFilter, q url.Values, err error) {
-	if a.cfg.History == nil {
-		return f, nil, Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
-	}
-	if q, err = query(r); err != nil {
-		return f, nil, err
-	}
-	known := append([]string{"since", "until", "match", "cluster"}, others...)
-	for _, key := range slices.Sorted(maps.Keys(q)) {
-		if !slices.Contains(known, key) {
-			return f, nil, badQuery("unknown parameter %.40q: this request takes only %s", key, strings.Join(known, ", "))
-		}
-	}
-	f.Match, f.Cluster = q.Get("match"), q.Get("cluster")
-	if q.Has("site") {
-		f.Sites = strings.Split(q.Get("site"), ",")
-	}
-	for key, to := range map[string]*time.Time{"since": &f.Since, "until": &f.Until} {
-		if *to, err = time.Parse(time.RFC3339, q.Get(key)); err != nil && q.Has(key) {
-			return f, nil, badQuery("%s %.40q: want a time such as 2026-07-01T00:00:00Z, with a plus sign written as %%2B", key, q.Get(key))
-		}
-	}
-	if err := f.Check(); err != nil {
-		return f, nil, badQuery("%v", err)
-	}
-	return f, q, nil
-}
-
-// trailerGaps is the trailer in which a CSV response says how many nodes have a gap.
-const trailerGaps = "Relay-History-Gaps"
-
-// historyFlushInterval is the longest time for which buffered deliveries wait while others follow.
-const historyFlushInterval = 200 * time.Millisecond
-
-func (a *admin) history(w http.ResponseWriter, r *http.Request) error {
-	f, q, err := a.historyQuery(r, "site", "format")
-	if err != nil {
-		return err
-	}
-	var out HistoryWriter
-	switch q.Get("format") {
-	case "", "json":
-		w.Header().Set("Content-Type", "application/json")
-		out = NewHistoryJSON(w)
-	case "csv", "excel":
-		w.Header().Set("Content-Type", "text/csv; charset=utf-8")
-		w.Header().Set("Content-Disposition", `attachment; filename="history.csv"`)
-		w.Header().Set("Trailer", trailerGaps)
-		if out = NewHistoryCSV(w); q.Get("format") == "excel" {
-			out = NewHistoryExcel(w)
-		}
-	default:
-		return badQuery("format %.40q: want json, csv or excel", q.Get("format"))
-	}
-	flusher, flushed := http.NewResponseController(w), time.Time{}
-	_ = flusher.Flush() // the client's timeout ends with the header
-	all, nodes := a.cfg.History.Deliveries(r.Context(), f)
-	for d := range all {
-		if out.Add(d) != nil {
-			return nil // the client has disconnected
-		}
-		if time.Since(flushed) >= historyFlushInterval {
-			_, flushed = flusher.Flush(), time.Now() // the next write reports an error
-		}
-	}
-	covered := nodes()
-	_ = out.End(covered) // the client may have disconnected
-	w.Header().Set(trailerGaps, strconv.Itoa(CountGaps(covered)))
-	return nil
-}
-
 // CountGaps returns the number of nodes whose records may be incomplete.
 func CountGaps(nodes []HistoryNode) (gaps int) {
 	for _, n := range nodes {
@@ -219,25 +131,4 @@ func CountGaps(nodes []HistoryNode) (gaps int) {
 		}
 	}
 	return gaps
-}
-
-func (a *admin) historyPage(w http.ResponseWriter, r *http.Request) error {
-	f, q, err := a.historyQuery(r, "after", "limit")
-	if err != nil {
-		return err
-	}
-	limit := MaxHistoryPage
-	if q.Has("limit") {
-		if limit, err = strconv.Atoi(q.Get("limit")); err != nil || limit < 1 || limit > MaxHistoryPage {
-			return badQuery("limit: want a number from 1 to %d", MaxHistoryPage)
-		}
-	}
-	page, err := a.cfg.History.Page(r.Context(), f, q.Get("after"), limit)
-	if err != nil {
-		return err
-	}
-	if page.Deliveries == nil {
-		page.Deliveries = []Delivery{}
-	}
-	return writeJSON(w, page)
 }

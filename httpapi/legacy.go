@@ -147,14 +147,14 @@ func idByAddress(cluster string, m ClusterCollector) string {
 // Register registers a collector through the legacy endpoint of a Go or Node.js server. The result
 // has no index, because the legacy protocol has none.
 func (c *Client) Register(ctx context.Context, o LegacyRegistration) (Registered, error) {
-	got, err := get[legacyRegistered](ctx, c, pathRegister+"?"+registerQuery(o).Encode())
+	got, err := get[legacyRegistered](ctx, c, "/register?"+registerQuery(o).Encode())
 	if err == nil && (fsm.CheckIdent(got.ID) != nil || got.Port == 0) {
 		err = fmt.Errorf("register at %s: %w: id %.100q, port %d", c.base, ErrForeign, got.ID, got.Port)
 	}
 	return Registered{ID: got.ID, Port: int(got.Port)}, err
 }
 
-// registerQuery is the inverse of parseLegacyRegistration.
+// registerQuery returns the query of GET /register.
 func registerQuery(o LegacyRegistration) url.Values {
 	q := url.Values{"cluster": {o.Cluster}, "address": {o.Address}}
 	if o.ID != "" {
@@ -169,7 +169,7 @@ func registerQuery(o LegacyRegistration) url.Values {
 // Remove removes a collector through the legacy endpoint. It returns ErrNotFound if there is no
 // such collector.
 func (c *Client) Remove(ctx context.Context, id string) error {
-	_, err := get[json.RawMessage](ctx, c, pathRemove+"?"+url.Values{"id": {id}}.Encode())
+	_, err := get[json.RawMessage](ctx, c, "/remove?"+url.Values{"id": {id}}.Encode())
 	if errors.Is(err, errEmpty500) { // the Node.js server fails for no other reason
 		return fmt.Errorf("collector %q: %w", id, ErrNotFound)
 	}
@@ -178,7 +178,7 @@ func (c *Client) Remove(ctx context.Context, id string) error {
 
 // LegacyClusters returns the table in the legacy format, from a Go or Node.js server.
 func (c *Client) LegacyClusters(ctx context.Context) (LegacyClusters, error) {
-	return get[LegacyClusters](ctx, c, pathClusters)
+	return get[LegacyClusters](ctx, c, "/clusters")
 }
 
 // The names under which the legacy types were released.

@@ -1,10 +1,14 @@
-package httpapi
+package httpapi_test
 
 import (
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {
@@ -12,18 +16,18 @@ func TestTheManualHasTheLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := DefaultLimits()
+	l := httpapi.DefaultLimits()
 	for limit, value := range map[string]string{
 		"Connections from one address":   fmt.Sprint(l.ConnsPerPeer),
 		"Connections to one listener":    fmt.Sprint(l.Conns),
 		"Headers of a request":           fmt.Sprintf("%d KiB", l.MaxHeaderBytes>>10),
 		"Time for the headers":           l.ReadHeaderTimeout.String(),
 		"Time without a request":         l.IdleTimeout.String(),
-		"Long-polling requests":          fmt.Sprint(maxPolls),
-		"Body of an admin request":       fmt.Sprintf("%d MiB", maxAdminBody>>20),
-		"Snapshot":                       fmt.Sprintf("%d MiB", MaxSnapshotBytes>>20),
-		"Dead letters in one response":   fmt.Sprint(MaxDeadPage),
-		"Pattern of `cluster set --key`": fmt.Sprintf("%d bytes", maxKeyExpr),
+		"Long-polling requests":          fmt.Sprint(tables.MaxPolls),
+		"Body of an admin request":       fmt.Sprintf("%d MiB", admin.MaxBodyBytes>>20),
+		"Snapshot":                       fmt.Sprintf("%d MiB", httpapi.MaxSnapshotBytes>>20),
+		"Dead letters in one response":   fmt.Sprint(httpapi.MaxDeadPage),
+		"Pattern of `cluster set --key`": fmt.Sprintf("%d bytes", httpapi.MaxKeyPatternBytes),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {
 			t.Errorf("the manual lacks %s", row)
@@ -35,7 +39,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 // many requests in flight, and all users of a proxy share the proxy's address.
 func TestPeerLimitExceedsMaxConn(t *testing.T) {
 	const maxConn = 1000
-	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
+	if l := httpapi.DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
 		t.Errorf("limits %+v", l)
 	}
 }

@@ -2,20 +2,16 @@ package httpapi
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
-
-// queuesTimeout limits how long a scrape waits for the queues, which are normally available at once.
-const queuesTimeout = 5 * time.Second
 
 // Metrics is the Prometheus collector of a node. It keeps no state and queries the node at each
 // scrape, so the gauges always match the spools.
@@ -25,10 +21,27 @@ const queuesTimeout = 5 * time.Second
 // label "kind" is node, outbox, inbox or queue. In a metric that has this label, the label "name"
 // of a queue is "<outbox>/<queue>". The spools keep the counters, which start at 0 with the
 // process.
-type Metrics struct{ node Node }
+type Metrics struct {
+	// All functions but Polls are required. They must be safe for concurrent use, and must not wait for a disk or a peer.
 
-// NewMetrics returns the collector that reads from a node. Register it once.
-func NewMetrics(node Node) *Metrics { return &Metrics{node} }
+	Status func() Status
+	Spools func() Spools
+	Queues func() QueueList
+	// Network reports false if no numbers are available: in a static network, while the node starts or
+	// stops, and at a client node whose server does not provide them.
+	Network func() (NetworkNumbers, bool)
+	// Polls returns the number of long polls that wait for the table. It is nil in a static network.
+	Polls func() int64
+}
+
+// Handler returns the handler for /metrics. It adds the metrics of the process and the Go runtime.
+func (m *Metrics) Handler() http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), m)
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		MaxRequestsInFlight: 4, // a scrape walks every queue
+	})
+}
 
 // metric is one metric family.
 type metric struct {
@@ -125,7 +138,7 @@ var (
 	metricLeftovers    = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
 	metricRefused      = counter("inbox_refused_connections_total", "Connections to an inbox that were rejected because of the connection limits.", "inbox", "collector")
 
-	metricPolls     = gauge("network_blocked_polls", "Long polls that are waiting for a change of the table.") // see registerPolls
+	metricPolls     = gauge("network_blocked_polls", "Long polls that are waiting for a change of the table.")
 	metricMembers   = gauge("network_members", "Members by gossip state: alive, suspect, failed or left.", "state")
 	metricVoters    = gauge("network_voters", "Number of raft voters.")
 	metricTolerance = gauge("network_failure_tolerance", "Number of voters that can fail without a loss of quorum. Only the leader reports it.")
@@ -139,19 +152,20 @@ var (
 // Describe implements [prometheus.Collector].
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, one := range metrics {
-		if one.desc != metricPolls.desc {
-			ch <- one.desc
-		}
+		ch <- one.desc
 	}
 }
 
 // Collect implements [prometheus.Collector]. It is safe for concurrent use.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	s := scrape{ch: ch, seen: map[series]bool{}}
-	s.status(m.node.Status())
-	s.network(m.node.NetworkNumbers())
-	s.queues(m.node)
-	for _, sp := range m.node.Spools().Spools {
+	s.status(m.Status())
+	s.network(m.Network())
+	s.queues(m.Queues())
+	if m.Polls != nil {
+		s.emit(metricPolls, float64(m.Polls()))
+	}
+	for _, sp := range m.Spools().Spools {
 		s.condition(string(sp.Kind), sp.Name, sp.Condition())
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
 		s.emit(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
@@ -244,14 +258,7 @@ func (s scrape) outbox(sp Spool) {
 	}
 }
 
-// queues reports the queue metrics. After an error it omits them, because zeros would be wrong.
-func (s scrape) queues(q Queues) {
-	ctx, cancel := context.WithTimeout(context.Background(), queuesTimeout)
-	defer cancel()
-	list, err := q.Queues(ctx)
-	if err != nil {
-		return
-	}
+func (s scrape) queues(list QueueList) {
 	for _, q := range list.Queues {
 		s.condition("queue", q.Spool+"/"+q.Queue, q.Condition())
 		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
@@ -309,13 +316,8 @@ func (s scrape) deliveryTimes(t DeliveryTimes, outbox string) {
 	if !s.isNew(metricTimes, labels) {
 		return
 	}
-	count, upTo := uint64(0), map[float64]uint64{}
-	for i, bound := range deliveryBounds {
-		count += t.files[i]
-		upTo[bound] = count
-	}
-	count += t.files[len(deliveryBounds)]
-	s.ch <- prometheus.MustNewConstHistogram(metricTimes.desc, count, t.sum, upTo, labels...)
+	count, sum, upTo := t.Cumulative()
+	s.ch <- prometheus.MustNewConstHistogram(metricTimes.desc, count, sum, upTo, labels...)
 }
 
 // isNew records a series and reports whether it is new. It also makes the labels valid UTF-8,
@@ -380,22 +382,4 @@ func (s scrape) network(n NetworkNumbers, known bool) {
 	}
 	s.emit(metricApplied, float64(n.Applied))
 	s.emit(metricCommitLag, float64(lag))
-}
-
-// registerPolls registers the gauge of waiting long polls. If two APIs share a registry, the gauge
-// reports the polls of the first.
-func registerPolls(registry *prometheus.Registry, polls *atomic.Int64) {
-	_ = registry.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: metricPolls.name, Help: metricPolls.help,
-	}, func() float64 { return float64(polls.Load()) }))
-}
-
-func (a *admin) metrics() apiFunc {
-	h := promhttp.HandlerFor(a.cfg.Registry, promhttp.HandlerOpts{
-		MaxRequestsInFlight: 4, // a scrape walks every queue
-	})
-	return func(w http.ResponseWriter, r *http.Request) error {
-		h.ServeHTTP(w, r)
-		return nil
-	}
 }

@@ -1,8 +1,9 @@
 package httpapi
 
 import (
-	"errors"
 	"fmt"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,25 +12,36 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// networkLines returns the network metrics of one scrape.
-func networkLines(t *testing.T, n Node) []string {
-	t.Helper()
-	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(NewMetrics(n))
-	h := NewAdmin(AdminConfig{Node: n, Registry: reg})
-	var out []string
-	for line := range strings.Lines(mustRead(t, request(h, "GET", "/metrics", "localhost", nil))) {
-		if strings.HasPrefix(line, "relay_network_") {
-			out = append(out, strings.TrimSpace(line))
-		}
+// newMetrics returns the metrics of a static node without spools.
+func newMetrics() *Metrics {
+	return &Metrics{
+		Status: func() Status { return Status{} }, Spools: func() Spools { return Spools{} }, Queues: func() QueueList { return QueueList{} },
+		Network: func() (NetworkNumbers, bool) { return NetworkNumbers{}, false },
 	}
-	return out
 }
 
-func withNumbers(n NetworkNumbers) Node {
-	f := newFakeNode()
-	f.numbers = &n
-	return f
+func withNumbers(n NetworkNumbers) *Metrics {
+	m := newMetrics()
+	m.Network = func() (NetworkNumbers, bool) { return n, true }
+	return m
+}
+
+// mustScrape returns the lines of one scrape that start with one of the prefixes.
+func mustScrape(t *testing.T, m *Metrics, prefixes ...string) (lines []string) {
+	t.Helper()
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(m)
+	w := httptest.NewRecorder()
+	if _, err := reg.Gather(); err != nil {
+		t.Fatal(err)
+	}
+	m.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	for line := range strings.Lines(w.Body.String()) {
+		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(line, prefix) }) {
+			lines = append(lines, strings.TrimSpace(line))
+		}
+	}
+	return lines
 }
 
 func TestNetworkMetrics(t *testing.T) {
@@ -38,19 +50,20 @@ func TestNetworkMetrics(t *testing.T) {
 		Members: map[string]int{"alive": 3, "failed": 1, "odd": 9}, Voters: 3, FailureTolerance: 0, Leader: true, HasLeader: true,
 		TableIndex: 40, Raft: true, Applied: 41, Committed: 43,
 	})
+	leader.Polls = func() int64 { return 9 }
 	follower := withNumbers(NetworkNumbers{
 		Members: map[string]int{"alive": 4}, Voters: 3, FailureTolerance: -1, TableIndex: 40, Applied: 1, Committed: 2,
 	})
 	ahead := withNumbers(NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two indexes are not read atomically
 	for name, tc := range map[string]struct {
-		node Node
+		node *Metrics
 		want []string
 	}{
 		"leader": {leader, []string{
 			`relay_network_members{state="alive"} 3`, `relay_network_members{state="suspect"} 0`,
 			`relay_network_members{state="failed"} 1`, `relay_network_members{state="left"} 0`,
 			`relay_network_voters 3`, `relay_network_failure_tolerance 0`, `relay_network_is_leader 1`, `relay_network_has_leader 1`,
-			`relay_network_table_index 40`, `relay_network_raft_applied_index 41`, `relay_network_raft_commit_lag 2`,
+			`relay_network_table_index 40`, `relay_network_raft_applied_index 41`, `relay_network_raft_commit_lag 2`, `relay_network_blocked_polls 9`,
 		}},
 		"follower": {follower, []string{
 			`relay_network_members{state="alive"} 4`, `relay_network_members{state="suspect"} 0`,
@@ -58,22 +71,23 @@ func TestNetworkMetrics(t *testing.T) {
 			`relay_network_voters 3`, `relay_network_is_leader 0`, `relay_network_has_leader 0`, `relay_network_table_index 40`,
 		}},
 		"client": {withNumbers(NetworkNumbers{Client: true, HasLeader: true}), []string{`relay_network_has_leader 1`}},
-		"static": {newFakeNode(), nil},
+		"static": {newMetrics(), nil},
 	} {
-		if diff := cmp.Diff(tc.want, networkLines(t, tc.node), ignoreOrder); diff != "" {
+		if diff := cmp.Diff(tc.want, mustScrape(t, tc.node, "relay_network_"), ignoreOrder); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
-	if lines := strings.Join(networkLines(t, ahead), "\n"); !strings.Contains(lines, "relay_network_raft_commit_lag 0") {
+	if lines := strings.Join(mustScrape(t, ahead, "relay_network_"), "\n"); !strings.Contains(lines, "relay_network_raft_commit_lag 0") {
 		t.Errorf("applied above committed:\n%s", lines)
 	}
 }
 
 func TestSpoolMetrics(t *testing.T) {
 	t.Parallel()
-	f := newFakeNode()
-	f.status.Insecure, f.status.Status = true, StatusWaiting
-	f.status.Loaded, f.status.NotReloaded = time.UnixMilli(1_700_000_000_500), "invalid configuration"
+	m, status := newMetrics(), Status{Version: "v1", Name: "n1", Ready: true, UptimeS: 1.5}
+	m.Status = func() Status { return status }
+	status.Insecure, status.Status = true, StatusWaiting
+	status.Loaded, status.NotReloaded = time.UnixMilli(1_700_000_000_500), "invalid configuration"
 	outbox := Spool{
 		Name: "/out\xff", Kind: KindOutbox, Status: StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
 		Waiting: []Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []Waiting{{Reason: "symlink", Files: 1}},
@@ -91,10 +105,7 @@ func TestSpoolMetrics(t *testing.T) {
 	arrived := time.Unix(1_700_000_100, 0)
 	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &Unread{Files: 9, Oldest: &arrived}
 	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
-	f.spools = Spools{Spools: []Spool{outbox, outbox, inbox}} // a duplicate must not fail the scrape
-	reg := prometheus.NewPedanticRegistry()
-	reg.MustRegister(NewMetrics(f))
-	h := NewAdmin(AdminConfig{Node: f, Registry: reg})
+	m.Spools = func() Spools { return Spools{Spools: []Spool{outbox, outbox, inbox}} } // a duplicate must not fail the scrape
 	want := []string{
 		`relay_spool_notes{kind="inbox",name="/in"} 1`,
 		`relay_spool_notes{kind="outbox",name="/out�"} 0`,
@@ -131,15 +142,8 @@ func TestSpoolMetrics(t *testing.T) {
 	} {
 		want = append(want, fmt.Sprintf(`relay_outbox_delivery_seconds_bucket{outbox="/out�",le="%s"} %d`, bound, files))
 	}
-	resp := request(h, "GET", "/metrics", "localhost", nil)
-	var got []string
-	for line := range strings.Lines(mustRead(t, resp)) {
-		if strings.HasPrefix(line, "relay_") {
-			got = append(got, strings.TrimSpace(line))
-		}
-	}
-	if diff := cmp.Diff(want, got, ignoreOrder); diff != "" || resp.StatusCode != 200 {
-		t.Errorf("status %d (-want +got):\n%s", resp.StatusCode, diff)
+	if diff := cmp.Diff(want, mustScrape(t, m, "relay_"), ignoreOrder); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
 
@@ -154,18 +158,13 @@ var ignoreOrder = cmp.Transformer("set", func(in []string) map[string]bool {
 
 func TestQueueMetrics(t *testing.T) {
 	t.Parallel()
-	lines := func(n Node) (out []string) {
-		reg := prometheus.NewPedanticRegistry()
-		reg.MustRegister(NewMetrics(n))
-		page := mustRead(t, request(NewAdmin(AdminConfig{Node: n, Registry: reg}), "GET", "/metrics", "localhost", nil))
-		for line := range strings.Lines(page) {
-			if strings.HasPrefix(line, "relay_queue_") || strings.HasPrefix(line, `relay_status{kind="queue"`) {
-				out = append(out, strings.TrimSpace(line))
-			}
-		}
-		return out
+	m := newMetrics()
+	m.Queues = func() QueueList {
+		return QueueList{Queues: []Queue{
+			{Spool: "o1", Queue: "images@c1", Files: 3, OldestS: 4.5, Status: StatusOK},
+			{Spool: "o1", Queue: "images@", Files: 2, OldestS: 60, Status: StatusStuck},
+		}}
 	}
-	n := newQueueNode()
 	want := []string{
 		`relay_queue_files{outbox="o1",queue="images@c1"} 3`, `relay_queue_files{outbox="o1",queue="images@"} 2`,
 		`relay_queue_oldest_seconds{outbox="o1",queue="images@c1"} 4.5`, `relay_queue_oldest_seconds{outbox="o1",queue="images@"} 60`,
@@ -173,14 +172,29 @@ func TestQueueMetrics(t *testing.T) {
 		`relay_queue_stuck{outbox="o1",queue="images@c1"} 0`, `relay_queue_stuck{outbox="o1",queue="images@"} 1`,
 		`relay_status{kind="queue",name="o1/images@c1",status="ok"} 1`, `relay_status{kind="queue",name="o1/images@",status="stuck"} 1`,
 	}
-	if diff := cmp.Diff(want, lines(n), ignoreOrder); diff != "" {
+	if diff := cmp.Diff(want, mustScrape(t, m, "relay_queue_", `relay_status{kind="queue"`), ignoreOrder); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if got := lines(newFakeNode()); got != nil {
-		t.Errorf("a node without queues has %v", got)
+}
+
+func TestSiteMetrics(t *testing.T) {
+	t.Parallel()
+	at := time.Unix(1000, 0)
+	node := withNumbers(NetworkNumbers{Sites: []Site{
+		{Name: "van", Version: "1.0", Status: StatusWaiting, Silent: true, LastContact: at, Backlog: 3, Oldest: &at, Dead: 2, TokenExpires: &at},
+		{Name: "old", Status: StatusOK, LastContact: at},
+	}})
+	got := "\n" + strings.Join(mustScrape(t, node, "relay_site_"), "\n") + "\n"
+	for _, line := range []string{
+		`info{site="van",version="1.0"} 1`, `status{site="van",status="waiting"} 1`, `silent{site="van"} 1`, `silent{site="old"} 0`,
+		`last_contact_timestamp_seconds{site="van"} 1000`, `backlog_files{site="van"} 3`, `oldest_timestamp_seconds{site="van"} 1000`,
+		`dead_files{site="van"} 2`, `token_expiry_timestamp_seconds{site="van"} 1000`,
+	} {
+		if !strings.Contains(got, "\nrelay_site_"+line+"\n") {
+			t.Errorf("the metrics lack relay_site_%s", line)
+		}
 	}
-	n.err = errors.New("closed")
-	if got := lines(n); got != nil {
-		t.Errorf("got %v although Queues failed", got)
+	if strings.Contains(got, `backlog_files{site="old"}`) {
+		t.Error("a site without a report has a backlog")
 	}
 }

@@ -1,60 +1,6 @@
 package httpapi
 
-import (
-	"context"
-	"io"
-	"time"
-)
-
-// Network is a node's part in a consensus network. Its methods are safe for concurrent use, return
-// when their context ends, and return errors that wrap this package's sentinels. Changes are
-// forwarded to the leader. Any error other than ErrNoLeader and ErrNoQuorum means that nothing was
-// changed.
-type Network interface {
-	// Members returns the members of the network without blocking.
-	Members() (Members, error)
-	// Health returns the leader's view of the network, or this node's view if there is no leader.
-	Health(ctx context.Context) (Health, error)
-	// RemoveMember removes a failed node by name or id. It returns ErrConflict if the node is
-	// alive, and ErrQuorumRisk if the remaining nodes would have no quorum.
-	RemoveMember(ctx context.Context, node string) error
-
-	// PutCluster creates or updates a cluster.
-	PutCluster(ctx context.Context, name string, spec ClusterSpec) error
-	// DeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
-	DeleteCluster(ctx context.Context, name string) error
-	// PutCollector registers a collector, and gives it a port if it has none.
-	PutCollector(ctx context.Context, cluster, id string, reg Registration) (Registered, error)
-	// DeleteCollector removes a collector from the table.
-	DeleteCollector(ctx context.Context, cluster, id string) error
-	// DrainCollector starts or ends the drain of a collector. A draining collector gets no new
-	// files.
-	DrainCollector(ctx context.Context, cluster, id string, drain bool) error
-
-	// Register handles a registration or heartbeat of a Node.js collector.
-	Register(ctx context.Context, o LegacyRegistration) (Registered, error)
-	// Unregister removes a collector by id, for the legacy endpoint.
-	Unregister(ctx context.Context, id string) error
-
-	// TransferLeadership transfers leadership to the node with the given name or id, or to the best
-	// candidate if the argument "to" is empty.
-	TransferLeadership(ctx context.Context, to string) error
-	// Leave permanently removes this node from the network. The node then stops.
-	Leave(ctx context.Context) error
-
-	// SaveSnapshot writes the network's state to w. After an error, the caller must discard what
-	// was written.
-	SaveSnapshot(ctx context.Context, w io.Writer) error
-	// LoadSnapshot replaces the network's state with the snapshot in r. It returns ErrWrongNetwork
-	// for a snapshot of another network unless force is set, and ErrBadSnapshot for a damaged one.
-	LoadSnapshot(ctx context.Context, r io.Reader, force bool) error
-
-	// Probe responds to a node that proposes to bootstrap a network with this node.
-	Probe(ctx context.Context, q Probe) (ProbeAnswer, error)
-	// Confirm is a read barrier. After it returns nil, the table from Reporter includes every
-	// change that was acknowledged before the call.
-	Confirm(ctx context.Context) error
-}
+import "time"
 
 // Members is the response to GET /v1/members.
 type Members struct {

@@ -1,16 +1,10 @@
 package httpapi
 
 import (
-	"bytes"
-	"cmp"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 )
@@ -23,39 +17,6 @@ var document = sync.OnceValue(func() *wiretest.API {
 	}
 	return api
 })
-
-func TestOpenAPIHasEveryRoute(t *testing.T) {
-	t.Parallel()
-	api, left := document(), map[string]bool{}
-	for name := range document().Operations {
-		left[name] = true
-	}
-	a := &admin{cfg: AdminConfig{Node: newFakeNode(), Registry: prometheus.NewRegistry()}}
-	for _, r := range a.routes() {
-		path, query, _ := strings.Cut(r.path, "?")
-		name := r.method + " " + path
-		op := api.Operations[name]
-		if op == nil {
-			t.Errorf("openapi.yaml lacks %s", name)
-			continue
-		}
-		delete(left, name)
-		want := []string{}
-		if query != "" {
-			want = strings.Split(query, "&")
-		}
-		slices.Sort(want)
-		if got := api.Parameters(op, "query"); !slices.Equal(got, want) {
-			t.Errorf("%s has the parameters %v, want %v", name, got, want)
-		}
-		if right := cmp.Or(r.right, "none"); op["x-right"] != string(right) {
-			t.Errorf("%s: x-right is %v, want %s", name, op["x-right"], right)
-		}
-	}
-	for name := range left {
-		t.Errorf("openapi.yaml has %s, which is not served", name)
-	}
-}
 
 // TestOpenAPISuitsClientGenerators checks for errors that are known to break generated clients. The
 // other tests check that no list in a response is null.
@@ -113,64 +74,12 @@ func TestOpenAPISuitsClientGenerators(t *testing.T) {
 	}
 }
 
-func TestOpenAPIIsServed(t *testing.T) {
-	t.Parallel()
-	resp := request(newTestAdmin(newFakeNode()), http.MethodGet, "/v1/openapi.yaml", "localhost", nil)
-	if body := mustRead(t, resp); resp.StatusCode != 200 || !strings.HasPrefix(body, "openapi: 3.0.3\n") {
-		t.Errorf("%d %.40s", resp.StatusCode, body)
-	}
-}
-
-// matchOpenAPI validates a response against openapi.yaml. It skips compressed and legacy responses,
-// and responses that do not come from NewAdmin.
-func matchOpenAPI(r *http.Request, status int, h http.Header, body []byte) error {
-	if h.Get("Content-Security-Policy") == "" || h.Get("Content-Encoding") != "" || isLegacyCaller(r) {
-		return nil
-	}
-	return document().CheckResponse(r.Method, r.URL.EscapedPath(), status, h, body)
-}
-
-// mustMatchOpenAPI panics if a recorded response does not match openapi.yaml.
-func mustMatchOpenAPI(r *http.Request, w *httptest.ResponseRecorder) {
-	if err := matchOpenAPI(r, w.Code, w.Header(), w.Body.Bytes()); err != nil {
-		panic(err)
-	}
-}
-
-// validateResponses wraps h so that the test fails if a response does not match openapi.yaml.
-func validateResponses(t *testing.T, h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		seen := &recordingWriter{ResponseWriter: w, status: http.StatusOK}
-		h.ServeHTTP(seen, r)
-		if err := matchOpenAPI(r, seen.status, w.Header(), seen.body.Bytes()); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// recordingWriter keeps a copy of the response that it writes.
-type recordingWriter struct {
-	http.ResponseWriter
-	status int
-	body   bytes.Buffer
-}
-
-func (s *recordingWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }
-func (s *recordingWriter) WriteHeader(status int) {
-	s.status = status
-	s.ResponseWriter.WriteHeader(status)
-}
-func (s *recordingWriter) Write(b []byte) (int, error) {
-	s.body.Write(b)
-	return s.ResponseWriter.Write(b)
-}
-
 // A hand-written schema with properties could drift from its Go type. Only the types of other
 // packages have one, and the tests of node and transfer compare them. OriginalRemoved has no Go
 // type.
 func TestOpenAPIHasNoOtherHandWrittenTypes(t *testing.T) {
 	t.Parallel()
-	_, generated, _ := strings.Cut(string(openAPIDocument), schemasMarker)
+	_, generated, _ := strings.Cut(OpenAPI, schemasMarker)
 	allowed := []string{"OriginalRemoved", "Credentials", "PublicKey", "Receipt"}
 	for name, schema := range document().Schemas() {
 		s, _ := schema.(map[string]any)

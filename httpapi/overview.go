@@ -16,56 +16,6 @@ type NodeSpools struct {
 	Site *Site `json:"site,omitempty"`
 }
 
-// Overview queries all nodes of a network. Its methods return within a few seconds, even if some
-// nodes do not respond.
-type Overview interface {
-	// Trace returns the history of the selected files. It fails only if the query names a site that this
-	// node cannot query.
-	Trace(ctx context.Context, q TraceQuery) (Trace, error)
-	// SpoolsOfAll returns the spools of all nodes, sorted by node name.
-	SpoolsOfAll(ctx context.Context) []NodeSpools
-	// At returns a client for the node with the given id or name, or nil for this node. It returns
-	// ErrNotFound for an unknown node, and ErrUnavailable for a node that cannot be queried. The
-	// argument "change" says that the request modifies state. The other node sees such a request as
-	// coming from this node, so At returns ErrClientOnly or ErrNoToken if this node must not make
-	// the change on the caller's behalf. ctx is the context of the request to proxy.
-	At(ctx context.Context, node string, change bool) (*Client, error)
-}
-
-// proxyByNode wraps a handler so that a request with ?node=NAME is proxied to the named node. The
-// proxied request uses this node's identity, so the caller's right and the origin must be checked
-// on this node.
-func (a *admin) proxyByNode(serve apiFunc) apiFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		q, err := query(r)
-		if err != nil {
-			return err
-		}
-		if !q.Has("node") {
-			return serve(w, r)
-		}
-		node := q.Get("node")
-		if a.cfg.Overview == nil {
-			return Problemf(ErrNotFound, "this node cannot forward requests to other nodes")
-		}
-		c, err := a.cfg.Overview.At(r.Context(), node, r.Method == http.MethodPost)
-		if err != nil {
-			return err
-		}
-		q.Del("node")
-		stripped := *r
-		u := *r.URL
-		u.RawQuery, stripped.URL = q.Encode(), &u
-		if c == nil {
-			return serve(w, &stripped)
-		}
-		if r.Method == http.MethodPost {
-			a.cfg.Logger.Info("request forwarded", "path", u.Path, "node", node, "peer", r.RemoteAddr)
-		}
-		return c.Proxy(w, &stripped, node)
-	}
-}
-
 // Proxy forwards r to the client's node and copies the response to w. The argument "node" names
 // that node in error messages.
 func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) error {
@@ -88,7 +38,7 @@ func (c *Client) Proxy(w http.ResponseWriter, r *http.Request, node string) erro
 	}
 	w.Header().Set("Content-Type", kind)
 	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, io.LimitReader(resp.Body, maxResponseBytes)) // if either side disconnects, the result is truncated, invalid JSON
+	_, _ = io.Copy(w, io.LimitReader(resp.Body, MaxResponseBytes)) // if either side disconnects, the result is truncated, invalid JSON
 	return nil
 }
 

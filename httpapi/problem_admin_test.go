@@ -1,10 +1,8 @@
 package httpapi
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -31,11 +29,8 @@ func TestAdminExplainsExpectedErrors(t *testing.T) {
 		{OrUnavailable(ErrConflict), "conflict", "conflict"},
 		{errors.New("a bug in /srv/secret"), "internal", ""},
 	} {
-		client := newTestClient(t, newNetworkAdmin(t, newFakeNode(), &fakeNetwork{load: func(context.Context, io.Reader, bool) error { return c.err }}))
-		err := client.RestoreSnapshot(t.Context(), strings.NewReader("x"), false)
-		p, ok := errors.AsType[*Problem](err)
-		if !ok || p.Code != c.code || !strings.Contains(p.Detail, c.detail) || strings.Contains(p.Detail, "secret") || strings.Contains(p.Detail, "inbox") {
-			t.Errorf("%v: got %v, want the code %s and %q", c.err, err, c.code, c.detail)
+		if p := AdminProblem(c.err); p.Code != c.code || !strings.Contains(p.Detail, c.detail) || strings.Contains(p.Detail, "secret") || strings.Contains(p.Detail, "inbox") {
+			t.Errorf("%v: got %v, want the code %s and %q", c.err, p, c.code, c.detail)
 		}
 	}
 }

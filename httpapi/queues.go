@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"net/http"
 	"strings"
 	"time"
 
@@ -82,22 +81,6 @@ type QueueChanged struct {
 	Time time.Time `json:"time,omitzero"`
 }
 
-// Queues lists and changes the queues of a node's outboxes.
-//
-// The method Queues does not block. MoveQueue and DropQueue receive a validated request with Before
-// set, and have no timeout. The changes counted in Files are durable when they return. When the
-// context ends, they stop between two files.
-//
-// Errors: ErrNotFound if the outbox or queue does not exist. ErrInvalid if Spool is empty and the
-// node has several outboxes, or if the table lacks the cluster or collector of To.
-type Queues interface {
-	Queues(ctx context.Context) (QueueList, error)
-	MoveQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
-	DropQueue(ctx context.Context, c QueueChange) (QueueChanged, error)
-	// SkipInQueue returns ErrConflict if the queue is not ordered or has another file in front.
-	SkipInQueue(ctx context.Context, s QueueSkip) (QueueSkipped, error)
-}
-
 // Check validates a change without consulting the node's state.
 func (c QueueChange) Check() error {
 	const want = "want <cluster>@<collector>, or <cluster>@ for files that any collector of the cluster may receive"
@@ -116,57 +99,6 @@ func (c QueueChange) Check() error {
 	return nil
 }
 
-func (a *admin) queues(w http.ResponseWriter, r *http.Request) error {
-	now := time.Now().UTC()
-	list, err := a.cfg.Node.Queues(r.Context())
-	if err != nil {
-		return err
-	}
-	if list.Queues == nil {
-		list.Queues = []Queue{}
-	}
-	list.Time = now
-	return writeJSON(w, list)
-}
-
-func (a *admin) moveQueue(w http.ResponseWriter, r *http.Request) error {
-	return a.changeQueue(w, r, "queued files moved", a.cfg.Node.MoveQueue)
-}
-
-func (a *admin) dropQueue(w http.ResponseWriter, r *http.Request) error {
-	return a.changeQueue(w, r, "queued files dropped", func(ctx context.Context, c QueueChange) (QueueChanged, error) {
-		if c.To != "" {
-			return QueueChanged{}, Problemf(ErrInvalid, "the field to applies only to a move, not to a drop")
-		}
-		return a.cfg.Node.DropQueue(ctx, c)
-	})
-}
-
-func (a *admin) changeQueue(w http.ResponseWriter, r *http.Request, action string, change func(context.Context, QueueChange) (QueueChanged, error)) error {
-	var c QueueChange
-	if err := readBody(r, &c); err != nil {
-		return err
-	}
-	if err := c.Check(); err != nil {
-		return err
-	}
-	if now := time.Now().UTC(); c.Before.IsZero() || c.Before.After(now) {
-		c.Before = now
-	}
-	done, err := change(r.Context(), c)
-	if err != nil {
-		return err
-	}
-	if !c.DryRun {
-		a.cfg.Logger.Info("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To,
-			"files", done.Files, "left", done.Left, "peer", r.RemoteAddr)
-	}
-	done.Time = c.Before
-	return writeJSON(w, done)
-}
-
-var _ Queues = (*Client)(nil)
-
 // Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
 // ErrNotFound.
 func (c *Client) Queues(ctx context.Context) (QueueList, error) {
@@ -183,4 +115,28 @@ func (c *Client) MoveQueue(ctx context.Context, change QueueChange) (QueueChange
 // queue.
 func (c *Client) DropQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
 	return post[QueueChanged](ctx, c, "/v1/queues/drop", change)
+}
+
+// QueueSkip is a request to make the first file of an ordered queue a dead letter, so that the later
+// files are sent without it.
+type QueueSkip struct {
+	Spool string `json:"spool,omitempty"` // the outbox; optional if the node has only one
+	Queue string `json:"queue"`
+	// Name is the name that the first file must have. If it is empty, the first file is skipped only if
+	// it blocks the queue.
+	Name   string `json:"name,omitempty"`
+	DryRun bool   `json:"dry_run,omitempty"` // return the file without skipping it
+}
+
+// QueueSkipped describes the file that was skipped, or would be in a dry run.
+type QueueSkipped struct {
+	Name   string `json:"name"`
+	ID     string `json:"id"`               // the id of the dead letter
+	Reason string `json:"reason,omitempty"` // the file's last failure
+}
+
+// SkipInQueue makes the first file of an ordered queue a dead letter. It returns ErrNotFound if there
+// is no such queue, and ErrConflict if the queue is not ordered or has another file in front.
+func (c *Client) SkipInQueue(ctx context.Context, skip QueueSkip) (QueueSkipped, error) {
+	return post[QueueSkipped](ctx, c, "/v1/queues/skip", skip)
 }

@@ -106,3 +106,23 @@ func isDNSName(s string) bool {
 	}
 	return strings.Trim(last, "0123456789") != ""
 }
+
+// ClusterChange is the body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result
+// of a GET for the cluster is accepted too.
+type ClusterChange struct {
+	Mode          fsm.Mode           `json:"mode,omitempty"`
+	Key           string             `json:"key,omitempty"`                          // in mode key, the regular expression that extracts the routing key
+	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
+	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
+}
+
+// CollectorChange is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from
+// the table is accepted too.
+type CollectorChange struct {
+	Registration
+
+	ID          string    `json:"id,omitempty"`          // if present, it must match the path
+	State       fsm.State `json:"state,omitempty"`       // if present, it must match the table
+	Alive       bool      `json:"alive,omitempty"`       // ignored
+	AbsentSince time.Time `json:"absent_since,omitzero"` // ignored
+}

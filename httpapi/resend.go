@@ -60,17 +60,6 @@ type Resent struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// Resender sends archived files again.
-type Resender interface {
-	// Resend receives a request that has passed Check. A zero Until means no bound. It calls progress from its own
-	// goroutine. The files counted in Queued are durable in their queues. Once it has called progress,
-	// it reports a failure in the field Error.
-	//
-	// Errors: ErrNotFound for an unknown outbox. ErrInvalid for an unknown collector, or if no
-	// outbox has an archive.
-	Resend(ctx context.Context, r Resend, progress func(Resent)) (Resent, error)
-}
-
 // Check returns an error that names the cause if the request is invalid.
 func (r Resend) Check() error {
 	_, _, isQueue := CutQueueName(r.To)
@@ -86,56 +75,6 @@ func (r Resend) Check() error {
 		return err
 	}
 	return checkPeriod(r.Since, r.Until)
-}
-
-// progressInterval is the shortest time between two states of a resend.
-const progressInterval = 200 * time.Millisecond
-
-func (a *admin) resend(w http.ResponseWriter, r *http.Request) error {
-	if a.cfg.Resender == nil {
-		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
-	}
-	var req Resend
-	if err := readBody(r, &req); err != nil {
-		return err
-	}
-	now := time.Now().UTC()
-	if req.Since.After(now) {
-		return Problemf(ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
-	}
-	unbounded := req.Until.IsZero() || req.Until.After(now)
-	if unbounded {
-		req.Until = now
-	}
-	if err := req.Check(); err != nil {
-		return Problemf(ErrInvalid, "%v", err)
-	}
-	var written time.Time
-	report := func(state Resent) {
-		if req.Progress && (state.Done || time.Since(written) >= progressInterval) {
-			w.Header().Set("Content-Type", "application/x-ndjson")
-			// If the client disconnects, the request's context ends.
-			_ = json.NewEncoder(w).Encode(state)
-			_, written = http.NewResponseController(w).Flush(), time.Now()
-		}
-	}
-	selection := req
-	if unbounded { // a file that waits for another collector may enter the archive during the listing
-		selection.Until = time.Time{}
-	}
-	done, err := a.cfg.Resender.Resend(r.Context(), selection, report)
-	if err != nil {
-		return err
-	}
-	if !req.DryRun {
-		a.cfg.Logger.Info("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
-			"to", req.To, "files", done.Queued, "left", done.Files-done.Queued, "peer", r.RemoteAddr)
-	}
-	if done.Done, done.Until = true, req.Until; !req.Progress {
-		return writeJSON(w, done)
-	}
-	report(done)
-	return nil
 }
 
 // Resend sends archived files again, or counts them. It calls progress, unless that is nil, with each

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/http"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -173,36 +172,4 @@ type EachCounts struct {
 	BacklogS float64 `json:"backlog_s,omitempty"`
 	// Unreadable explains why the node cannot count or list these files. It is usually empty.
 	Unreadable string `json:"unreadable,omitempty"`
-}
-
-func (a *admin) spools(w http.ResponseWriter, r *http.Request) error {
-	q, err := query(r)
-	if err != nil {
-		return err
-	}
-	ofAll, err := flagQuery(q, "all")
-	if err != nil {
-		return err
-	}
-	all := a.cfg.Node.Spools()
-	all.Spools = withoutNilSlices(all.Spools)
-	if ofAll && a.cfg.Overview != nil {
-		all.Nodes = a.cfg.Overview.SpoolsOfAll(r.Context())
-		for i := range all.Nodes {
-			all.Nodes[i].Spools = withoutNilSlices(all.Nodes[i].Spools)
-		}
-	}
-	return writeJSON(w, all)
-}
-
-// withoutNilSlices returns a copy of spools with empty slices instead of nil, so that the JSON has
-// no null lists.
-func withoutNilSlices(spools []Spool) []Spool {
-	out := append([]Spool{}, spools...)
-	for i := range out {
-		if out[i].Targets == nil {
-			out[i].Targets = []Target{}
-		}
-	}
-	return out
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/http"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -121,40 +120,4 @@ type PlainClient struct {
 	Address  string    `json:"address"`
 	Requests uint64    `json:"requests"`
 	Last     time.Time `json:"last"`
-}
-
-// healthz reports only that the process serves requests.
-func healthz(w http.ResponseWriter, _ *http.Request) error {
-	return writeText(w, http.StatusOK, "ok")
-}
-
-// readyz responds 200 if the node is working and its network has a leader, and otherwise 503 with
-// the reason. With ?noleader, named as in rqlite, no leader is required.
-func (a *admin) readyz(w http.ResponseWriter, r *http.Request) error {
-	st := a.cfg.Node.Status()
-	if r.URL.Query().Has("noleader") {
-		st.Reason = a.cfg.Node.Blocked()
-		st.Ready = st.Reason == ""
-	}
-	if !st.Ready {
-		if a.cfg.Authorize.Check(r, RightRead, "") != nil {
-			st.Reason = "not ready; send a token with the scope read to see the reason" // the reason names collectors, directories and other nodes
-		}
-		return writeText(w, http.StatusServiceUnavailable, st.Reason)
-	}
-	return writeText(w, http.StatusOK, "ready")
-}
-
-func (a *admin) status(w http.ResponseWriter, _ *http.Request) error {
-	return writeJSON(w, a.cfg.Node.Status())
-}
-
-// reload reloads the configuration and responds with the result.
-func (a *admin) reload(w http.ResponseWriter, r *http.Request) error {
-	done, err := a.cfg.Node.ReloadFile(r.Context())
-	if err != nil {
-		return err
-	}
-	done.Changed, done.Restart = append([]string{}, done.Changed...), append([]string{}, done.Restart...)
-	return writeJSON(w, done)
 }

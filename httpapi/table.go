@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -134,10 +135,10 @@ func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
 var ErrBadTable = errors.New("invalid table")
 
 const (
-	// maxKeyExpr limits a cluster's routing key expression, and maxKeyExprs the sum of all distinct
-	// expressions, in bytes. A compiled expression takes a thousand times as much memory.
-	maxKeyExpr  = 1000
-	maxKeyExprs = 128 << 10
+	// MaxKeyPatternBytes limits a cluster's routing key expression, and maxKeyExprs the sum of all distinct
+	// expressions. A compiled expression takes a thousand times as much memory.
+	MaxKeyPatternBytes = 1000
+	maxKeyExprs        = 128 << 10
 )
 
 // Table converts a response back to a table. It validates the response as untrusted input and
@@ -217,8 +218,8 @@ func (r *tableReader) key(expr string) (*regexp.Regexp, error) {
 	if re, known := r.keys[expr]; known {
 		return re, nil
 	}
-	if r.keyBytes += len(expr); len(expr) > maxKeyExpr || r.keyBytes > maxKeyExprs {
-		return nil, fmt.Errorf("routing key pattern of %d bytes exceeds a limit (%d bytes per pattern, %d per table)", len(expr), maxKeyExpr, maxKeyExprs)
+	if r.keyBytes += len(expr); len(expr) > MaxKeyPatternBytes || r.keyBytes > maxKeyExprs {
+		return nil, fmt.Errorf("routing key pattern of %d bytes exceeds a limit (%d bytes per pattern, %d per table)", len(expr), MaxKeyPatternBytes, maxKeyExprs)
 	}
 	re, err := regexp.Compile(expr)
 	if err != nil {
@@ -260,3 +261,13 @@ var hostForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
 // isHost reports whether s could be an IP address or a host name. It is less strict than CheckHost,
 // because one address that an older node accepted would otherwise invalidate the whole table.
 func isHost(s string) bool { return hostForm.MatchString(s) }
+
+// FindCollector returns the collector with the given id, and the name of its cluster.
+func (c Clusters) FindCollector(id string) (cluster string, found ClusterCollector, listed bool) {
+	for name, cl := range c.Clusters {
+		if i := slices.IndexFunc(cl.Collectors, func(m ClusterCollector) bool { return m.ID == id }); i >= 0 {
+			return name, cl.Collectors[i], true
+		}
+	}
+	return "", ClusterCollector{}, false
+}

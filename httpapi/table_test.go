@@ -43,11 +43,6 @@ func TestTableRoundTrip(t *testing.T) {
 	if diff := cmp.Diff(want, got, sameTable); diff != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
-	large := manyCollectors(1000)
-	got, err = NewClusters(large, nil).Table()
-	if diff := cmp.Diff(large, got, sameTable); diff != "" || err != nil {
-		t.Errorf("%v (-want +got):\n%s", err, diff)
-	}
 }
 
 func TestLegacyTable(t *testing.T) {
@@ -72,8 +67,8 @@ func TestInvalidTables(t *testing.T) {
 	t.Parallel()
 	const good = `{"id":"i","address":"h","port":1}`
 	keys := map[string]Cluster{}
-	for i := range maxKeyExprs/maxKeyExpr + 1 {
-		keys[fmt.Sprint("c", i)] = Cluster{Mode: fsm.ModeKey, Key: fmt.Sprintf("%0*d", maxKeyExpr, i)}
+	for i := range maxKeyExprs/MaxKeyPatternBytes + 1 {
+		keys[fmt.Sprint("c", i)] = Cluster{Mode: fsm.ModeKey, Key: fmt.Sprintf("%0*d", MaxKeyPatternBytes, i)}
 	}
 	many, err := json.Marshal(keys)
 	if err != nil {
@@ -85,7 +80,7 @@ func TestInvalidTables(t *testing.T) {
 		"mode":            `{"c":{"mode":"some"}}`,
 		"mode key":        `{"c":{"mode":"key"}}`,
 		"key":             `{"c":{"mode":"key","key":"("}}`,
-		"long key":        `{"c":{"mode":"key","key":"` + strings.Repeat("x", maxKeyExpr+1) + `"}}`,
+		"long key":        `{"c":{"mode":"key","key":"` + strings.Repeat("x", MaxKeyPatternBytes+1) + `"}}`,
 		"many keys":       string(many),
 		"failover":        `{"c":{"failover_after":"soon"}}`,
 		"no failover":     `{"c":{"failover_after":"0s"}}`,
@@ -109,8 +104,8 @@ func TestInvalidTables(t *testing.T) {
 		}
 	}
 	same := map[string]Cluster{}
-	for i := range maxKeyExprs/maxKeyExpr + 1 {
-		same[fmt.Sprint("c", i)] = Cluster{Mode: fsm.ModeKey, Key: strings.Repeat("x", maxKeyExpr)}
+	for i := range maxKeyExprs/MaxKeyPatternBytes + 1 {
+		same[fmt.Sprint("c", i)] = Cluster{Mode: fsm.ModeKey, Key: strings.Repeat("x", MaxKeyPatternBytes)}
 	}
 	if _, err := (Clusters{Clusters: same}).Table(); err != nil {
 		t.Errorf("one key in many clusters: %v", err)

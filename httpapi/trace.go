@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"net/http"
 	"net/url"
 	"time"
 
@@ -95,9 +94,6 @@ type Trace struct {
 	MoreSites int `json:"more_sites,omitempty"`
 }
 
-// maxTracedName exceeds the length in bytes of any name or id.
-const maxTracedName = 4096
-
 // TraceQuery describes a trace.
 type TraceQuery struct {
 	Name  string // a file's name, pattern or id; empty for the latest events of all files
@@ -116,41 +112,6 @@ func (t Trace) ContinueBefore() (before time.Time) {
 		}
 	}
 	return before
-}
-
-func (a *admin) trace(w http.ResponseWriter, r *http.Request) error {
-	q, err := query(r)
-	if err != nil {
-		return err
-	}
-	local, err := flagQuery(q, "local")
-	latest, latestErr := flagQuery(q, "latest")
-	before, beforeErr := time.Parse(time.RFC3339, q.Get("before"))
-	switch name := q.Get("name"); {
-	case err != nil || latestErr != nil:
-		return cmp.Or(err, latestErr)
-	case latest && name != "":
-		return badQuery("name and latest cannot be combined")
-	case a.cfg.Overview == nil:
-		return Problemf(ErrNotFound, "unknown path %q", r.URL.Path)
-	case name == "" && !latest || len(name) > maxTracedName:
-		return badQuery("name: want a file name or id")
-	case q.Has("site") && (latest || local || q.Get("site") == ""):
-		return badQuery("site needs name, and cannot be combined with local")
-	case q.Has("before") && (latest || beforeErr != nil):
-		return badQuery("before needs name, and a time such as 2026-07-01T00:00:00Z")
-	}
-	found, err := a.cfg.Overview.Trace(r.Context(), TraceQuery{Name: q.Get("name"), Local: local, Site: q.Get("site"), Before: before})
-	if err != nil {
-		return err
-	}
-	if found.Steps == nil {
-		found.Steps = []Step{}
-	}
-	if found.Nodes == nil {
-		found.Nodes = []TracedNode{}
-	}
-	return writeJSON(w, found)
 }
 
 // Trace returns the history of the files with the given name, pattern or id, or the latest events if name is

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"net/url"
 	"strconv"
 
@@ -14,17 +13,6 @@ import (
 
 // ErrUnreachable is returned when a gateway cannot connect to a collector. Nothing was sent.
 var ErrUnreachable = errors.New("the gateway cannot reach the collector")
-
-// Gateway serves the tunnels of sites on a member. See package tunnel.
-type Gateway interface {
-	// Park and Connect write the whole response, and return when the tunnel is closed.
-	Park(w http.ResponseWriter, r *http.Request)
-	Connect(w http.ResponseWriter, r *http.Request)
-	// Tunnels lists the sites that have a tunnel to this member. known is the version that the caller has.
-	Tunnels(known string) Tunnels
-	// Reach tests whether this member can connect to the caller's collector at the path value "address".
-	Reach(r *http.Request) (Reach, error)
-}
 
 // Tunnels is the response to GET /v1/tunnels: the sites that have a tunnel to one member.
 type Tunnels struct {
@@ -43,41 +31,6 @@ type TunnelStatus struct {
 	Server    string `json:"server"` // URL
 	Connected bool   `json:"connected"`
 	Error     string `json:"error,omitempty"` // why the tunnel is not open
-}
-
-// withGateway rejects the request on a node that is not a member.
-func (a *admin) withGateway(serve func(Gateway, http.ResponseWriter, *http.Request) error) apiFunc {
-	return func(w http.ResponseWriter, r *http.Request) error {
-		switch {
-		case a.cfg.Network == nil:
-			return Problemf(ErrStaticNetwork, "a static network has no tunnels")
-		case a.cfg.Gateway == nil:
-			return Problemf(ErrClientOnly, "only members are gateways")
-		}
-		return serve(a.cfg.Gateway, w, r)
-	}
-}
-
-func parkTunnel(g Gateway, w http.ResponseWriter, r *http.Request) error {
-	g.Park(w, r)
-	return nil
-}
-
-func connectTunnel(g Gateway, w http.ResponseWriter, r *http.Request) error {
-	g.Connect(w, r)
-	return nil
-}
-
-func listTunnels(g Gateway, w http.ResponseWriter, r *http.Request) error {
-	return writeTable(w, r, g.Tunnels(r.URL.Query().Get("version")))
-}
-
-func testReach(g Gateway, w http.ResponseWriter, r *http.Request) error {
-	reach, err := g.Reach(r)
-	if err != nil {
-		return err
-	}
-	return writeJSON(w, reach)
 }
 
 // Tunnels returns the sites that have a tunnel to the member. known is the version of an earlier

@@ -91,7 +91,7 @@ func TestUnclaimableFilesFailNoProbe(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodetest.Eventually(t, "the outbox is stuck and the node is not blocked", func() (bool, string) {
-		s, blocked := n.Spools().Spools[0], n.Blocked()
+		s, blocked := n.Spools().Spools[0], n.reporter.Blocked()
 		return s.Status == httpapi.StatusStuck && strings.Contains(s.Reason, "cannot be claimed: permission denied") && blocked == "",
 			fmt.Sprintf("%+v %s", s, blocked)
 	})

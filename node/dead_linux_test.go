@@ -58,19 +58,19 @@ func TestOneDeadLetterIsHandledWithoutReadingAll(t *testing.T) {
 	const files = 2000
 	n := nodeWithDeadLetters(t, files, "x")
 	before := readCalls(t)
-	page, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, "", 2)
+	page, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 2)
 	if err != nil || len(page.Dead) != 2 || page.Total != files || page.Dead[0].Code != "test" {
 		t.Fatalf("first page: %+v, %v", page, err)
 	}
 	for f, total := range map[*httpapi.DeadFilter]int{{Name: "f7"}: 1, {Collector: "y"}: 0} {
-		if list, err := n.ListDead(t.Context(), *f, "", 10); err != nil || list.Total != total {
+		if list, err := clientOf(t, n).ListDead(t.Context(), *f, "", 10); err != nil || list.Total != total {
 			t.Errorf("%+v: %+v, %v", f, list, err)
 		}
 	}
-	if done, err := n.RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[0].ID}}); err != nil || done.Files != 1 {
+	if done, err := clientOf(t, n).RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[0].ID}}); err != nil || done.Files != 1 {
 		t.Errorf("retry: %+v, %v", done, err)
 	}
-	if done, err := n.RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[1].ID}}); err != nil || done.Files != 1 {
+	if done, err := clientOf(t, n).RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{page.Dead[1].ID}}); err != nil || done.Files != 1 {
 		t.Errorf("remove: %+v, %v", done, err)
 	}
 	if reads := readCalls(t) - before; reads >= files {
@@ -85,7 +85,7 @@ func TestPagesListEachDeadLetterOnce(t *testing.T) {
 		for _, limit := range []int{2, 3, 7, 2 * files, 100} {
 			var names []string
 			for after, more := "", true; more; {
-				page, err := n.ListDead(t.Context(), f, after, limit)
+				page, err := clientOf(t, n).ListDead(t.Context(), f, after, limit)
 				if err != nil || len(page.Dead) > limit || after == "" && page.Total != 2*files {
 					t.Fatalf("%+v, limit %d: %+v, %v", f, limit, page, err)
 				}

@@ -43,10 +43,10 @@ func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	nodetest.MustWrite(t, filepath.Join(in, "b.json"), "2")
 	run("echo no such customer; exit 65", 2)
 	awaitCondition(t, n, httpapi.KindInbox, "stuck", "`bucket-relay each` has dead letters", "dead ls")
-	if why := n.Blocked(); why != "" {
+	if why := n.reporter.Blocked(); why != "" {
 		t.Errorf("blocked: %s", why)
 	}
-	list, err := n.ListDead(t.Context(), httpapi.DeadFilter{Spool: "c1", Code: "exit-65"}, "", 1)
+	list, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{Spool: "c1", Code: "exit-65"}, "", 1)
 	if err != nil || list.Total != 2 || !list.More || len(list.Dead) != 1 {
 		t.Fatalf("%+v, %v", list, err)
 	}
@@ -56,19 +56,19 @@ func TestNodeManagesTheDeadLettersOfEach(t *testing.T) {
 	if s := mustTrace(t, n, "a.json", "set-aside").Steps[0]; s.Reason != "exit code 65" {
 		t.Errorf("a trace shows the command's output: %+v", s)
 	}
-	next, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, list.Next, 10)
+	next, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, list.Next, 10)
 	if err != nil || len(next.Dead) != 1 || next.Dead[0].Name == list.Dead[0].Name {
 		t.Fatalf("%+v, %v", next, err)
 	}
 
-	done, err := n.RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{list.Dead[0].ID}})
+	done, err := clientOf(t, n).RetryDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{list.Dead[0].ID}})
 	if err != nil || done.Files != 1 || done.Failed != 0 {
 		t.Fatalf("%+v, %v", done, err)
 	}
 	if got, err := os.ReadFile(filepath.Join(in, list.Dead[0].Name)); err != nil || len(got) != 1 {
 		t.Errorf("%q, %v", got, err)
 	}
-	done, err = n.RemoveDeadAll(t.Context(), httpapi.DeadFilter{Name: "*.json"})
+	done, err = clientOf(t, n).RemoveDeadAll(t.Context(), httpapi.DeadFilter{Name: "*.json"})
 	if err != nil || !slices.Equal(done.IDs, []string{next.Dead[0].ID}) {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -140,7 +140,7 @@ func TestUnreadableJournalOfEachIsReported(t *testing.T) {
 	}
 	n.inboxes.Check(t.Context())
 	awaitCondition(t, n, httpapi.KindInbox, "stuck", "has a format that this version", "")
-	if list, err := n.ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
+	if list, err := clientOf(t, n).ListDead(t.Context(), httpapi.DeadFilter{}, "", 10); err != nil || len(list.Dead) != 0 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }

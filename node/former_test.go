@@ -116,7 +116,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	out := filepath.Join(dir, "out")
 	nodetest.MustWrite(t, filepath.Join(out, "a"), "1")
 	waits := func() (bool, string) {
-		q, _ := n.Queues(t.Context())
+		q, _ := clientOf(t, n).Queues(t.Context())
 		return len(q.Queues) == 1 && q.Queues[0].Files == 1, fmt.Sprintf("%+v", q)
 	}
 	nodetest.Eventually(t, "the file is queued", waits)

@@ -111,7 +111,7 @@ func TestKnownDirectoryThatIsMissingAtTheStartIsAwaited(t *testing.T) {
 			r.must(os.Rename(r.path(name), r.path("away")))
 			r.start()
 			r.reports(name, httpapi.StatusStuck, "no such file", "mount, restore or create")
-			if why := r.Blocked(); !strings.Contains(why, name) {
+			if why := r.reporter.Blocked(); !strings.Contains(why, name) {
 				t.Errorf("the readiness probe says %q", why)
 			}
 			r.relays("b", "1")
@@ -167,7 +167,7 @@ func TestHungDiskStopsOnlyItsSpool(t *testing.T) {
 	for name, m := range map[string]*disk.Monitor{"a-in": r.inboxes.Monitor(r.path("a-in")), "a-out": r.outboxes.Monitor(r.path("a-out"))} {
 		release := stall(m)
 		r.reports(name, httpapi.StatusStuck, "the disk does not respond", "kernel log")
-		if why := r.Blocked(); !strings.Contains(why, name) {
+		if why := r.reporter.Blocked(); !strings.Contains(why, name) {
 			t.Errorf("the readiness probe says %q", why)
 		}
 		r.relays("b", name+".txt")

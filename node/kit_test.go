@@ -89,6 +89,17 @@ func mustOpen(t *testing.T, cfg config.Config) *Node {
 	return n
 }
 
+// clientOf returns a client for the admin API of a node without a network key.
+func clientOf(t *testing.T, n *Node) *httpapi.Client {
+	t.Helper()
+	c, err := httpapi.NewClient(n.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
 func awaitFile(t *testing.T, n *Node, path, content string) {
 	t.Helper()
 	nodetest.Eventually(t, path, func() (bool, string) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -177,6 +178,12 @@ func (n *Node) fail(err error) {
 // Gone returns a channel that is closed when the node has permanently left its network. The caller
 // must then call Close.
 func (n *Node) Gone() <-chan struct{} { return n.network.Gone() }
+
+// Status returns the node's identity and state, as in GET /v1/status.
+func (n *Node) Status() httpapi.Status { return n.reporter.Status() }
+
+// Spools returns the state of the node's outboxes and inboxes, as in GET /v1/spools.
+func (n *Node) Spools() httpapi.Spools { return n.reporter.Spools() }
 
 // Table returns the node's current table of clusters and collectors.
 func (n *Node) Table() fsm.Table {

@@ -67,7 +67,7 @@ func TestReloadAppliesNewRulesAndEndsLongPolls(t *testing.T) {
 	})
 	waited, was := make(chan uint64, 1), n.Table().Index
 	go func() {
-		c, err := n.Clusters(context.Background(), was, time.Minute)
+		c, err := n.network.Clusters(context.Background(), was, time.Minute)
 		if err != nil {
 			t.Error(err)
 		}

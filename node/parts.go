@@ -5,23 +5,14 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
-	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/activity"
-	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -111,51 +102,6 @@ func (n *Node) connectReporting() {
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.tunnels.SiteClient, Activity: n.activity.Activity,
 	})
-}
-
-// openAdmin starts the admin API.
-func (n *Node) openAdmin(ctx context.Context) error {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		httpapi.NewMetrics(n))
-	ln, err := httpapi.Listen(ctx, n.cfg.HTTP, httpapi.DefaultLimits())
-	if err != nil {
-		return fmt.Errorf("http: %w", err)
-	}
-	hosts := slices.Clone(n.cfg.HTTPNames)
-	if n.cfg.Advertise != "" {
-		hosts = append(hosts, n.cfg.Advertise)
-	}
-	guard, authorize := n.access.Admin()
-	n.admin = access.NewServer(n.life, httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: n, Network: n.network.API(), Overview: n.overview, Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), Tokens: n.access.Tokens(n.network), Registry: registry, Hosts: hosts, Authorize: authorize, Certify: n.access.Certifier(),
-		History: n.historian(), Resender: n.outboxes, PublicAddress: publicAddress(n.cfg.Advertise, ln.Addr().String()),
-		Sites: n.network.SitesAPI(), Identify: n.access.Identify, Gateway: n.tunnels.Gateway(),
-		Activity: n.activity.Activity, Logger: n.log.With("component", "admin"),
-	}), n.log)
-	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
-	return nil
-}
-
-// publicAddress returns the host:port at which other machines reach a listener, or "" if there is none.
-func publicAddress(advertise, listening string) string {
-	at, err := netip.ParseAddrPort(listening)
-	if err != nil || advertise == "" || at.Addr().IsLoopback() {
-		return ""
-	}
-	return net.JoinHostPort(advertise, strconv.Itoa(int(at.Port())))
-}
-
-// remoteAdmin returns the admin API that a site offers to members through its tunnel.
-func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
-	return httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: n, Overview: n.overview, Activity: n.activity.Activity, History: n.historian(), Resender: n.outboxes,
-		Authorize: authorize, Logger: n.log.With("component", "admin"),
-	})
-}
-
-func (n *Node) historian() httpapi.Historian {
-	return n.overview.History(audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames})
 }
 
 func (n *Node) accessConfig() access.Config {

@@ -24,19 +24,19 @@ func TestPauseSurvivesARestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range []httpapi.Pause{{Kind: "outbox", Name: "in"}, {Kind: "queue", Name: "c1"}, {Kind: "collector", Name: "c"}, {Kind: "collector"}} {
-		if err := n.Pause(t.Context(), p); !errors.Is(err, httpapi.ErrNotFound) {
+	for _, p := range []httpapi.PauseChange{{Kind: "outbox", Name: "in"}, {Kind: "queue", Name: "c1"}, {Kind: "collector", Name: "c"}} {
+		if _, err := clientOf(t, n).Pause(t.Context(), p); !errors.Is(err, httpapi.ErrNotFound) {
 			t.Errorf("%+v: %v", p, err)
 		}
 	}
-	p := httpapi.Pause{Kind: httpapi.PauseOutbox, Name: "out", By: "ops", Why: "new disk", Since: time.Now()}
-	if err := errors.Join(n.Pause(t.Context(), p), n.Close()); err != nil {
+	_, err = clientOf(t, n).Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseOutbox, Name: "out", By: "ops", Why: "new disk"})
+	if err := errors.Join(err, n.Close()); err != nil {
 		t.Fatal(err)
 	}
 	n = mustOpen(t, cfg)
 	nodetest.MustWrite(t, filepath.Join(dir, "out", "a"), "1")
 	nodetest.Eventually(t, "the file waits in its queue", func() (bool, string) {
-		list, err := n.Queues(t.Context())
+		list, err := clientOf(t, n).Queues(t.Context())
 		q := append(list.Queues, httpapi.Queue{})[0]
 		return err == nil && q.Files == 1 && q.Status == httpapi.StatusWaiting && q.Reason == "paused by ops: new disk" && strings.Contains(q.Remedy, "resume outbox out"), q.Reason
 	})
@@ -46,11 +46,11 @@ func TestPauseSurvivesARestart(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "in", "a")); err == nil {
 		t.Error("the file was sent despite the pause")
 	}
-	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); err != nil {
+	if err := clientOf(t, n).Resume(t.Context(), httpapi.PauseOutbox, "out"); err != nil {
 		t.Fatal(err)
 	}
 	awaitFile(t, n, filepath.Join(dir, "in", "a"), "1")
-	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "out"); !errors.Is(err, httpapi.ErrNotFound) || len(n.Status().Pauses) > 0 {
+	if err := clientOf(t, n).Resume(t.Context(), httpapi.PauseOutbox, "out"); !errors.Is(err, httpapi.ErrNotFound) || len(n.Status().Pauses) > 0 {
 		t.Errorf("second resume: %v", err)
 	}
 }
@@ -66,7 +66,7 @@ func TestRenamedOutboxKeepsItsPause(t *testing.T) {
 	}
 	cfg.Uploaders = []config.Uploader{cfg.Uploaders[0], other}
 	n := mustOpen(t, cfg)
-	if err := n.Pause(t.Context(), httpapi.Pause{Kind: httpapi.PauseOutbox, Name: "out", Since: time.Now()}); err != nil {
+	if _, err := clientOf(t, n).Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseOutbox, Name: "out"}); err != nil {
 		t.Fatal(err)
 	}
 	next := cfg
@@ -80,7 +80,7 @@ func TestRenamedOutboxKeepsItsPause(t *testing.T) {
 			t.Errorf("%s at %s: paused %v", s.Name, s.Path, paused)
 		}
 	}
-	if err := n.Resume(t.Context(), httpapi.PauseOutbox, "other"); err != nil {
+	if err := clientOf(t, n).Resume(t.Context(), httpapi.PauseOutbox, "other"); err != nil {
 		t.Error(err)
 	}
 }
@@ -91,7 +91,7 @@ func TestPauseExpires(t *testing.T) {
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
 	now := time.Now()
 	for kind, name := range map[string]string{httpapi.PauseCollector: "c1", httpapi.PauseQueue: "c@c1"} {
-		if err := n.Pause(t.Context(), httpapi.Pause{Kind: kind, Name: name, Since: now, Until: now.Add(300 * time.Millisecond)}); err != nil {
+		if _, err := clientOf(t, n).Pause(t.Context(), httpapi.PauseChange{Kind: kind, Name: name, For: "301ms"}); err != nil {
 			t.Fatal(err)
 		}
 	}

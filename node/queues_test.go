@@ -28,15 +28,15 @@ func TestDryRunPredictsAQueueChange(t *testing.T) {
 	awaitFile(t, n, filepath.Join(dir, "in", "a"), "hello")
 
 	change := httpapi.QueueChange{Spool: "out", Queue: "c@down", DryRun: true}
-	if got, err := n.DropQueue(t.Context(), change); err != nil || got.Files != 1 {
+	if got, err := clientOf(t, n).DropQueue(t.Context(), change); err != nil || got.Files != 1 {
 		t.Errorf("to drop: %+v, %v", got, err)
 	}
-	if got, err := n.MoveQueue(t.Context(), change); err != nil || got.Files != 0 || got.Left != 1 {
+	if got, err := clientOf(t, n).MoveQueue(t.Context(), change); err != nil || got.Files != 0 || got.Left != 1 {
 		t.Errorf("to move by the rules: %+v, %v", got, err)
 	}
 	for to, want := range map[string]error{"c@c1": nil, "c@nobody": httpapi.ErrInvalid, "nobody@": httpapi.ErrInvalid, "c@down": httpapi.ErrInvalid} {
 		change.To = to
-		if got, err := n.MoveQueue(t.Context(), change); !errors.Is(err, want) || err == nil && got.Files != 1 {
+		if got, err := clientOf(t, n).MoveQueue(t.Context(), change); !errors.Is(err, want) || err == nil && got.Files != 1 {
 			t.Errorf("to move to %s: %+v, %v", to, got, err)
 		}
 	}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -21,7 +23,7 @@ const reloadTimeout = 20 * time.Second
 
 // ReloadFile reads the configuration again from its source and applies the settings that can change
 // at run time. An invalid configuration changes nothing. The log and the status report the result
-// even if the caller stops waiting. It implements httpapi.Node.
+// even if the caller stops waiting.
 func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 	type outcome struct {
 		done httpapi.Reloaded
@@ -40,6 +42,16 @@ func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 	case <-ctx.Done():
 		return httpapi.Reloaded{}, fmt.Errorf("%w: the reload is still running; see the log or `bucket-relay status` for its result", httpapi.ErrUnavailable)
 	}
+}
+
+// serveReload reloads the configuration and responds with the result.
+func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
+	done, err := n.ReloadFile(r.Context())
+	if err != nil {
+		return err
+	}
+	done.Changed, done.Restart = append([]string{}, done.Changed...), append([]string{}, done.Restart...)
+	return admin.WriteJSON(w, done)
 }
 
 func (n *Node) reloadFile() (httpapi.Reloaded, error) {

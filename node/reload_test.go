@@ -207,8 +207,8 @@ func TestFailedReloadIsReportedUntilOneSucceeds(t *testing.T) {
 	if st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "relay.yaml:3:1: no such thing; remove it (and 2 more errors)") || st.Remedy == "" {
 		t.Errorf("status %s: %q; %q", st.Status, st.Why, st.Remedy)
 	}
-	if !st.Ready || n.Blocked() != "" || st.Loaded != before.Loaded {
-		t.Errorf("with the previous configuration: ready %t, blocked %q, loaded %v", st.Ready, n.Blocked(), st.Loaded)
+	if !st.Ready || n.reporter.Blocked() != "" || st.Loaded != before.Loaded {
+		t.Errorf("with the previous configuration: ready %t, blocked %q, loaded %v", st.Ready, n.reporter.Blocked(), st.Loaded)
 	}
 	n.NotReloaded(errors.New("gone"))
 	if why := n.Status().NotReloaded; why != "gone" {

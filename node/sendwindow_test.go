@@ -23,7 +23,7 @@ func TestClosedSendWindowIsReportedAndAReloadOpensIt(t *testing.T) {
 	awaitFile(t, n, filepath.Join(dir, "in", "alarm"), "2")
 	until := opens.Format("until Mon 2006-01-02 00:00 UTC")
 	nodetest.Eventually(t, "the file waits", func() (bool, string) {
-		list, err := n.Queues(t.Context())
+		list, err := clientOf(t, n).Queues(t.Context())
 		q, s := append(list.Queues, httpapi.Queue{})[0], n.Spools().Spools[0]
 		return err == nil && q.Files == 1 && *q.LateS == 0 && s.Status == httpapi.StatusWaiting && strings.HasSuffix(s.Reason, until), fmt.Sprintf("%+v %+v", q, s)
 	})

@@ -15,7 +15,7 @@ func TestNodeWithAStoppedInboxIsBlocked(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
-	if why := n.Blocked(); why != "" {
+	if why := n.reporter.Blocked(); why != "" {
 		t.Errorf("blocked: %s", why)
 	}
 	in := filepath.Join(dir, "in")
@@ -24,18 +24,18 @@ func TestNodeWithAStoppedInboxIsBlocked(t *testing.T) {
 	}
 	nodetest.MustWrite(t, filepath.Join(dir, "out", "f"), "waits")
 	nodetest.Eventually(t, "blocked", func() (bool, string) {
-		why := n.Blocked()
+		why := n.reporter.Blocked()
 		return strings.HasPrefix(why, "inbox c1: "), why
 	})
 	if err := os.Rename(in+".old", in); err != nil {
 		t.Fatal(err)
 	}
 	awaitFile(t, n, filepath.Join(in, "f"), "waits")
-	nodetest.Eventually(t, "not blocked", func() (bool, string) { return n.Blocked() == "", n.Blocked() })
+	nodetest.Eventually(t, "not blocked", func() (bool, string) { return n.reporter.Blocked() == "", n.reporter.Blocked() })
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if why := n.Blocked(); why != "stopping" {
+	if why := n.reporter.Blocked(); why != "stopping" {
 		t.Errorf("after Close, Blocked returns %q", why)
 	}
 }
@@ -52,7 +52,7 @@ func TestNodeWithoutATableIsBlocked(t *testing.T) {
 		"network: { bootstrap_expect: 2, join: [ %[1]s ] }\nuploaders: [ { spool: out, nexthop: '\"c\"' } ]\n", gossip))
 	n := mustOpen(t, mustLoadFile(t, file))
 	nodetest.Eventually(t, "the reason", func() (bool, string) {
-		why := n.Blocked()
+		why := n.reporter.Blocked()
 		return strings.HasPrefix(why, "no table yet: forming the network: found 1 of 2"), why
 	})
 }

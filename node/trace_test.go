@@ -74,7 +74,7 @@ func TestTraceExplainsWhyAFileWaits(t *testing.T) {
 	}
 
 	// An operator drops the queue.
-	if _, err := n.DropQueue(t.Context(), httpapi.QueueChange{Queue: "away@a1", Before: s.At.AddDate(1, 0, 0)}); err != nil {
+	if _, err := clientOf(t, n).DropQueue(t.Context(), httpapi.QueueChange{Queue: "away@a1", Before: s.At.AddDate(1, 0, 0)}); err != nil {
 		t.Fatal(err)
 	}
 	mustTrace(t, n, "a.json", "taken", "removed")
@@ -92,12 +92,12 @@ func TestTraceFollowsADeadLetter(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	one := httpapi.DeadFilter{IDs: []string{s.ID}}
-	if _, err := n.RetryDeadAll(t.Context(), one); err != nil {
+	if _, err := clientOf(t, n).RetryDeadAll(t.Context(), one); err != nil {
 		t.Fatal(err)
 	}
 	again := mustTrace(t, n, "large.json", "taken", "set-aside", "retried", "taken", "set-aside").Steps[4]
 	one.IDs = []string{again.ID}
-	if _, err := n.RemoveDeadAll(t.Context(), one); err != nil {
+	if _, err := clientOf(t, n).RemoveDeadAll(t.Context(), one); err != nil {
 		t.Fatal(err)
 	}
 	mustTrace(t, n, "large.json", "taken", "set-aside", "retried", "taken", "set-aside", "removed")

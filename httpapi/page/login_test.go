@@ -11,9 +11,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/login"
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 )
 
@@ -35,9 +36,9 @@ func serveClosed(t *testing.T) *closedPage {
 		p.downloaded.CompareAndSwap(false, r.URL.Path == "/v1/history")
 		return nil
 	}
-	p.server = httptest.NewUnstartedServer(httpapi.NewAdmin(httpapi.AdminConfig{
-		Node: s, Network: s, Overview: s, Authorize: authorize, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond}),
-	}))
+	sessions, cfg := login.New(authorize, ""), s.adminConfig(authorize)
+	cfg.ResolveSession = sessions.Resolve
+	p.server = httptest.NewUnstartedServer(admin.New(cfg, s.handlers(), sessions.Handlers()))
 	p.server.Config.ErrorLog = log.New(io.Discard, "", 0) // the browser aborts handshakes
 	p.server.StartTLS()
 	t.Cleanup(func() {

@@ -30,6 +30,11 @@ func LoadAPI(file string, collectorPort bool) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
+	return ParseAPI(raw, collectorPort)
+}
+
+// ParseAPI is like LoadAPI, for the text of a document.
+func ParseAPI(raw []byte, collectorPort bool) (*API, error) {
 	a := &API{Operations: map[string]map[string]any{}}
 	if err := yaml.Unmarshal(raw, &a.doc); err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -37,7 +38,8 @@ func FuzzAuthorization(f *testing.F) {
 func FuzzCertificateRequest(f *testing.F) {
 	ring := keyring.NewRing(keyring.NewKey(time.Now()))
 	token := keyring.Token{ID: "0011223344556677", Scopes: []string{"collect:c"}, Expires: time.Now().Add(time.Hour)}
-	h := httpapi.NewAdmin(httpapi.AdminConfig{Certify: func(_ context.Context, key []byte) (any, error) { return ring.Issue(key, token, time.Now()) }})
+	guard := keyring.NewGuard(keyring.NewMember(ring, keyring.Hosts{}), keyring.Rules{}, nil, slog.New(slog.DiscardHandler))
+	h := admin.New(admin.Config{}, Tokens{guard: guard}.Handlers())
 	valid, err := json.Marshal(map[string][]byte{"key": keyring.NewClientKey().Public()})
 	if err != nil {
 		f.Fatal(err)
@@ -46,7 +48,7 @@ func FuzzCertificateRequest(f *testing.F) {
 		f.Add(body)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
-		r := httptest.NewRequest(http.MethodPost, "/v1/certificate", strings.NewReader(body))
+		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), peerKey{}, &peer{token: token}), http.MethodPost, "/v1/certificate", strings.NewReader(body))
 		r.Host = "localhost"
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)

@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -178,19 +177,4 @@ func (t Tokens) RevokeToken(ctx context.Context, id string) error {
 		return err
 	}
 	return t.records.RevokeToken(ctx, id)
-}
-
-// Certifier returns the function that issues credentials to client nodes, or nil if this node has no
-// network key.
-func (c *Control) Certifier() func(ctx context.Context, key []byte) (any, error) {
-	if c.guard == nil || c.client != nil {
-		return nil
-	}
-	return func(ctx context.Context, key []byte) (any, error) {
-		token := peerOf(ctx).token
-		if token.ID == "" {
-			return nil, errors.New("a certificate request requires a token")
-		}
-		return c.guard.Ring().Issue(key, token, time.Now())
-	}
 }

@@ -45,18 +45,22 @@ type Letters struct{ cfg Config }
 // New returns the dead letters of the configured sources.
 func New(cfg Config) *Letters { return &Letters{cfg} }
 
-// Retry retries the dead letters that match a filter.
-func (l *Letters) Retry(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+// retry retries the dead letters that match a filter.
+func (l *Letters) retry(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	return l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Retry(ctx, match) })
 }
 
-// Remove removes the dead letters that match a filter.
-func (l *Letters) Remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
+// remove removes the dead letters that match a filter.
+func (l *Letters) remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
 	return l.change(ctx, f, history.Removed, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Remove(ctx, match) })
 }
 
 // change retries or removes the dead letters that match a filter. It calls the function apply once
 // for each outbox or inbox, and returns the result for each dead letter.
+//
+// It has no timeout, and continues after a file fails. The changes are durable when it returns. When ctx
+// ends, it stops between two files. An unknown id counts as a failure; a file that another caller handled
+// first does not.
 func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
 	var done httpapi.DeadChanged
 	picks, flush := recording(l.cfg.History, kind, f.Matcher())

@@ -12,10 +12,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// List returns one page, as httpapi.DeadLetters specifies. It keeps no more than two pages in
-// memory. Without a filter it reads only the dead letters of the page, and counts the others by
+// list returns up to limit dead letters whose ids sort after the id in the argument "after". That id
+// need not exist any more. With limit 0 it only counts.
+//
+// It keeps no more than two pages in memory.
+// Without a filter it reads only the dead letters of the page, and counts the others by
 // their names.
-func (l *Letters) List(ctx context.Context, f httpapi.DeadFilter, after string, limit int) (httpapi.DeadList, error) {
+func (l *Letters) list(ctx context.Context, f httpapi.DeadFilter, after string, limit int) (httpapi.DeadList, error) {
 	page := pageBuilder{limit: min(limit, math.MaxInt/4)}
 	if after != "" {
 		from, err := spool.ParseID(after)

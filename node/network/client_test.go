@@ -316,11 +316,11 @@ collectors:
 	if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
 		t.Fatal(request)
 	}
-	if _, err := n.API().Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
+	if _, err := n.Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
 		t.Errorf("health: %v", err)
 	}
 	was := n.Status().NodeID
-	if err := n.API().Leave(t.Context()); err != nil {
+	if err := n.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var requests []string

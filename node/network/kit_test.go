@@ -13,10 +13,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
+	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -70,26 +72,34 @@ func (n *testNode) now() fsm.Table {
 	return table
 }
 
-// onlyNetwork is an httpapi.Node that implements only the status and the table.
-type onlyNetwork struct {
-	httpapi.Node
-	of interface {
-		Status() httpapi.Status
-		Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+// statusAndTable returns the handlers that other nodes need to follow a node.
+func statusAndTable(status func() httpapi.Status, cfg tables.Config) admin.Handlers {
+	handlers := tables.New(cfg).Handlers()
+	handlers["GET /v1/status"] = func(w http.ResponseWriter, _ *admin.Request) error { return admin.WriteJSON(w, status()) }
+	return handlers
+}
+
+// tokenRecords returns the handlers to which members forward changes of token records.
+func tokenRecords(n *Network) admin.Handlers {
+	return admin.Handlers{
+		"POST /v1/internal/tokens": func(_ http.ResponseWriter, r *admin.Request) error {
+			var record httpapi.Token
+			if err := r.Decode(&record); err != nil {
+				return err
+			}
+			return n.PutToken(r.Context(), record)
+		},
+		"DELETE /v1/tokens/{id}": func(_ http.ResponseWriter, r *admin.Request) error {
+			return n.RevokeToken(r.Context(), r.PathValue("id"))
+		},
+		"GET /v1/tokens": func(w http.ResponseWriter, r *admin.Request) error {
+			all, err := n.Tokens(r.Context())
+			if err != nil {
+				return err
+			}
+			return admin.WriteJSON(w, all)
+		},
 	}
-}
-
-func (o onlyNetwork) Status() httpapi.Status { return o.of.Status() }
-func (o onlyNetwork) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
-	return o.of.Clusters(ctx, index, wait)
-}
-
-// records serves a network's token records. It cannot create tokens.
-type records struct{ *Network }
-
-func (records) CA() ([]byte, error) { return nil, httpapi.ErrNotFound }
-func (records) NewToken(context.Context, httpapi.TokenRequest) (httpapi.Token, error) {
-	return httpapi.Token{}, httpapi.ErrNotFound
 }
 
 // mustOpen opens a node and closes it when the test ends.
@@ -114,7 +124,9 @@ func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	ln, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", cfg.HTTP)
 	must(err)
 	n.addr = ln.Addr().String()
-	n.server = &http.Server{Handler: httpapi.NewAdmin(httpapi.AdminConfig{Node: onlyNetwork{of: n}, Network: n.API(), Tokens: records{n.Network}, Logger: log})}
+	n.server = &http.Server{Handler: admin.New(admin.Config{Logger: log, Reject: legacy.Reject},
+		n.Handlers(), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),
+	)}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = n.server.Serve(ln) })
 	n.close = sync.OnceValue(func() error {

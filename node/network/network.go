@@ -120,14 +120,6 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 
 func (n *Network) isStatic() bool { return n.cfg.Kind() == config.KindStatic }
 
-// API returns the network operations of the admin API, or nil for a static network.
-func (n *Network) API() httpapi.Network {
-	if n.isStatic() {
-		return nil
-	}
-	return n
-}
-
 // Open connects the node to the network. http is the host:port of the node's admin API.
 //
 // A member whose disk is too full for raft uses its saved table, and connects when there is space.

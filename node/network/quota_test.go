@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -28,13 +29,13 @@ func TestCollectorsOfATokenAreLimited(t *testing.T) {
 			return via.TokenScopes(id) != nil, fmt.Sprint(err)
 		})
 	}
-	admin := httpapi.NewAdmin(httpapi.AdminConfig{Node: onlyNetwork{of: via}, Network: via.API(), Identify: func(r *http.Request) httpapi.Caller {
+	h := admin.New(admin.Config{Identify: func(r *http.Request) httpapi.Caller {
 		return httpapi.Caller{Site: map[string]string{"shop": "shop"}[via.ShownToken(r.Context())]}
-	}})
+	}}, via.Handlers())
 	put := func(token, node string, number int) (w *httptest.ResponseRecorder) {
 		for w == nil || w.Code == http.StatusServiceUnavailable && t.Context().Err() == nil { // a busy machine may hold an election
 			w = httptest.NewRecorder()
-			admin.ServeHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), shownKey{}, token), http.MethodPut,
+			h.ServeHTTP(w, httptest.NewRequestWithContext(context.WithValue(t.Context(), shownKey{}, token), http.MethodPut,
 				fmt.Sprintf("http://localhost/v1/clusters/%s/collectors/%[1]s%d", token, number),
 				strings.NewReader(`{"node":"`+node+`","address":"127.0.201.9","external":true,"heartbeat":"1h"}`)))
 		}

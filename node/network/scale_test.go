@@ -13,6 +13,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -28,7 +30,7 @@ func (v voterStub) Status() httpapi.Status {
 
 func newVoterStub(t *testing.T) voterStub {
 	v := voterStub{Network: &Network{deps: deps{id: &datadir.Keeper{}, tables: newTableStore(fsm.Table{})}}}
-	v.server = httptest.NewServer(httpapi.NewAdmin(httpapi.AdminConfig{Node: onlyNetwork{of: v}}))
+	v.server = httptest.NewServer(admin.New(admin.Config{}, statusAndTable(v.Status, tables.Config{Network: v, Static: true})))
 	t.Cleanup(v.server.Close)
 	return v
 }

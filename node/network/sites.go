@@ -25,14 +25,6 @@ func (n *Network) ReportWith(source site.Source) {
 	}
 }
 
-// SitesAPI returns the site operations of the admin API, or nil for a static network.
-func (n *Network) SitesAPI() httpapi.Sites {
-	if n.cfg.Kind() == config.KindStatic {
-		return nil
-	}
-	return n
-}
-
 // Sites returns the client nodes that this member knows, sorted by name, without blocking. It returns
 // nil on other kinds of nodes.
 func (n *Network) Sites() []httpapi.Site {

@@ -1,10 +1,11 @@
 package sending
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -161,19 +163,6 @@ func (o *Outboxes) PauseLoop() { o.pauses.loop(o.life.Done(), o.route) }
 // Pauses returns the active pauses, sorted by kind and name.
 func (o *Outboxes) Pauses() []httpapi.Pause { return o.pauses.all() }
 
-// Pause implements httpapi.Pauses.
-func (o *Outboxes) Pause(_ context.Context, p httpapi.Pause) error {
-	if !o.canPause(p) {
-		return fmt.Errorf("%w: this node has no %s %s; `bucket-relay spools` and `bucket-relay queue ls` show the names", httpapi.ErrNotFound, p.Kind, p.Name)
-	}
-	if err := o.pauses.add(p); err != nil {
-		return err
-	}
-	o.route() // the pause is in effect before Pause returns
-	o.pauses.signal()
-	return nil
-}
-
 // canPause reports whether a pause names an outbox of this node, or a collector or queue that the
 // table or an outbox knows.
 func (o *Outboxes) canPause(p httpapi.Pause) bool {
@@ -198,12 +187,66 @@ func (o *Outboxes) canPause(p httpapi.Pause) bool {
 	})
 }
 
-// Resume implements httpapi.Pauses.
-func (o *Outboxes) Resume(_ context.Context, kind, name string) error {
-	if err := o.pauses.remove(kind, name); err != nil {
+// maxPauseText limits By and Why, in bytes each.
+const maxPauseText = 500
+
+// servePause starts a pause durably. It replaces an earlier pause of the same kind and name.
+func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
+	c, err := readPause(r)
+	if err != nil {
+		return err
+	}
+	p := httpapi.Pause{Kind: c.Kind, Name: c.Name, By: cmp.Or(c.By, r.RemoteAddr), Why: c.Why, Since: time.Now().UTC().Truncate(time.Second)}
+	if c.For != "" {
+		d, err := time.ParseDuration(c.For)
+		if err != nil || d <= 0 {
+			return httpapi.Problemf(httpapi.ErrInvalid, "for %.40q: want a positive duration such as 2h", c.For)
+		}
+		p.Until = time.Now().UTC().Add(d).Truncate(time.Millisecond)
+	}
+	if !o.canPause(p) {
+		return httpapi.Problemf(httpapi.ErrNotFound, "this node has no %s %s; `bucket-relay spools` and `bucket-relay queue ls` show the names", p.Kind, p.Name)
+	}
+	if err := o.pauses.add(p); err != nil {
+		return err
+	}
+	o.route() // the pause is in effect before the response
+	o.pauses.signal()
+	var until slog.Attr // handlers omit an empty attribute
+	if !p.Until.IsZero() {
+		until = slog.Time("until", p.Until)
+	}
+	r.Log("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until)
+	return admin.WriteJSON(w, p)
+}
+
+func (o *Outboxes) serveResume(w http.ResponseWriter, r *admin.Request) error {
+	c, err := readPause(r)
+	if err != nil {
+		return err
+	}
+	if err := o.pauses.remove(c.Kind, c.Name); err != nil {
 		return err
 	}
 	o.route()
 	o.pauses.signal()
+	r.Log("resumed by request", "kind", c.Kind, "name", c.Name)
+	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+func readPause(r *admin.Request) (c httpapi.PauseChange, err error) {
+	if err := r.Decode(&c); err != nil {
+		return c, err
+	}
+	if !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, c.Kind) {
+		return c, httpapi.Problemf(httpapi.ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
+	}
+	if c.Name == "" {
+		return c, httpapi.Problemf(httpapi.ErrInvalid, "the name of the %s is empty", c.Kind)
+	}
+	if max(len(c.By), len(c.Why)) > maxPauseText {
+		return c, httpapi.Problemf(httpapi.ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
+	}
+	return c, nil
 }

@@ -1,14 +1,15 @@
 package sending
 
 import (
+	"io"
 	"log/slog"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 )
 
@@ -47,8 +48,8 @@ func TestRemovingExpiredPausesKeepsConcurrentOnes(t *testing.T) {
 
 func TestOutboxStaysPausedWhileAReloadRemovesIt(t *testing.T) {
 	t.Parallel()
-	o, _ := mustStart(t)
-	if err := o.Pause(t.Context(), httpapi.Pause{Kind: httpapi.PauseOutbox, Name: "out", By: "ops", Since: time.Now()}); err != nil {
+	o, h := newAdmin(t, io.Discard)
+	if _, err := apitest.NewClient(t, h).Pause(t.Context(), httpapi.PauseChange{Kind: httpapi.PauseOutbox, Name: "out"}); err != nil {
 		t.Fatal(err)
 	}
 	o.locked(func() { o.cfg = nil }) // as Reload does before it closes an outbox

@@ -2,11 +2,15 @@ package sending
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -15,8 +19,62 @@ import (
 // maxResendExamples is the number of selected, skipped and failed files that a resend names.
 const maxResendExamples = 5
 
-// Resend implements httpapi.Resender.
-func (o *Outboxes) Resend(ctx context.Context, req httpapi.Resend, progress func(httpapi.Resent)) (httpapi.Resent, error) {
+// progressInterval is the shortest time between two states of a resend.
+const progressInterval = 200 * time.Millisecond
+
+// checkResend validates a request, and limits req.Until to the present. selection is like req, but has no
+// bound if the request has none in the past: a file that waits for another collector may enter the archive
+// during the listing.
+func checkResend(req *httpapi.Resend) (selection httpapi.Resend, err error) {
+	now := time.Now().UTC()
+	if req.Since.After(now) {
+		return selection, httpapi.Problemf(httpapi.ErrInvalid, "since (%s) is in the future; the node's time is %s", req.Since.UTC().Format(time.RFC3339), now.Format(time.RFC3339))
+	}
+	if selection = *req; req.Until.IsZero() || req.Until.After(now) {
+		req.Until, selection.Until = now, time.Time{}
+	}
+	if err := req.Check(); err != nil {
+		return selection, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
+	}
+	return selection, nil
+}
+
+func (o *Outboxes) serveResend(w http.ResponseWriter, r *admin.Request) error {
+	var req httpapi.Resend
+	if err := r.Decode(&req); err != nil {
+		return err
+	}
+	selection, err := checkResend(&req)
+	if err != nil {
+		return err
+	}
+	var written time.Time
+	report := func(state httpapi.Resent) {
+		if req.Progress && (state.Done || time.Since(written) >= progressInterval) {
+			w.Header().Set("Content-Type", "application/x-ndjson")
+			// If the client disconnects, the request's context ends.
+			_ = json.NewEncoder(w).Encode(state)
+			_, written = http.NewResponseController(w).Flush(), time.Now()
+		}
+	}
+	done, err := o.resend(r.Context(), selection, report)
+	if err != nil {
+		return err
+	}
+	if !req.DryRun {
+		r.Log("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
+			"to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
+	}
+	if done.Done, done.Until = true, req.Until; !req.Progress {
+		return admin.WriteJSON(w, done)
+	}
+	report(done)
+	return nil
+}
+
+// resend sends archived files again. A zero req.Until means no bound. The files counted in Queued are
+// durable in their queues. Once resend has called progress, it reports a failure in the field Error.
+func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func(httpapi.Resent)) (httpapi.Resent, error) {
 	tally := &resendTally{report: progress}
 	roles, err := o.withArchive(req.Spool)
 	if err != nil {

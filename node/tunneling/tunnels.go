@@ -85,14 +85,6 @@ func (t *Tunnels) table() fsm.Table {
 	return table
 }
 
-// Gateway returns the tunnel routes of the admin API, or nil unless the node is a member.
-func (t *Tunnels) Gateway() httpapi.Gateway {
-	if t.gateway == nil {
-		return nil
-	}
-	return t.gateway
-}
-
 // ToCollectors returns the credentials and the route for connections to collectors.
 func (t *Tunnels) ToCollectors() httpapi.Access {
 	out := t.cfg.Outgoing

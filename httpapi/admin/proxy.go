@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// proxyByNode wraps a handler so that a request with ?node=NAME is proxied to the named node. The
+// proxied request uses this node's identity, so the caller's right and the origin must be checked
+// on this node.
+func (s *server) proxyByNode(serve Handler) Handler {
+	return func(w http.ResponseWriter, r *Request) error {
+		q, err := r.Query()
+		if err != nil {
+			return err
+		}
+		if !q.Has("node") {
+			return serve(w, r)
+		}
+		node := q.Get("node")
+		if s.cfg.At == nil {
+			return httpapi.Problemf(httpapi.ErrNotFound, "this node cannot forward requests to other nodes")
+		}
+		c, err := s.cfg.At(r.Context(), node, r.Method == http.MethodPost)
+		if err != nil {
+			return err
+		}
+		q.Del("node")
+		u := *r.URL
+		u.RawQuery = q.Encode()
+		r.Request = new(*r.Request)
+		r.URL = &u
+		if c == nil {
+			return serve(w, r)
+		}
+		if r.Method == http.MethodPost {
+			r.Log("request forwarded", "path", u.Path, "node", node)
+		}
+		return c.Proxy(w, r.Request, node)
+	}
+}
+
+// hideOutput removes the output of commands from a DeadList unless the caller has RightOperate.
+// It filters the finished response, because the list may come from another node through ?node. That
+// node sees only the rights of the proxying member, not those of the caller, and so includes the
+// output.
+func hideOutput(serve Handler) Handler {
+	return func(w http.ResponseWriter, r *Request) error {
+		if r.Authorize(httpapi.RightOperate, "") == nil {
+			return serve(w, r)
+		}
+		full := &bufferedResponse{header: http.Header{}}
+		if err := serve(full, r); err != nil {
+			return err
+		}
+		var list httpapi.DeadList
+		if err := json.Unmarshal(full.body.Bytes(), &list); err != nil {
+			return fmt.Errorf("%w: incomplete list of dead letters", httpapi.ErrUnavailable)
+		}
+		for i, d := range list.Dead {
+			list.Dead[i] = d.WithoutOutput()
+		}
+		return WriteJSON(w, list)
+	}
+}
+
+// bufferedResponse collects the body of a successful response.
+type bufferedResponse struct {
+	header http.Header
+	body   bytes.Buffer
+}
+
+func (b *bufferedResponse) Header() http.Header { return b.header }
+
+func (b *bufferedResponse) Write(p []byte) (int, error) { return b.body.Write(p) }
+
+func (b *bufferedResponse) WriteHeader(int) {}

@@ -1,0 +1,167 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
+)
+
+// spoolsOf returns handlers whose responses name the node. Moves are appended to changes.
+func spoolsOf(node string, changes *[]httpapi.QueueChange) Handlers {
+	return Handlers{
+		"GET /v1/queues": func(w http.ResponseWriter, r *Request) error {
+			return WriteJSON(w, httpapi.QueueList{Queues: []httpapi.Queue{{Spool: node + "?" + r.URL.RawQuery, Status: httpapi.StatusOK}}})
+		},
+		"POST /v1/queues/move": func(w http.ResponseWriter, r *Request) error {
+			var c httpapi.QueueChange
+			if err := r.Decode(&c); err != nil {
+				return err
+			}
+			*changes = append(*changes, c)
+			return WriteJSON(w, httpapi.QueueChanged{Files: 3})
+		},
+		"GET /v1/dead": func(w http.ResponseWriter, r *Request) error {
+			if _, err := r.Flag("limit"); err != nil {
+				return err
+			}
+			return WriteJSON(w, httpapi.DeadList{Total: 1, Dead: []httpapi.DeadFile{{Name: "a.json", Code: "exit-65", Reason: "exit code 65: secret", Output: "secret\n"}}})
+		},
+	}
+}
+
+// at returns Config.At for the node n1, which knows one other node, n2.
+func at(n2 *httpapi.Client) func(context.Context, string, bool) (*httpapi.Client, error) {
+	return func(_ context.Context, node string, _ bool) (*httpapi.Client, error) {
+		c, known := map[string]*httpapi.Client{"n1": nil, "n2": n2}[node]
+		if !known {
+			return nil, httpapi.ErrNotFound
+		}
+		return c, nil
+	}
+}
+
+// newProxyingAdmin returns the admin API of n1. Moves at n2 are appended to changes.
+func newProxyingAdmin(t *testing.T, authorize httpapi.Authorize, changes *[]httpapi.QueueChange) http.Handler {
+	t.Helper()
+	n2 := apitest.NewClient(t, New(Config{}, spoolsOf("n2", changes)))
+	return New(Config{At: at(n2), Authorize: authorize}, spoolsOf("n1", new([]httpapi.QueueChange)))
+}
+
+// Otherwise the route would ignore the parameter, and change the wrong node.
+func TestEveryRouteThatEndsInNodeIsProxied(t *testing.T) {
+	t.Parallel()
+	for _, r := range Routes() {
+		if takesNode := strings.HasSuffix(r.Request, "?node") || strings.HasSuffix(r.Request, "&node"); takesNode != r.has(proxied) {
+			t.Errorf("%s: proxied is %t", r.Request, r.has(proxied))
+		}
+	}
+}
+
+func TestNodeParameterProxiesRequest(t *testing.T) {
+	t.Parallel()
+	var changes []httpapi.QueueChange
+	h := newProxyingAdmin(t, nil, &changes)
+	for target, want := range map[string]string{
+		"/v1/queues?node=n2": `"n2?"`, "/v1/queues?node=n1&a=b": `"n1?a=b"`, "/v1/queues": `"n1?"`,
+		"/v1/queues?node=n3": "not-found", "/v1/dead?node=n2&limit=abc": "limit=",
+	} {
+		if got := apitest.MustRead(t, apitest.Request(h, http.MethodGet, target, "localhost", nil)); !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", target, got, want)
+		}
+	}
+	r := httptest.NewRequest(http.MethodPost, "/v1/queues/move?node=n2", strings.NewReader(`{"spool":"o1","queue":"images@c1"}`))
+	r.Host = "localhost"
+	w := httptest.NewRecorder()
+	if h.ServeHTTP(w, r); w.Code != http.StatusOK || len(changes) != 1 || changes[0].Queue != "images@c1" || !strings.Contains(w.Body.String(), `"files":3`) {
+		t.Errorf("%d %s, changed %+v", w.Code, w.Body, changes)
+	}
+}
+
+func TestThreatProxiedResponseIsBoundedJSON(t *testing.T) {
+	t.Parallel()
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		for chunk, sent := make([]byte, 1<<20), 0; sent <= httpapi.MaxResponseBytes; sent += len(chunk) {
+			_, _ = w.Write(chunk) // the reader stops early
+		}
+	}))
+	t.Cleanup(site.Close)
+	c, err := httpapi.NewClient(site.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	var sent atomic.Int64
+	w := &httptest.ResponseRecorder{} // discards the body
+	New(Config{At: at(c)}).
+		ServeHTTP(countingWriter{w, &sent}, httptest.NewRequest(http.MethodGet, "http://localhost/v1/queues?node=n2", nil))
+	if kind := w.Header().Get("Content-Type"); kind != "application/json" || sent.Load() != httpapi.MaxResponseBytes {
+		t.Errorf("got %d bytes of %s", sent.Load(), kind)
+	}
+}
+
+// The target node trusts the proxying node, so the proxying node must check the caller's right and
+// origin.
+func TestUnauthorizedRequestIsNotProxied(t *testing.T) {
+	t.Parallel()
+	var changes []httpapi.QueueChange
+	reader := func(_ *http.Request, right httpapi.Right, _ string) error {
+		if right == httpapi.RightOperate {
+			return httpapi.ErrForbidden
+		}
+		return nil
+	}
+	for what, c := range map[string]struct {
+		authorize httpapi.Authorize
+		header    map[string]string
+		code      string
+	}{
+		"a read-only token":      {reader, nil, "forbidden"},
+		"a cross-origin request": {nil, map[string]string{"Sec-Fetch-Site": "cross-site", "Origin": "http://elsewhere.example"}, "cross-origin"},
+	} {
+		r := httptest.NewRequest(http.MethodPost, "/v1/queues/move?node=n2", strings.NewReader(`{"spool":"o1","queue":"images@c1"}`))
+		r.Host = "localhost"
+		for key, value := range c.header {
+			r.Header.Set(key, value)
+		}
+		w := httptest.NewRecorder()
+		newProxyingAdmin(t, c.authorize, &changes).ServeHTTP(w, r)
+		if apitest.WantRejection(t, what, w.Result(), http.StatusForbidden, c.code); len(changes) > 0 {
+			t.Errorf("%s changed %+v", what, changes)
+		}
+	}
+}
+
+type countingWriter struct {
+	http.ResponseWriter
+	sent *atomic.Int64
+}
+
+func (w countingWriter) Write(p []byte) (int, error) {
+	w.sent.Add(int64(len(p)))
+	return w.ResponseWriter.Write(p)
+}
+
+func TestOnlyAdminReadsCommandOutput(t *testing.T) {
+	t.Parallel()
+	for _, isAdmin := range []bool{true, false} {
+		h := newProxyingAdmin(t, func(_ *http.Request, right httpapi.Right, _ string) error {
+			if right == httpapi.RightOperate && !isAdmin {
+				return httpapi.ErrForbidden
+			}
+			return nil
+		}, nil)
+		for _, target := range []string{"/v1/dead", "/v1/dead?node=n2"} {
+			got := apitest.MustRead(t, apitest.Request(h, http.MethodGet, target, "localhost", nil))
+			if strings.Count(got, "secret") != map[bool]int{true: 2}[isAdmin] || !strings.Contains(got, "exit code 65") || !strings.Contains(got, `"total":1`) {
+				t.Errorf("%s, admin %t: %s", target, isAdmin, got)
+			}
+		}
+	}
+}

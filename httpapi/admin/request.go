@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Request is a request to the admin API, with the means to parse it and to check the caller's rights.
+type Request struct {
+	*http.Request
+	cfg   *Config
+	index *atomic.Uint64 // set by TellIndex
+}
+
+func (s *server) newRequest(r *http.Request) *Request {
+	ctx, index := httpapi.WithIndexSlot(r.Context())
+	return &Request{Request: r.WithContext(ctx), cfg: &s.cfg, index: index}
+}
+
+// Log records a change that the request has made, with the caller's address. attrs are as in package slog.
+func (r *Request) Log(msg string, attrs ...any) {
+	r.cfg.Logger.Info(msg, append(attrs, "peer", r.RemoteAddr)...)
+}
+
+// Logger returns the logger of the admin API.
+func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
+
+// Caller returns the credentials of the request.
+func (r *Request) Caller() httpapi.Caller {
+	if r.cfg.Identify == nil {
+		return httpapi.Caller{}
+	}
+	return r.cfg.Identify(r.Request)
+}
+
+// Authorize returns nil if the caller has a right. See [httpapi.Authorize].
+func (r *Request) Authorize(right httpapi.Right, cluster string) error {
+	return r.cfg.Authorize.Check(r.Request, right, cluster)
+}
+
+// AuthorizeOwner rejects a change to a collector unless the caller is the client node that owns the
+// collector or has RightOperate.
+func (r *Request) AuthorizeOwner(id, node string, external bool) error {
+	if r.Authorize(httpapi.RightOperate, "") == nil ||
+		external && node != "" && r.Authorize(httpapi.RightNode, node) == nil {
+		return nil
+	}
+	return httpapi.Problemf(httpapi.ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
+}
+
+// Visible filters the table to the clusters that the caller may see. restricted reports whether the
+// caller is restricted. Visible fails if the caller's token became invalid during a long poll. If
+// it returned an empty table instead, the caller would conclude that there are no collectors, and
+// its files would have no destination.
+func (r *Request) Visible(table httpapi.Clusters) (filtered httpapi.Clusters, restricted bool, err error) {
+	if r.Authorize(httpapi.RightFollow, httpapi.EveryCluster) == nil {
+		return table, false, nil
+	}
+	all := table.Clusters
+	table.Clusters = map[string]httpapi.Cluster{}
+	for name, cluster := range all {
+		switch err := r.Authorize(httpapi.RightFollow, name); {
+		case err == nil:
+			table.Clusters[name] = cluster
+		case !errors.Is(err, httpapi.ErrForbidden):
+			return httpapi.Clusters{}, true, err
+		}
+	}
+	return table, true, nil
+}
+
+// Query parses the query of a request. It rejects malformed and repeated parameters, because
+// ignoring them would change the meaning of the request.
+func (r *Request) Query() (url.Values, error) {
+	q, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, BadQuery("cannot parse the query: %v", err)
+	}
+	for key, values := range q {
+		if len(values) > 1 {
+			return nil, BadQuery("parameter %.40q is given %d times", key, len(values))
+		}
+	}
+	return q, nil
+}
+
+// Flag parses a boolean query parameter. ?force and ?force=true are true; ?force=false and an absent
+// parameter are false.
+func (r *Request) Flag(key string) (bool, error) {
+	q, err := r.Query()
+	if err != nil || !q.Has(key) {
+		return false, err
+	}
+	v := q.Get(key)
+	if v == "" {
+		return true, nil
+	}
+	on, err := strconv.ParseBool(v)
+	if err != nil {
+		return false, BadQuery("%s=%.40q: want true or false", key, v)
+	}
+	return on, nil
+}
+
+// BadQuery returns the problem for a malformed parameter.
+func BadQuery(format string, args ...any) error {
+	return httpapi.Problemf(httpapi.ErrBadQuery, format, args...)
+}

@@ -1,0 +1,133 @@
+package admin
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// WriteText responds with one line of text.
+func WriteText(w http.ResponseWriter, status int, text string) error {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.WriteHeader(status)
+	// The client may have disconnected, which is not a server error.
+	_, _ = io.WriteString(w, text+"\n")
+	return nil
+}
+
+// WriteJSON responds 200 with v. It encodes all of v first, so that an encoding error cannot leave
+// a partial response.
+func WriteJSON(w http.ResponseWriter, v any) error {
+	body, err := encodeJSON(v)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = w.Write(body)
+	return nil
+}
+
+func encodeJSON(v any) ([]byte, error) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		return nil, fmt.Errorf("encode response: %w", err)
+	}
+	return append(body, '\n'), nil
+}
+
+// Changed logs a completed change to the network and responds 204. For a change to the table, the response
+// includes the new index.
+func Changed(w http.ResponseWriter, r *Request, action, name string) error {
+	r.Log("network changed by request", "change", action, "name", name)
+	SetChangedIndex(w, r)
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// SetIndex sets the response header with the table's index.
+func SetIndex(w http.ResponseWriter, index uint64) {
+	w.Header().Set(httpapi.HeaderIndex, strconv.FormatUint(index, 10))
+}
+
+// SetChangedIndex adds the index of the first table that includes the request's change to the response.
+// It does nothing unless [httpapi.TellIndex] was called with the request's context.
+func SetChangedIndex(w http.ResponseWriter, r *Request) {
+	if index := r.index.Load(); index > 0 {
+		SetIndex(w, index)
+	}
+}
+
+// WriteLarge is like WriteJSON, for a response that may be large. It compresses the body, and skips encoding for HEAD.
+func WriteLarge(w http.ResponseWriter, r *Request, v any) error {
+	if r.Method == http.MethodHead {
+		w.Header().Set("Content-Type", "application/json")
+		return nil
+	}
+	encoded, err := Encode(v)
+	if err == nil {
+		encoded.Write(w, r)
+	}
+	return err
+}
+
+// Encoded is a JSON response that is encoded once and compressed at most once, for any number of
+// requests. It is safe for concurrent use.
+type Encoded struct {
+	plain   []byte
+	gzipped func() []byte // nil below minGzip
+}
+
+// Encode encodes a response.
+func Encode(v any) (*Encoded, error) {
+	plain, err := encodeJSON(v)
+	if err != nil {
+		return nil, err
+	}
+	e := &Encoded{plain: plain}
+	if len(plain) >= minGzip {
+		e.gzipped = sync.OnceValue(func() []byte { return compress(plain) })
+	}
+	return e, nil
+}
+
+// Write sends the response, compressed if the client accepts gzip.
+func (e *Encoded) Write(w http.ResponseWriter, r *Request) {
+	h := w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Vary", "Accept-Encoding")
+	body := e.plain
+	if e.gzipped != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		h.Set("Content-Encoding", "gzip")
+		body = e.gzipped()
+	}
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = w.Write(body) // the peer may have disconnected
+}
+
+// minGzip is the minimum size in bytes for compression. A smaller table fits in a few packets.
+const minGzip = 4 << 10
+
+// gzipWriters pools the writers, because each holds hundreds of KiB.
+var gzipWriters = sync.Pool{New: func() any {
+	zw, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return zw
+}}
+
+// compress returns body compressed with gzip.
+func compress(body []byte) []byte {
+	var out bytes.Buffer
+	zw := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(zw)
+	zw.Reset(&out)
+	_, _ = zw.Write(body) // writes to memory cannot fail
+	_ = zw.Close()
+	return out.Bytes()
+}

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Route is one entry of the route table.
+type Route struct {
+	// Request has the method, the path and the query parameters, as in "GET /path?a&b". GET serves HEAD too.
+	Request string
+	Right   httpapi.Right // checked before the handler runs; the path value "name" is the cluster concerned
+	traits  trait
+}
+
+// trait is a property of a route that the server implements for its handler.
+type trait uint8
+
+const (
+	consensus trait = 1 << iota // without a handler, the response says that the network is static
+	proxied                     // ?node=NAME sends the request to that node
+	redacted                    // the response is a DeadList, and only operators see the output of commands
+	// forPage lets a session of the web page use the route. No such route may return a token, a
+	// certificate or a login link, because these would outlive the session.
+	forPage
+	pageFile // a session may use the route, and its cookie is enough for a static file
+)
+
+// api lists the routes of the admin API. A handler can be served only through an entry of this table
+// or of pages, so no route lacks a decision about its right. transfer.Collector documents the routes of
+// a collector's port, which all need RightDeliver.
+var api = []Route{
+	{"GET /healthz", httpapi.RightNone, 0},
+	{"GET /readyz?noleader", httpapi.RightNone, 0},
+	{"GET /metrics", httpapi.RightRead, 0},
+	{"GET /v1/openapi.yaml", httpapi.RightRead, 0},
+	{"GET /v1/status", httpapi.RightRead, 0},
+	{"GET /v1/spools?all", httpapi.RightRead, 0},
+	{"GET /v1/activity", httpapi.RightRead, 0},
+	{"GET /v1/trace?name&latest&local&site&before", httpapi.RightRead, forPage},
+	{"GET /v1/history?since&until&match&cluster&site&format", httpapi.RightRead, forPage},
+	{"GET /v1/history/page?since&until&match&cluster&after&limit", httpapi.RightRead, 0},
+	{"POST /v1/resend?node", httpapi.RightOperate, proxied},
+	{"POST /v1/reload", httpapi.RightOperate, 0},
+	{"POST /v1/pause?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/resume?node", httpapi.RightOperate, proxied | forPage},
+
+	{"GET /v1/dead?spool&collector&cluster&code&name&before&after&limit&node", httpapi.RightRead, proxied | redacted | forPage},
+	{"POST /v1/dead/retry?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/dead/remove?node", httpapi.RightOperate, proxied | forPage},
+	{"DELETE /v1/dead/{id}", httpapi.RightOperate, 0},
+	{"POST /v1/dead/{id}/retry", httpapi.RightOperate, 0},
+
+	{"GET /v1/queues?node", httpapi.RightRead, proxied},
+	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
+	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
+	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},
+
+	{"GET /v1/clusters?index&wait&consistent&site", httpapi.RightFollow, 0},
+	{"POST /v1/watch?index&tag&wait&alive&every&site&report", httpapi.RightFollow, consensus},
+	{"GET /v1/clusters/{name}", httpapi.RightFollow, 0},
+	{"PUT /v1/clusters/{name}", httpapi.RightOperate, consensus | forPage},
+	{"DELETE /v1/clusters/{name}", httpapi.RightOperate, consensus},
+	{"PUT /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
+	{"DELETE /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
+	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightOperate, consensus | forPage},
+
+	{"POST /v1/certificate", httpapi.RightFollow, 0},
+	{"GET /v1/tunnel?node&every&rtt", httpapi.RightFollow, consensus},
+	{"GET /v1/tunnel/{address}?local", httpapi.RightFollow, consensus},
+	{"GET /v1/tunnels?version", httpapi.RightRead, consensus},
+	{"GET /v1/reach/{address}", httpapi.RightFollow, consensus},
+
+	{"GET /v1/members", httpapi.RightRead, consensus},
+	{"DELETE /v1/members/{node}", httpapi.RightOperate, consensus},
+	{"GET /v1/health", httpapi.RightRead, consensus},
+	{"GET /v1/snapshot", httpapi.RightRead, consensus},
+	{"PUT /v1/snapshot?force", httpapi.RightOperate, consensus},
+	{"POST /v1/leader/transfer", httpapi.RightOperate, consensus},
+	{"POST /v1/leave", httpapi.RightOperate, consensus},
+	{"POST /v1/internal/bootstrap-check", httpapi.RightMember, consensus},
+
+	{"GET /v1/sites", httpapi.RightRead, consensus},
+	{"DELETE /v1/sites/{site}?force", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
+	{"POST /v1/internal/sites", httpapi.RightMember, consensus},
+
+	{"GET /v1/ca", httpapi.RightNone, 0},
+	{"GET /v1/tokens", httpapi.RightOperate, 0},
+	{"POST /v1/tokens", httpapi.RightOperate, 0},
+	{"DELETE /v1/tokens/{id}", httpapi.RightOperate, 0},
+	{"POST /v1/login-links", httpapi.RightRead, 0},
+	{"POST /v1/internal/tokens", httpapi.RightMember, 0},
+
+	{"GET /register?cluster&id&address&port", httpapi.RightLegacy, consensus},
+	{"GET /remove?id", httpapi.RightLegacy, consensus},
+	{"GET /clusters", httpapi.RightFollow, 0},
+}
+
+// pages lists the routes of the web page, which are not part of the API. A login link needs the routes
+// without a right.
+var pages = []Route{
+	{"GET /{$}", httpapi.RightRead, pageFile},
+	{"GET /page/{file}", httpapi.RightRead, pageFile},
+
+	{"GET " + httpapi.PathLogin, httpapi.RightNone, pageFile},
+	{"GET /page/login.js", httpapi.RightNone, pageFile},
+	{"GET /page/session.js", httpapi.RightNone, pageFile},
+	{"GET /page/base.css", httpapi.RightNone, pageFile},
+	{"GET /page/favicon.svg", httpapi.RightNone, pageFile},
+	{"POST /page/session", httpapi.RightNone, 0},
+	{"DELETE /page/session", httpapi.RightNone, 0},
+}
+
+// Routes returns the routes of the API, without those of the web page.
+func Routes() []Route { return slices.Clone(api) }
+
+// Pattern returns the method and the path, which identify the route in [Handlers].
+func (rt Route) Pattern() string {
+	pattern, _, _ := strings.Cut(rt.Request, "?")
+	return pattern
+}
+
+// AllowsSession reports whether a session of the web page may use the route.
+func (rt Route) AllowsSession() bool { return rt.has(forPage | pageFile) }
+
+// IsPageFile reports whether the route serves the web page, its static files or its display data.
+func (rt Route) IsPageFile() bool { return rt.has(pageFile) }
+
+func (rt Route) has(traits trait) bool { return rt.traits&traits != 0 }
+
+// checkQuery rejects unknown parameters of a modifying request, because a typo would change its
+// effect. Read requests are not checked.
+func (rt Route) checkQuery(r *Request) error {
+	if rt.Request == "" || strings.HasPrefix(rt.Request, "GET ") || r.URL.RawQuery == "" {
+		return nil
+	}
+	q, err := r.Query()
+	if err != nil {
+		return err
+	}
+	_, list, _ := strings.Cut(rt.Request, "?")
+	known := strings.Split(list, "&")
+	for _, key := range slices.Sorted(maps.Keys(q)) {
+		if list == "" {
+			return BadQuery("unknown parameter %.40q: this request takes no parameters; nothing was changed", key)
+		}
+		if !slices.Contains(known, key) {
+			return BadQuery("unknown parameter %.40q: this request takes only %s; nothing was changed", key, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,140 @@
+package login
+
+import (
+	"crypto/rand"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+const (
+	// cookiePrefix makes browsers accept the cookie only over HTTPS, and send it to no other host.
+	cookiePrefix = "__Host-bucket-relay-"
+	remedyLogin  = "run `bucket-relay page` on the node for a new link"
+)
+
+// Sessions creates the login links of one node and starts their sessions. Safe for concurrent use.
+type Sessions struct {
+	authorize     httpapi.Authorize
+	publicAddress string
+	cookieName    string // differs between nodes, because the ports of a host share their cookies
+	logins        logins
+}
+
+// New returns a node's Sessions. authorize is the function of its admin API, and may be nil. publicAddress
+// is the host:port at which other machines reach the page, or "" if it is unknown.
+func New(authorize httpapi.Authorize, publicAddress string) *Sessions {
+	return &Sessions{authorize: authorize, publicAddress: publicAddress, cookieName: cookiePrefix + rand.Text()[:8]}
+}
+
+// Handlers returns the handlers for links and sessions.
+func (s *Sessions) Handlers() admin.Handlers {
+	return admin.Handlers{
+		"POST /v1/login-links": s.newLoginLink,
+		"POST /page/session":   s.startSession,
+		"DELETE /page/session": s.endSession,
+	}
+}
+
+func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
+	link, authorization := httpapi.LoginLink{Address: s.publicAddress}, r.Header.Get("Authorization")
+	if authorization != "" && s.authorize != nil {
+		code, ok := s.logins.newLink(authorization, r.Caller().Token)
+		if !ok {
+			return httpapi.Problemf(httpapi.ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
+		}
+		link.Code, link.ValidS = code, linkLifetime.Seconds()
+		r.Log("login link created", "token", r.Caller().Token)
+	}
+	return admin.WriteJSON(w, link)
+}
+
+// startSession exchanges the code of a link for a session. Every attempt uses up the link.
+func (s *Sessions) startSession(w http.ResponseWriter, r *admin.Request) error {
+	var body struct {
+		Code string `json:"code"`
+	}
+	if err := r.Decode(&body); err != nil {
+		return err
+	}
+	authorization, ok := s.logins.take(linkSecret, body.Code)
+	if !ok {
+		return httpapi.Problemf(httpapi.ErrForbidden, "this link was already used, has expired or is for another node; %s", remedyLogin)
+	}
+	if !httpapi.IsEncrypted(r.Request) {
+		return httpapi.Problemf(httpapi.ErrForbidden, "a login link works only over HTTPS; %s", remedyLogin)
+	}
+	r.Request = withAuthorization(r.Request, authorization)
+	if err := r.Authorize(httpapi.RightRead, ""); err != nil {
+		return httpapi.Problemf(httpapi.ErrForbidden, "the token that created this link is no longer accepted (%v); %s", err, remedyLogin)
+	}
+	secret, cookie := s.logins.newSession(authorization, r.Caller().Token)
+	s.setCookie(w, cookie, sessionLifetime)
+	r.Log("page session started", "token", r.Caller().Token)
+	return admin.WriteJSON(w, map[string]string{"session": secret})
+}
+
+// endSession logs out. It succeeds even if the session has already ended.
+func (s *Sessions) endSession(w http.ResponseWriter, r *admin.Request) error {
+	secret, _ := sessionOf(r.Request)
+	if _, ok := s.logins.take(sessionSecret, secret); ok {
+		r.Log("page session ended")
+	}
+	s.setCookie(w, "", -time.Second)
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (s *Sessions) setCookie(w http.ResponseWriter, value string, lifetime time.Duration) {
+	http.SetCookie(w, &http.Cookie{
+		Name: s.cookieName, Value: value, Path: "/", MaxAge: int(lifetime.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+	})
+}
+
+// Resolve replaces the secret of a session by the token that it stands for. It returns other
+// requests unchanged. It is the function for [admin.Config.ResolveSession].
+func (s *Sessions) Resolve(r *http.Request, rt admin.Route) (*http.Request, error) {
+	secret, ok := sessionOf(r)
+	if !ok {
+		if rt.IsPageFile() && !strings.HasSuffix(r.URL.Path, ".json") {
+			return s.resolveCookie(r), nil
+		}
+		return r, nil
+	}
+	authorization, ok := s.logins.find(sessionSecret, secret)
+	if !ok {
+		return r, httpapi.Problemf(httpapi.ErrNoToken, "the session has ended; %s", remedyLogin)
+	}
+	if !rt.AllowsSession() {
+		return r, httpapi.Problemf(httpapi.ErrForbidden, "a session of the web page does not permit this request; use a token")
+	}
+	return withAuthorization(r, authorization), nil
+}
+
+// resolveCookie authorizes a request for a static file by the session's cookie. It ignores a cookie that
+// is no longer valid, so that the browser asks for a token instead.
+func (s *Sessions) resolveCookie(r *http.Request) *http.Request {
+	cookie, err := r.Cookie(s.cookieName)
+	if err != nil {
+		return r
+	}
+	if authorization, ok := s.logins.find(cookieSecret, cookie.Value); ok {
+		if resolved := withAuthorization(r, authorization); s.authorize.Check(resolved, httpapi.RightRead, "") == nil {
+			return resolved
+		}
+	}
+	return r
+}
+
+func sessionOf(r *http.Request) (secret string, ok bool) {
+	return strings.CutPrefix(r.Header.Get("Authorization"), httpapi.SessionScheme)
+}
+
+func withAuthorization(r *http.Request, authorization string) *http.Request {
+	r = r.Clone(r.Context())
+	r.Header.Set("Authorization", authorization)
+	return r
+}

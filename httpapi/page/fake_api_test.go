@@ -1,0 +1,124 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+func (s *fakeNetwork) adminConfig(authorize httpapi.Authorize) admin.Config {
+	return admin.Config{Authorize: authorize, At: s.At, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond})}
+}
+
+// handlers returns the routes of the admin API that the page's scripts use.
+func (s *fakeNetwork) handlers() admin.Handlers {
+	return admin.Handlers{
+		"GET /v1/status": func(w http.ResponseWriter, _ *admin.Request) error { return admin.WriteJSON(w, httpapi.Status{}) },
+		"GET /v1/trace": func(w http.ResponseWriter, r *admin.Request) error {
+			return admin.WriteJSON(w, s.trace(r.FormValue("name")))
+		},
+		"GET /v1/dead":         s.listDead,
+		"POST /v1/dead/retry":  s.changeDead("retry"),
+		"POST /v1/dead/remove": s.changeDead("remove"),
+		"POST /v1/queues/move": change(s, func(_ *admin.Request, c httpapi.QueueChange) (string, any) {
+			done := httpapi.QueueChanged{Files: 102, Time: time.Now()}
+			if c.To == "" {
+				done.Files, done.Left = 100, 2
+			}
+			if c.DryRun {
+				return "", done
+			}
+			return "move " + c.Queue + " to " + c.To, done
+		}),
+		"POST /v1/queues/skip": change(s, func(_ *admin.Request, skip httpapi.QueueSkip) (string, any) {
+			return fmt.Sprintf("skip %s in %s of %s", skip.Name, skip.Queue, skip.Spool), httpapi.QueueSkipped{Name: skip.Name}
+		}),
+		"POST /v1/pause": change(s, func(_ *admin.Request, c httpapi.PauseChange) (string, any) {
+			p := httpapi.Pause{Kind: c.Kind, Name: c.Name, By: c.By, Why: c.Why, Since: time.Now()}
+			s.nodes[2].Status.Pauses = []httpapi.Pause{p} // n3 stands for all nodes
+			return "pause " + c.Kind + " " + c.Name, p
+		}),
+		"POST /v1/resume": change(s, func(_ *admin.Request, c httpapi.PauseChange) (string, any) {
+			s.nodes[2].Status.Pauses = nil
+			return "resume " + c.Kind + " " + c.Name, nil
+		}),
+		"PUT /v1/clusters/{name}": change(s, func(r *admin.Request, c httpapi.ClusterChange) (string, any) {
+			return fmt.Sprintf("mode %s %s", r.PathValue("name"), c.Mode), nil
+		}),
+		"POST /v1/clusters/{name}/collectors/{id}/drain": change(s, func(r *admin.Request, _ struct{}) (string, any) {
+			undo, _ := r.Flag("undo") // an invalid value records the wrong change
+			return fmt.Sprintf("drain %s %s %v", r.PathValue("name"), r.PathValue("id"), !undo), nil
+		}),
+		"DELETE /v1/sites/{site}": change(s, func(r *admin.Request, _ struct{}) (string, any) { return "remove " + r.PathValue("site"), nil }),
+	}
+}
+
+// change returns a handler that calls apply with s.mu held. apply returns the change to record, and the
+// response or nil.
+func change[T any](s *fakeNetwork, apply func(r *admin.Request, body T) (string, any)) admin.Handler {
+	return func(w http.ResponseWriter, r *admin.Request) error {
+		var body T
+		if r.ContentLength != 0 {
+			if err := r.Decode(&body); err != nil {
+				return err
+			}
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		made, response := apply(r, body)
+		if made != "" {
+			s.changes = append(s.changes, made)
+		}
+		if response == nil {
+			w.WriteHeader(http.StatusNoContent)
+			return nil
+		}
+		return admin.WriteJSON(w, response)
+	}
+}
+
+func (s *fakeNetwork) listDead(w http.ResponseWriter, r *admin.Request) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	get := r.FormValue
+	limit, err := strconv.Atoi(cmp.Or(get("limit"), "10000"))
+	if err != nil {
+		return err
+	}
+	list := httpapi.DeadList{Dead: []httpapi.DeadFile{}, Time: time.Now()}
+	match := httpapi.DeadFilter{Spool: get("spool"), Collector: get("collector"), Cluster: get("cluster"), Code: get("code"), Name: get("name")}.Matcher()
+	for _, d := range s.dead {
+		if !match(d) || d.ID <= get("after") {
+			continue
+		}
+		if get("after") == "" {
+			list.Total++
+		}
+		if len(list.Dead) < limit {
+			list.Dead = append(list.Dead, d)
+		} else if limit > 0 {
+			list.Next = list.Dead[limit-1].ID
+		}
+	}
+	return admin.WriteJSON(w, list)
+}
+
+func (s *fakeNetwork) changeDead(action string) admin.Handler {
+	return change(s, func(_ *admin.Request, f httpapi.DeadFilter) (string, any) {
+		var done httpapi.DeadChanged
+		match := f.Matcher()
+		s.dead = slices.DeleteFunc(s.dead, func(d httpapi.DeadFile) bool {
+			if match(d) {
+				done.Done(d.ID)
+			}
+			return match(d)
+		})
+		return fmt.Sprintf("%s %d", action, done.Files), done
+	})
+}

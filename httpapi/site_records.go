@@ -1,0 +1,97 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+const pathShareSites = "/v1/internal/sites"
+
+// Caller describes the credentials of a request that has been authorized. Fields that do not apply
+// are empty.
+type Caller struct {
+	Node     string    // id of the client node, from its certificate
+	Site     string    // the name that the token was issued for
+	Token    string    // id of the token
+	Expires  time.Time // of the token
+	Clusters []string  // the clusters that the token's scopes name
+}
+
+// SiteContact is one poll of a site.
+type SiteContact struct {
+	NodeID string
+	// Proven is set if the caller has the right to act as that node. Otherwise it is a client without
+	// credentials from a trusted address.
+	Proven  bool
+	Caller  Caller
+	Address string        // IP address
+	Every   time.Duration // the interval between polls
+	Serial  string        // identifies the site's current report; empty for a site of an older version
+	Report  *SiteReport   // nil if the poll has no report
+}
+
+// SiteRecords is the body of POST /v1/internal/sites, with which members share what they know.
+type SiteRecords struct {
+	Sites []SiteRecord `json:"sites"`
+}
+
+// SiteRecord is a member's record of one site. Members also store it in their data directories.
+type SiteRecord struct {
+	NodeID string `json:"node_id"`
+	// Contact is the time of the last contact or of the removal. It grows with each of them, even if the
+	// clocks of the members differ. The record with the later time wins.
+	Contact   time.Time `json:"contact"`
+	AgeMS     int64     `json:"age_ms,omitempty"` // time since Contact, by the sender's monotonic clock
+	FirstSeen time.Time `json:"first_seen,omitzero"`
+	EveryMS   int64     `json:"every_ms,omitempty"` // interval between contacts
+	Silent    bool      `json:"silent,omitempty"`
+	Removed   bool      `json:"removed,omitempty"`
+	Address   string    `json:"address,omitempty"`
+	Server    string    `json:"server,omitempty"`
+
+	Token        string    `json:"token,omitempty"`      // id of the token
+	TokenName    string    `json:"token_name,omitempty"` // the name that the token was issued for
+	TokenExpires time.Time `json:"token_expires,omitzero"`
+
+	// Claim is for the name that the site asks for: the name in its token, or else in its report.
+	Claim SiteClaim `json:"claim,omitzero"`
+	// TokenClaim is for the name in the site's token. A member may omit both claims.
+	TokenClaim SiteClaim `json:"token_claim,omitzero"`
+
+	Beats map[string]SiteBeat `json:"beats,omitempty"` // by collector id
+	// Report is omitted if the recipient already has it.
+	Report *StoredReport `json:"report,omitempty"`
+}
+
+// SiteClaim says since when a site has asked for a name without interruption.
+type SiteClaim struct {
+	Name  string    `json:"name,omitempty"` // in lower case; omitted while the site has no name
+	Since time.Time `json:"since"`
+	// After is the start of the site's previous claim. Claims that began no later than that have ended.
+	After time.Time `json:"after,omitzero"`
+}
+
+// SiteBeat is the last heartbeat of a site's collector.
+type SiteBeat struct {
+	At      time.Time `json:"at"`
+	EveryMS int64     `json:"every_ms"`
+}
+
+// StoredReport is a site's last report.
+type StoredReport struct {
+	SiteReport
+	Serial string    `json:"serial"` // chosen by the site
+	At     time.Time `json:"at"`     // when a member received the report
+}
+
+// LeaveSites removes the calling client node from the list of sites.
+func (c *Client) LeaveSites(ctx context.Context, nodeID string) error {
+	return c.change(ctx, http.MethodPost, pathSites+"/"+url.PathEscape(nodeID)+"/leave", nil)
+}
+
+// ShareSites sends records of sites to another member. Only members may call it.
+func (c *Client) ShareSites(ctx context.Context, records []SiteRecord) error {
+	return c.change(ctx, http.MethodPost, pathShareSites, SiteRecords{Sites: records})
+}

@@ -1,0 +1,110 @@
+package httpapi
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// TableChange is the response to POST /v1/watch. Without Base, it is a complete table. With Base, it
+// has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.
+type TableChange struct {
+	changedTable
+	// Base is the tag of the table that the change applies to. It is set only for a request with ?site.
+	Base            string   `json:"base,omitempty"`
+	RemovedClusters []string `json:"removed_clusters,omitempty"`
+	// RemovedCollectors has the ids of the collectors that a remaining cluster has lost, by cluster.
+	RemovedCollectors map[string][]string `json:"removed_collectors,omitempty"`
+	RemovedRevoked    []string            `json:"removed_revoked,omitempty"` // ids that are no longer listed as revoked
+}
+
+// changedTable lets TableChange embed Clusters without hiding the field of the same name.
+type changedTable = Clusters
+
+// ChangeFrom returns what has changed since base, which has the given tag. It reports false if the
+// complete table is shorter.
+func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, worthwhile bool) {
+	change = TableChange{changedTable: c, Base: tag, RemovedCollectors: map[string][]string{}}
+	change.Revoked, change.RemovedRevoked = without(c.Revoked, base.Revoked), without(base.Revoked, c.Revoked)
+	change.Clusters = map[string]Cluster{}
+	listed, removed := 0, 0
+	for name, cluster := range c.Clusters {
+		listed += len(cluster.Collectors)
+		before, existed := base.Clusters[name]
+		var lost []string
+		if cluster.Collectors, lost = changedCollectors(before.Collectors, cluster.Collectors); len(lost) > 0 {
+			change.RemovedCollectors[name], removed = lost, removed+len(lost)
+		}
+		if !existed || len(cluster.Collectors)+len(lost) > 0 || !cluster.hasSettingsOf(before) {
+			change.Clusters[name] = cluster
+		}
+	}
+	for name := range base.Clusters {
+		if _, kept := c.Clusters[name]; !kept {
+			change.RemovedClusters = append(change.RemovedClusters, name)
+		}
+	}
+	return change, removed <= listed
+}
+
+// hasSettingsOf reports whether two clusters differ at most in their collectors.
+func (c Cluster) hasSettingsOf(other Cluster) bool {
+	c.Collectors, other.Collectors = nil, nil
+	return reflect.DeepEqual(c, other)
+}
+
+// changedCollectors returns the new and changed collectors of a cluster, and the ids of the lost ones.
+func changedCollectors(before, after []ClusterCollector) (changed []ClusterCollector, lost []string) {
+	changed = []ClusterCollector{}
+	for _, now := range after { // both lists are sorted by id
+		for ; len(before) > 0 && before[0].ID < now.ID; before = before[1:] {
+			lost = append(lost, before[0].ID)
+		}
+		existed := len(before) > 0 && before[0].ID == now.ID
+		if !existed || before[0] != now {
+			changed = append(changed, now)
+		}
+		if existed {
+			before = before[1:]
+		}
+	}
+	for _, gone := range before {
+		lost = append(lost, gone.ID)
+	}
+	return changed, lost
+}
+
+// applyTo returns the table that results from the change. It does not modify base.
+func (c TableChange) applyTo(base Clusters) Clusters {
+	out := c.changedTable
+	out.Revoked = slices.Sorted(slices.Values(append(without(base.Revoked, c.RemovedRevoked), c.Revoked...)))
+	out.Clusters = make(map[string]Cluster, len(base.Clusters))
+	maps.Copy(out.Clusters, base.Clusters)
+	for _, name := range c.RemovedClusters {
+		delete(out.Clusters, name)
+	}
+	for name, cluster := range c.Clusters {
+		byID := map[string]ClusterCollector{}
+		for _, one := range slices.Concat(base.Clusters[name].Collectors, cluster.Collectors) {
+			byID[one.ID] = one
+		}
+		for _, id := range c.RemovedCollectors[name] {
+			delete(byID, id)
+		}
+		cluster.Collectors = slices.AppendSeq([]ClusterCollector{}, maps.Values(byID))
+		slices.SortFunc(cluster.Collectors, func(a, b ClusterCollector) int { return cmp.Compare(a.ID, b.ID) })
+		out.Clusters[name] = cluster
+	}
+	return out
+}
+
+// without returns the elements of all that are not in the sorted list "other".
+func without(all, other []string) (rest []string) {
+	for _, id := range all {
+		if _, found := slices.BinarySearch(other, id); !found {
+			rest = append(rest, id)
+		}
+	}
+	return rest
+}

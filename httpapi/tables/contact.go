@@ -1,0 +1,85 @@
+package tables
+
+import (
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// recordHeartbeats repeats the registration of each collector in ?alive, with the interval in
+// ?every. The caller needs the same rights as for the registration itself.
+func (p *poll) recordHeartbeats() error {
+	r, q, table := p.r, p.query, p.current.of.Clusters
+	if !q.Has("alive") {
+		return nil
+	}
+	ids := strings.Split(q.Get("alive"), ",")
+	if len(ids) > httpapi.MaxWatchHeartbeats {
+		return admin.BadQuery("alive lists %d collectors: want at most %d", len(ids), httpapi.MaxWatchHeartbeats)
+	}
+	for _, id := range ids {
+		cluster, c, listed := table.FindCollector(id)
+		if !listed || r.Authorize(httpapi.RightFollow, cluster) != nil || !c.External || c.Node == "" {
+			return httpapi.Problemf(httpapi.ErrNotFound, "no client node has a collector %.100q", id)
+		}
+		if err := r.Authorize(httpapi.RightCollect, cluster); err != nil {
+			return err
+		}
+		if err := r.AuthorizeOwner(id, c.Node, c.External); err != nil {
+			return err
+		}
+		reg := httpapi.Registration{Node: c.Node, Address: c.Address, Port: c.Port, External: true, Heartbeat: q.Get("every")}
+		if err := reg.Check(); err != nil {
+			return err
+		}
+		if _, err := p.server.cfg.Network.PutCollector(httpapi.AsHeartbeat(r.Context()), cluster, id, reg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordReport records the contact and the report in a site's poll. It reports whether the site must
+// send its report.
+func (p *poll) recordReport() (wantsReport bool, err error) {
+	r, q := p.r, p.query
+	c := httpapi.SiteContact{NodeID: p.site, Serial: q.Get("report"), Address: httpapi.RemoteIP(r.Request)}
+	if p.site == "" || c.Serial == "" {
+		return false, nil
+	}
+	if err := fsm.CheckIdent(c.Serial); err != nil {
+		return false, admin.BadQuery("report %v", err)
+	}
+	if c.Every, err = time.ParseDuration(q.Get("every")); err != nil || c.Every < httpapi.MinHeartbeat || c.Every > httpapi.MaxHeartbeat {
+		return false, admin.BadQuery("every=%.40q: want a duration from %v to %v", q.Get("every"), httpapi.MinHeartbeat, httpapi.MaxHeartbeat)
+	}
+	c.Proven = r.Authorize(httpapi.RightNode, c.NodeID) == nil
+	if !c.Proven && (r.TLS != nil || r.Authorize(httpapi.RightLegacy, "") != nil) {
+		return false, httpapi.Problemf(httpapi.ErrForbidden, "only node %s may report as that node, and it must present its certificate", c.NodeID)
+	}
+	var report httpapi.SiteReport
+	present, err := r.DecodeLenient(&report)
+	if err != nil {
+		return false, err
+	}
+	if present {
+		c.Report = &report
+	}
+	c.Caller = r.Caller()
+	return p.server.cfg.RecordContact(c), nil
+}
+
+// recordOlderSite records the long poll of a client node that is too old to send reports. Only its
+// certificate identifies it.
+func (p *poll) recordOlderSite() {
+	const shortestPoll = 20 * time.Second // an older node's next poll may be that long
+	if p.site != "" || p.wait == 0 || p.server.cfg.Static {
+		return
+	}
+	if caller := p.r.Caller(); caller.Node != "" && caller.Token != "" {
+		p.server.cfg.RecordContact(httpapi.SiteContact{NodeID: caller.Node, Proven: true, Caller: caller, Address: httpapi.RemoteIP(p.r.Request), Every: max(p.wait, shortestPoll)})
+	}
+}

@@ -1,0 +1,154 @@
+package tables
+
+import (
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// MaxPolls limits concurrent long polls. It is below the listener's connection limit, so that a node
+// with many polls can still be administered.
+const MaxPolls = 3072
+
+// maxCatchUp limits the wait of a caller whose table is newer than this node's. Usually the node is
+// briefly behind. Otherwise the table was rolled back, and the caller must find out.
+const maxCatchUp = 2 * time.Second
+
+// poll is one request for a view of the table.
+type poll struct {
+	server *Server
+	r      *admin.Request
+	query  url.Values
+	site   string        // empty unless the caller asks for the view of a site
+	index  uint64        // of the caller's table
+	tag    string        // of the caller's view; may be empty
+	wait   time.Duration // with jitter
+
+	current view
+	base    *view // the view with the site's tag; nil if it is unknown
+}
+
+// newPoll parses a request. The poll has no view until refresh is called.
+func (s *Server) newPoll(r *admin.Request) (*poll, error) {
+	q, err := r.Query()
+	if err != nil {
+		return nil, err
+	}
+	p := &poll{server: s, r: r, query: q}
+	if p.index, p.wait, err = waitQuery(q); err != nil {
+		return nil, err
+	}
+	if s.cfg.Static || !q.Has("site") {
+		return p, nil
+	}
+	p.site = q.Get("site")
+	if err := fsm.CheckIdent(p.site); err != nil {
+		return nil, admin.BadQuery("site %v", err)
+	}
+	if caller := r.Caller(); caller.Node != "" && caller.Token == "" {
+		return nil, httpapi.Problemf(httpapi.ErrNoToken, "a site must send its token, because its certificate does not have its name")
+	}
+	return p, nil
+}
+
+// waitQuery parses ?index and ?wait. It caps the wait at MaxWait and adds jitter.
+func waitQuery(q url.Values) (uint64, time.Duration, error) {
+	var index uint64
+	var wait time.Duration
+	var err error
+	if v := q.Get("index"); v != "" {
+		if index, err = strconv.ParseUint(v, 10, 64); err != nil {
+			return 0, 0, admin.BadQuery("index=%.40q: want a whole number", v)
+		}
+	}
+	if v := q.Get("wait"); v != "" {
+		if wait, err = time.ParseDuration(v); err != nil || wait < 0 {
+			return 0, 0, admin.BadQuery("wait=%.40q: want a duration such as 60s", v)
+		}
+	}
+	// Jitter spreads out the polls that started at the same time.
+	wait = min(wait, httpapi.MaxWait)
+	return index, wait + rand.N(wait/16+1), nil
+}
+
+// refresh brings the current view up to date, apart from hints of at most maxAge. It also looks for the
+// view that a site has.
+func (p *poll) refresh(maxAge time.Duration) error {
+	recent, err := p.server.snapshots.current(p.r.Context(), p.server.cfg.Network, maxAge)
+	if err != nil {
+		return err
+	}
+	sc, err := scopeOf(p.r, p.site, recent[0].Clusters)
+	if err != nil {
+		return err
+	}
+	p.current = recent[0].viewOf(sc)
+	if p.site == "" || p.tag == "" {
+		return nil
+	}
+	if p.isUnchanged() {
+		p.base = new(p.current)
+	}
+	for i := 1; i < len(recent) && p.base == nil; i++ {
+		if older := recent[i].viewOf(sc); older.tag == p.tag {
+			p.base = &older
+		}
+	}
+	return nil
+}
+
+// waitWhile refreshes the view after each change of the table while keepWaiting returns true, for at
+// most wait. It returns ErrBusy if it would have to wait and too many polls are already waiting.
+func (p *poll) waitWhile(wait time.Duration, keepWaiting func() bool) error {
+	if wait <= 0 || !keepWaiting() {
+		return nil
+	}
+	defer p.server.waiting.Add(-1)
+	if p.server.waiting.Add(1) > MaxPolls {
+		return httpapi.Problemf(httpapi.ErrBusy, "%d requests are already waiting for a change of the table; use another node", MaxPolls)
+	}
+	timeout := time.NewTimer(wait)
+	defer timeout.Stop()
+	for keepWaiting() {
+		select {
+		case <-p.r.Context().Done():
+			return nil
+		case <-timeout.C:
+			return p.refresh(snapshotLifetime)
+		case <-p.current.of.changed:
+		}
+		if err := p.refresh(snapshotLifetime); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *poll) isBehind() bool    { return p.current.table.Index < p.index }
+func (p *poll) isUnchanged() bool { return p.current.tag == p.tag }
+
+// writeView responds with the current view, or with its difference from the view that a site has.
+func (p *poll) writeView(w http.ResponseWriter) error {
+	encode := p.current.encode
+	if p.base != nil {
+		if change, worthwhile := p.current.table.ChangeFrom(p.base.table, p.tag); worthwhile {
+			encode = func() (*admin.Encoded, error) { return admin.Encode(change) }
+		}
+	}
+	encoded, err := encode()
+	if err != nil {
+		return err
+	}
+	admin.SetIndex(w, p.current.table.Index)
+	if !p.server.cfg.Static {
+		w.Header().Set(httpapi.HeaderTag, p.current.tag)
+	}
+	encoded.Write(w, p.r)
+	return nil
+}

@@ -1,0 +1,160 @@
+package tables
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// Network is the part of a node's network that the polls use. Its methods are safe for concurrent use.
+type Network interface {
+	// Table returns a channel that is closed when the result of Clusters has a new index or other absent
+	// collectors.
+	Table() (fsm.Table, <-chan struct{})
+	// Clusters returns the table. It does not block if wait is 0.
+	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	// Confirm is a read barrier. After it returns nil, the table includes every change that was
+	// acknowledged before the call.
+	Confirm(ctx context.Context) error
+	// PutCollector registers a collector, or records its heartbeat.
+	PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error)
+}
+
+// Config configures a Server.
+type Config struct {
+	Network Network
+	// Static is set in a static network, which has no sites, tags or barriers.
+	Static bool
+	// RecordContact records a poll of a site, and reports whether the site must send its report. It is
+	// required unless Static is set.
+	RecordContact func(httpapi.SiteContact) (wantsReport bool)
+}
+
+// Server serves the table. Safe for concurrent use.
+type Server struct {
+	cfg       Config
+	snapshots snapshots
+	waiting   atomic.Int64 // number of long polls
+}
+
+// New returns a Server.
+func New(cfg Config) *Server { return &Server{cfg: cfg} }
+
+// Waiting returns the number of long polls that wait for a change.
+func (s *Server) Waiting() int64 { return s.waiting.Load() }
+
+// Handlers returns the handlers that read the table.
+func (s *Server) Handlers() admin.Handlers {
+	handlers := admin.Handlers{"GET /v1/clusters": s.clusters, "GET /v1/clusters/{name}": s.cluster}
+	if !s.cfg.Static {
+		handlers["POST /v1/watch"] = s.watch
+	}
+	return handlers
+}
+
+// clusters responds with the caller's complete view. With ?index=N&wait=D it first waits for an index
+// above N, or for other absent collectors. ?consistent requests a linearizable read.
+func (s *Server) clusters(w http.ResponseWriter, r *admin.Request) error {
+	p, err := s.newPoll(r)
+	if err != nil {
+		return err
+	}
+	consistent, err := r.Flag("consistent")
+	if err == nil && consistent && !s.cfg.Static {
+		err = s.cfg.Network.Confirm(r.Context())
+	}
+	if err != nil {
+		return err
+	}
+	p.recordOlderSite()
+	maxAge := snapshotLifetime
+	if p.wait == 0 && p.site == "" && r.Method == http.MethodGet {
+		maxAge = 0 // a command shows the hints to a person, and must agree with the list of members
+	}
+	if err := p.refresh(maxAge); err != nil {
+		return err
+	}
+	if p.isBehind() {
+		p.wait = min(p.wait, maxCatchUp)
+	}
+	absents := p.current.table.Absents
+	if err := p.waitWhile(p.wait, func() bool { return p.current.table.Index <= p.index && p.current.table.Absents == absents }); err != nil {
+		return err
+	}
+	if r.Method == http.MethodHead { // Client.ConsistentIndex needs only the index
+		admin.SetIndex(w, p.current.table.Index)
+		return admin.WriteLarge(w, r, nil)
+	}
+	return p.writeView(w)
+}
+
+// watch is the long poll of client nodes, which are often on metered links. It records the report and
+// the heartbeats in the request, and then waits until the caller's view differs from ?tag.
+func (s *Server) watch(w http.ResponseWriter, r *admin.Request) error {
+	p, err := s.newPoll(r)
+	if err != nil {
+		return err
+	}
+	end := time.Now().Add(p.wait)
+	p.tag = p.query.Get("tag")
+	if err := p.refresh(snapshotLifetime); err != nil {
+		return err
+	}
+	p.recordOlderSite()
+	wantsReport, err := p.recordReport()
+	if err != nil {
+		return err
+	}
+	if err := p.waitWhile(min(p.wait, maxCatchUp), p.isBehind); err != nil {
+		return err
+	}
+	if p.isBehind() { // an older table may have outdated addresses, and the caller will use another member
+		return p.writeView(w)
+	}
+	if err := p.recordHeartbeats(); err != nil {
+		return err
+	}
+	if err := p.waitWhile(time.Until(end), func() bool { return p.isUnchanged() && !wantsReport }); err != nil {
+		return err
+	}
+	return p.endWatch(w, wantsReport)
+}
+
+// endWatch responds with the view if it has changed, and otherwise with 204. To save bytes, the 204 has a
+// header only if a site's table has a new index or the member needs the site's report.
+func (p *poll) endWatch(w http.ResponseWriter, wantsReport bool) error {
+	if p.isUnchanged() {
+		clear(w.Header())
+		w.Header()["Date"] = nil // keeps net/http from adding it
+	}
+	if wantsReport {
+		w.Header().Set(httpapi.HeaderReport, "wanted")
+	}
+	if !p.isUnchanged() {
+		return p.writeView(w)
+	}
+	if p.site != "" && p.current.table.Index != p.index {
+		admin.SetIndex(w, p.current.table.Index)
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+func (s *Server) cluster(w http.ResponseWriter, r *admin.Request) error {
+	table, err := s.cfg.Network.Clusters(r.Context(), 0, 0)
+	if err != nil {
+		return err
+	}
+	name := r.PathValue("name")
+	c, ok := table.Clusters[name]
+	if !ok {
+		return httpapi.Problemf(httpapi.ErrNotFound, "there is no cluster %q", name)
+	}
+	admin.SetIndex(w, table.Index)
+	return admin.WriteLarge(w, r, c)
+}

@@ -1,0 +1,88 @@
+package tables
+
+import (
+	"encoding/base64"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// scope says which part of the table a caller sees.
+type scope struct {
+	site string // node id; empty unless the caller has asked for the view of a site
+	all  bool   // the whole table
+	// complete has the visible clusters. It is false for a cluster in which a site may only collect.
+	complete map[string]bool
+}
+
+// scopeOf returns the scope of a request. It fails if the caller's token is no longer valid.
+func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, error) {
+	sc := scope{site: site, complete: map[string]bool{}}
+	err := r.Authorize(httpapi.RightFollow, httpapi.EveryCluster)
+	if sc.all = err == nil; !errors.Is(err, httpapi.ErrForbidden) {
+		return sc, err
+	}
+	if site == "" {
+		visible, _, err := r.Visible(table)
+		for name := range visible.Clusters {
+			sc.complete[name] = true
+		}
+		return sc, err
+	}
+	for _, name := range r.Caller().Clusters { // far fewer than the table may have
+		if err := r.Authorize(httpapi.RightFollow, name); err != nil {
+			return sc, err
+		}
+		sc.complete[name] = r.Authorize(httpapi.RightDeliver, name) == nil
+	}
+	return sc, nil
+}
+
+// view is the part of a snapshot that a caller sees. It is immutable.
+type view struct {
+	of      *snapshot
+	table   httpapi.Clusters
+	tag     string
+	isWhole bool
+}
+
+// viewOf returns a caller's view. Where a site may only collect, the view omits the collectors of other
+// nodes once the site has its own. Until then the site needs them to resolve conflicts.
+func (s *snapshot) viewOf(sc scope) view {
+	v, sum := view{of: s, table: s.Clusters, isWhole: sc.all}, s.whole
+	if !sc.all {
+		v.table.Clusters, sum = map[string]httpapi.Cluster{}, s.head
+	}
+	for _, name := range slices.Sorted(maps.Keys(sc.complete)) {
+		cluster, exists := s.Clusters.Clusters[name]
+		if !exists {
+			continue
+		}
+		next := s.clusters[name]
+		if own := s.owned[clusterNode{name, sc.site}]; !sc.complete[name] && len(own) > 0 {
+			next = s.digestWith(name, own)
+			cluster.Collectors, cluster.Partial, next = own, true, digestOf(next[:], []byte("partial"))
+		}
+		v.table.Clusters[name], sum = cluster, digestOf(sum[:], next[:])
+	}
+	// A site's tag omits the index, so a change outside its view does not end its poll. Other callers learn
+	// a new index only from a complete table.
+	prefix := httpapi.SiteTagPrefix
+	if sc.site == "" {
+		prefix, sum = "", digestOf(sum[:], strconv.AppendUint(nil, s.Index, 10))
+	}
+	v.tag = prefix + base64.RawURLEncoding.EncodeToString(sum[:9])
+	return v
+}
+
+// encode returns the view as a complete table.
+func (v view) encode() (*admin.Encoded, error) {
+	if v.isWhole {
+		return v.of.encoded()
+	}
+	return admin.Encode(v.table)
+}

@@ -1,0 +1,81 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
+	"github.com/bucket-relay/bucket-relay/httpapi/login"
+	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/httpapi/tables"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/audit"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// openAdmin starts the admin API.
+func (n *Node) openAdmin(ctx context.Context) error {
+	ln, err := httpapi.Listen(ctx, n.cfg.HTTP, httpapi.DefaultLimits())
+	if err != nil {
+		return fmt.Errorf("http: %w", err)
+	}
+	hosts := slices.Clone(n.cfg.HTTPNames)
+	if n.cfg.Advertise != "" {
+		hosts = append(hosts, n.cfg.Advertise)
+	}
+	guard, authorize := n.access.Admin()
+	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
+	n.admin = access.NewServer(n.life, admin.New(admin.Config{
+		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, Reject: legacy.Reject,
+		Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), ResolveSession: sessions.Resolve,
+		Logger: n.log.With("component", "admin"),
+	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)
+	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
+	return nil
+}
+
+// remoteAdmin returns the admin API that a site offers to members through its tunnel.
+func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
+	table := tables.New(tables.Config{Network: n.network, Static: true})
+	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, Logger: n.log.With("component", "admin")},
+		append(n.localHandlers(), table.Handlers())...)
+}
+
+// localHandlers returns the handlers for the node's own status, outboxes and inboxes.
+func (n *Node) localHandlers() []admin.Handlers {
+	own := audit.Reader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}
+	return []admin.Handlers{
+		n.reporter.Handlers(), n.activity.Handlers(), n.overview.Handlers(), n.overview.History(own).Handlers(),
+		n.outboxes.Handlers(), n.dead.Handlers(), {"POST /v1/reload": n.serveReload},
+	}
+}
+
+// networkHandlers returns the handlers that a site does not offer through its tunnel.
+func (n *Node) networkHandlers() []admin.Handlers {
+	static := n.cfg.Kind() == config.KindStatic
+	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.network.RecordContact})
+	scraped := &httpapi.Metrics{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
+	if !static {
+		scraped.Polls = table.Waiting
+	}
+	return []admin.Handlers{
+		table.Handlers(), n.network.Handlers(), n.tunnels.Handlers(), n.access.Tokens(n.network).Handlers(),
+		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
+	}
+}
+
+// publicAddress returns the host:port at which other machines reach a listener, or "" if there is none.
+func publicAddress(advertise, listening string) string {
+	at, err := netip.ParseAddrPort(listening)
+	if err != nil || advertise == "" || at.Addr().IsLoopback() {
+		return ""
+	}
+	return net.JoinHostPort(advertise, strconv.Itoa(int(at.Port())))
+}

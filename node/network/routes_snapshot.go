@@ -1,0 +1,100 @@
+package network
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+const (
+	// snapshotBuffer is how many bytes of a snapshot are buffered before the response starts. An
+	// error up to that point can still be sent as a problem document.
+	snapshotBuffer = 64 << 10
+	// snapshotDrain is how many bytes of a rejected snapshot are drained. A client that is
+	// disconnected while it sends would not see the response.
+	snapshotDrain = 8 << 20
+)
+
+// serveSave streams the snapshot with chunked encoding, whose final chunk marks it as complete.
+// An error after the first chunk aborts the connection, so that the client detects the truncation.
+func serveSave(save func(context.Context, io.Writer) error) admin.Handler {
+	return func(w http.ResponseWriter, r *admin.Request) error {
+		if r.Method == http.MethodHead {
+			return httpapi.Problemf(httpapi.ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
+		}
+		if !r.ProtoAtLeast(1, 1) {
+			return httpapi.Problemf(httpapi.ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
+		}
+		started := &startedWriter{w: w}
+		out := bufio.NewWriterSize(started, snapshotBuffer)
+		err := save(r.Context(), out)
+		if err == nil {
+			err = out.Flush()
+		}
+		if err != nil && started.started {
+			panic(http.ErrAbortHandler)
+		}
+		return err
+	}
+}
+
+// startedWriter sets the Content-Type on the first write and records that the response has started.
+type startedWriter struct {
+	w       http.ResponseWriter
+	started bool
+}
+
+// Write implements [io.Writer].
+func (s *startedWriter) Write(b []byte) (int, error) {
+	if !s.started {
+		s.w.Header().Set("Content-Type", "application/octet-stream")
+		s.started = true
+	}
+	return s.w.Write(b)
+}
+
+// serveLoad replaces the network's state with the snapshot in the body.
+func serveLoad(load func(ctx context.Context, r io.Reader, force bool) error) admin.Handler {
+	return func(w http.ResponseWriter, r *admin.Request) error {
+		force, err := r.Flag("force")
+		if err != nil {
+			return err
+		}
+		if r.ContentLength > httpapi.MaxSnapshotBytes {
+			return admin.BodyProblem(&http.MaxBytesError{Limit: httpapi.MaxSnapshotBytes})
+		}
+		body := &trackedReader{r: r.Body}
+		if err := load(r.Context(), body, force); err != nil {
+			if body.err != nil {
+				return admin.BodyProblem(body.err) // the read error is the real cause
+			}
+			if body.begun {
+				_, _ = io.CopyN(io.Discard, r.Body, snapshotDrain) // lets the client read the response
+			}
+			return err
+		}
+		return admin.Changed(w, r, "snapshot restored", "")
+	}
+}
+
+// trackedReader records whether it was read, and any error other than io.EOF.
+type trackedReader struct {
+	r     io.Reader
+	begun bool
+	err   error
+}
+
+// Read implements [io.Reader].
+func (n *trackedReader) Read(p []byte) (int, error) {
+	n.begun = true
+	got, err := n.r.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		n.err = err
+	}
+	return got, err
+}
