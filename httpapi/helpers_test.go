@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
@@ -27,19 +26,6 @@ func serve(t *testing.T, srv *http.Server, ln net.Listener) {
 		}
 		<-done
 	})
-}
-
-// wantProblem checks the status and code of an error response.
-func wantProblem(t testing.TB, status int, body []byte, wantStatus int, wantCode string) Problem {
-	t.Helper()
-	var p Problem
-	if err := json.Unmarshal(body, &p); err != nil {
-		t.Fatalf("no problem document: %v: %s", err, body)
-	}
-	if status != wantStatus || p.Status != wantStatus || p.Code != wantCode {
-		t.Errorf("got status %d with problem %d %s, want %d %s: %s", status, p.Status, p.Code, wantStatus, wantCode, body)
-	}
-	return p
 }
 
 // newTestClient serves h until the test ends and returns a client for it.

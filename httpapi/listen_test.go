@@ -34,7 +34,9 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 				c.Send("", "GET / HTTP/1.1", "Host: x")
 				resp, body := c.ReadResponse()
 				if resp.StatusCode == 503 {
-					wantProblem(t, 503, body, 503, "busy")
+					if p := ReadProblem(503, nil, body); p.Code != "busy" {
+						t.Errorf("got %s", body)
+					}
 					if !strings.Contains(string(body), "2 connections ") {
 						t.Errorf("the limit is not named: %s", body)
 					}
