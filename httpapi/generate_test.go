@@ -2,14 +2,12 @@ package httpapi
 
 import (
 	"flag"
-	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 )
 
-var update = flag.Bool("update", false, "rewrite the generated parts of openapi.yaml and of the manual")
+var update = flag.Bool("update", false, "rewrite the generated part of openapi.yaml")
 
 const schemasMarker = "    # The remaining schemas are generated from the Go types by 'go generate ./httpapi'. Do not edit them."
 
@@ -32,12 +30,4 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	wiretest.WantGenerated(t, "openapi.yaml", schemasMarker, schemas, *update)
-}
-
-func TestGeneratedMetricsTableIsCurrent(t *testing.T) {
-	var rows strings.Builder
-	for _, m := range metrics {
-		fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n", m.name, kindNames[m.kind], strings.Join(m.labels, ", "), m.help)
-	}
-	wiretest.WantGenerated(t, manualPage, "| Name | Type | Labels | Meaning |\n|---|---|---|---|", rows.String(), *update)
 }

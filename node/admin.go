@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
 	"github.com/bucket-relay/bucket-relay/httpapi/login"
+	"github.com/bucket-relay/bucket-relay/httpapi/metrics"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/access"
@@ -61,7 +62,7 @@ func (n *Node) localHandlers() []admin.Handlers {
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
 	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.network.RecordContact})
-	scraped := &httpapi.Metrics{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
+	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	if !static {
 		scraped.Polls = table.Waiting
 	}

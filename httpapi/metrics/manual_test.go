@@ -1,7 +1,8 @@
-package httpapi
+package metrics
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"regexp"
@@ -12,13 +13,15 @@ import (
 	"github.com/VictoriaMetrics/metricsql"
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 )
 
 // The files in deploy/ that refer to metrics.
 const (
-	manualPage = "../deploy/manual/metrics.md"
-	alertsFile = "../deploy/alerts.yaml"
-	dashboard  = "../deploy/dashboard.json"
+	manualPage = "../../deploy/manual/metrics.md"
+	alertsFile = "../../deploy/alerts.yaml"
+	dashboard  = "../../deploy/dashboard.json"
 )
 
 func mustReadFile(t *testing.T, path string) string {
@@ -128,7 +131,7 @@ func TestAlerts(t *testing.T) {
 	var sections, pointers []string
 	for line := range strings.Lines(mustReadFile(t, manualPage)) {
 		if name, ok := strings.CutPrefix(line, "### Relay"); ok {
-			sections = append(sections, strings.TrimPrefix(manualPage, "../")+"#relay"+strings.ToLower(strings.TrimSpace(name)))
+			sections = append(sections, strings.TrimPrefix(manualPage, "../../")+"#relay"+strings.ToLower(strings.TrimSpace(name)))
 		}
 	}
 	for _, text := range strings.Split(mustReadFile(t, alertsFile), "- alert: ")[1:] {
@@ -186,4 +189,14 @@ func TestDashboard(t *testing.T) {
 			}
 		}
 	}
+}
+
+var update = flag.Bool("update", false, "rewrite the table of metrics in the manual")
+
+func TestGeneratedMetricsTableIsCurrent(t *testing.T) {
+	var rows strings.Builder
+	for _, m := range metrics {
+		fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n", m.name, kindNames[m.kind], strings.Join(m.labels, ", "), m.help)
+	}
+	wiretest.WantGenerated(t, manualPage, "| Name | Type | Labels | Meaning |\n|---|---|---|---|", rows.String(), *update)
 }

@@ -1,4 +1,4 @@
-package httpapi
+package metrics
 
 import (
 	"fmt"
@@ -10,24 +10,26 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // newMetrics returns the metrics of a static node without spools.
-func newMetrics() *Metrics {
-	return &Metrics{
-		Status: func() Status { return Status{} }, Spools: func() Spools { return Spools{} }, Queues: func() QueueList { return QueueList{} },
-		Network: func() (NetworkNumbers, bool) { return NetworkNumbers{}, false },
+func newMetrics() *Collector {
+	return &Collector{
+		Status: func() httpapi.Status { return httpapi.Status{} }, Spools: func() httpapi.Spools { return httpapi.Spools{} }, Queues: func() httpapi.QueueList { return httpapi.QueueList{} },
+		Network: func() (httpapi.NetworkNumbers, bool) { return httpapi.NetworkNumbers{}, false },
 	}
 }
 
-func withNumbers(n NetworkNumbers) *Metrics {
+func withNumbers(n httpapi.NetworkNumbers) *Collector {
 	m := newMetrics()
-	m.Network = func() (NetworkNumbers, bool) { return n, true }
+	m.Network = func() (httpapi.NetworkNumbers, bool) { return n, true }
 	return m
 }
 
 // mustScrape returns the lines of one scrape that start with one of the prefixes.
-func mustScrape(t *testing.T, m *Metrics, prefixes ...string) (lines []string) {
+func mustScrape(t *testing.T, m *Collector, prefixes ...string) (lines []string) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(m)
@@ -46,17 +48,17 @@ func mustScrape(t *testing.T, m *Metrics, prefixes ...string) (lines []string) {
 
 func TestNetworkMetrics(t *testing.T) {
 	t.Parallel()
-	leader := withNumbers(NetworkNumbers{
+	leader := withNumbers(httpapi.NetworkNumbers{
 		Members: map[string]int{"alive": 3, "failed": 1, "odd": 9}, Voters: 3, FailureTolerance: 0, Leader: true, HasLeader: true,
 		TableIndex: 40, Raft: true, Applied: 41, Committed: 43,
 	})
 	leader.Polls = func() int64 { return 9 }
-	follower := withNumbers(NetworkNumbers{
+	follower := withNumbers(httpapi.NetworkNumbers{
 		Members: map[string]int{"alive": 4}, Voters: 3, FailureTolerance: -1, TableIndex: 40, Applied: 1, Committed: 2,
 	})
-	ahead := withNumbers(NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two indexes are not read atomically
+	ahead := withNumbers(httpapi.NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two indexes are not read atomically
 	for name, tc := range map[string]struct {
-		node *Metrics
+		node *Collector
 		want []string
 	}{
 		"leader": {leader, []string{
@@ -70,7 +72,7 @@ func TestNetworkMetrics(t *testing.T) {
 			`relay_network_members{state="failed"} 0`, `relay_network_members{state="left"} 0`,
 			`relay_network_voters 3`, `relay_network_is_leader 0`, `relay_network_has_leader 0`, `relay_network_table_index 40`,
 		}},
-		"client": {withNumbers(NetworkNumbers{Client: true, HasLeader: true}), []string{`relay_network_has_leader 1`}},
+		"client": {withNumbers(httpapi.NetworkNumbers{Client: true, HasLeader: true}), []string{`relay_network_has_leader 1`}},
 		"static": {newMetrics(), nil},
 	} {
 		if diff := cmp.Diff(tc.want, mustScrape(t, tc.node, "relay_network_"), ignoreOrder); diff != "" {
@@ -84,28 +86,28 @@ func TestNetworkMetrics(t *testing.T) {
 
 func TestSpoolMetrics(t *testing.T) {
 	t.Parallel()
-	m, status := newMetrics(), Status{Version: "v1", Name: "n1", Ready: true, UptimeS: 1.5}
-	m.Status = func() Status { return status }
-	status.Insecure, status.Status = true, StatusWaiting
+	m, status := newMetrics(), httpapi.Status{Version: "v1", Name: "n1", Ready: true, UptimeS: 1.5}
+	m.Status = func() httpapi.Status { return status }
+	status.Insecure, status.Status = true, httpapi.StatusWaiting
 	status.Loaded, status.NotReloaded = time.UnixMilli(1_700_000_000_500), "invalid configuration"
-	outbox := Spool{
-		Name: "/out\xff", Kind: KindOutbox, Status: StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
-		Waiting: []Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []Waiting{{Reason: "symlink", Files: 1}},
-		Targets: []Target{{Collector: "c1", Cluster: "images", Delivered: 7, DeliveredBytes: 7e6, WireBytes: 2e6, Queued: 3, InFlight: 1, Limit: 7, State: TargetBackoff}, {Collector: "c2", State: TargetOK}},
+	outbox := httpapi.Spool{
+		Name: "/out\xff", Kind: httpapi.KindOutbox, Status: httpapi.StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
+		Waiting: []httpapi.Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []httpapi.Waiting{{Reason: "symlink", Files: 1}},
+		Targets: []httpapi.Target{{Collector: "c1", Cluster: "images", Delivered: 7, DeliveredBytes: 7e6, WireBytes: 2e6, Queued: 3, InFlight: 1, Limit: 7, State: httpapi.TargetBackoff}, {Collector: "c2", State: httpapi.TargetOK}},
 	}
-	outbox.Outbox = &OutboxCounts{SetAside: 6, Failures: map[string]uint64{"unreachable": 8}}
+	outbox.Outbox = &httpapi.OutboxCounts{SetAside: 6, Failures: map[string]uint64{"unreachable": 8}}
 	for _, took := range []time.Duration{-time.Second, 10 * time.Millisecond, 2 * time.Second, 48 * time.Hour} {
 		outbox.Outbox.Times.Add(took)
 	}
-	inbox := Spool{
-		Name: "/in", Kind: KindInbox, Queued: 1, InFlight: 2,
-		Inbox: &InboxCounts{Collector: "c1", Published: 10, Duplicates: 4, Renamed: 3, SyncFailures: 6, RefusedConns: 5},
+	inbox := httpapi.Spool{
+		Name: "/in", Kind: httpapi.KindInbox, Queued: 1, InFlight: 2,
+		Inbox: &httpapi.InboxCounts{Collector: "c1", Published: 10, Duplicates: 4, Renamed: 3, SyncFailures: 6, RefusedConns: 5},
 	}
 	inbox.Notes = []string{"a meta page of the ledger was damaged"}
 	arrived := time.Unix(1_700_000_100, 0)
-	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &Unread{Files: 9, Oldest: &arrived}
-	inbox.Disk = &Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
-	m.Spools = func() Spools { return Spools{Spools: []Spool{outbox, outbox, inbox}} } // a duplicate must not fail the scrape
+	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &httpapi.Unread{Files: 9, Oldest: &arrived}
+	inbox.Disk = &httpapi.Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
+	m.Spools = func() httpapi.Spools { return httpapi.Spools{Spools: []httpapi.Spool{outbox, outbox, inbox}} } // a duplicate must not fail the scrape
 	want := []string{
 		`relay_spool_notes{kind="inbox",name="/in"} 1`,
 		`relay_spool_notes{kind="outbox",name="/out�"} 0`,
@@ -159,10 +161,10 @@ var ignoreOrder = cmp.Transformer("set", func(in []string) map[string]bool {
 func TestQueueMetrics(t *testing.T) {
 	t.Parallel()
 	m := newMetrics()
-	m.Queues = func() QueueList {
-		return QueueList{Queues: []Queue{
-			{Spool: "o1", Queue: "images@c1", Files: 3, OldestS: 4.5, Status: StatusOK},
-			{Spool: "o1", Queue: "images@", Files: 2, OldestS: 60, Status: StatusStuck},
+	m.Queues = func() httpapi.QueueList {
+		return httpapi.QueueList{Queues: []httpapi.Queue{
+			{Spool: "o1", Queue: "images@c1", Files: 3, OldestS: 4.5, Status: httpapi.StatusOK},
+			{Spool: "o1", Queue: "images@", Files: 2, OldestS: 60, Status: httpapi.StatusStuck},
 		}}
 	}
 	want := []string{
@@ -180,9 +182,9 @@ func TestQueueMetrics(t *testing.T) {
 func TestSiteMetrics(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
-	node := withNumbers(NetworkNumbers{Sites: []Site{
-		{Name: "van", Version: "1.0", Status: StatusWaiting, Silent: true, LastContact: at, Backlog: 3, Oldest: &at, Dead: 2, TokenExpires: &at},
-		{Name: "old", Status: StatusOK, LastContact: at},
+	node := withNumbers(httpapi.NetworkNumbers{Sites: []httpapi.Site{
+		{Name: "van", Version: "1.0", Status: httpapi.StatusWaiting, Silent: true, LastContact: at, Backlog: 3, Oldest: &at, Dead: 2, TokenExpires: &at},
+		{Name: "old", Status: httpapi.StatusOK, LastContact: at},
 	}})
 	got := "\n" + strings.Join(mustScrape(t, node, "relay_site_"), "\n") + "\n"
 	for _, line := range []string{

@@ -1,6 +1,8 @@
-package httpapi
+package metrics
 
-// Every member exports the metrics of all sites. The label "site" is the name of a [Site].
+import "github.com/bucket-relay/bucket-relay/httpapi"
+
+// Every member exports the metrics of all sites. The label "site" is the name of a [httpapi.Site].
 var (
 	metricSite        = gauge("site_info", "Always 1. There is one series for each site (client node). The version is empty for a site that sends no reports.", "site", "version")
 	metricSiteStatus  = gauge("site_status", "Always 1. The label status of a site is ok, waiting (recovers without an operator, or is silent) or stuck (an operator must act).", "site", "status")
@@ -12,7 +14,7 @@ var (
 	metricSiteToken   = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
 )
 
-func (s scrape) site(site Site) {
+func (s scrape) site(site httpapi.Site) {
 	s.emit(metricSite, 1, site.Name, site.Version)
 	s.emit(metricSiteStatus, 1, site.Name, site.Status)
 	s.emit(metricSiteSilent, boolValue(site.Silent), site.Name)
