@@ -1,32 +1,12 @@
 package httpapi
 
 import (
-	"errors"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
-
-// serve runs srv on ln until the test ends.
-func serve(t *testing.T, srv *http.Server, ln net.Listener) {
-	t.Helper()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-			t.Error(err)
-		}
-	}()
-	t.Cleanup(func() {
-		if err := srv.Close(); err != nil {
-			t.Error(err)
-		}
-		<-done
-	})
-}
 
 // newTestClient serves h until the test ends and returns a client for it.
 func newTestClient(t *testing.T, h http.Handler) *Client {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 )
 
@@ -16,7 +17,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := httpapi.DefaultLimits()
+	l := listen.DefaultLimits()
 	for limit, value := range map[string]string{
 		"Connections from one address":   fmt.Sprint(l.ConnsPerPeer),
 		"Connections to one listener":    fmt.Sprint(l.Conns),
@@ -32,14 +33,5 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {
 			t.Errorf("the manual lacks %s", row)
 		}
-	}
-}
-
-// The limit on connections per address must exceed the highest max_conn: an uploader may have that
-// many requests in flight, and all users of a proxy share the proxy's address.
-func TestPeerLimitExceedsMaxConn(t *testing.T) {
-	const maxConn = 1000
-	if l := httpapi.DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
-		t.Errorf("limits %+v", l)
 	}
 }

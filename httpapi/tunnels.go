@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // ErrUnreachable is returned when a gateway cannot connect to a collector. Nothing was sent.
@@ -43,14 +42,6 @@ func (c *Client) Tunnels(ctx context.Context, known string) (Tunnels, error) {
 // returns ErrConflict if the member's table does not list such a collector.
 func (c *Client) Reach(ctx context.Context, address string) (Reach, error) {
 	return get[Reach](ctx, c, "/v1/reach/"+url.PathEscape(address))
-}
-
-// Uncount exempts a hijacked connection from the limits of its [Listener]. The caller must have limits
-// of its own.
-func Uncount(conn net.Conn) {
-	if c, ok := dial.Unwrap[*countedConn](conn); ok {
-		c.listener.release(c)
-	}
 }
 
 // Where returns the collector's host:port for display, or "tunnel" for a collector without a port.

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/login"
 	"github.com/bucket-relay/bucket-relay/httpapi/metrics"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
@@ -23,7 +24,7 @@ import (
 
 // openAdmin starts the admin API.
 func (n *Node) openAdmin(ctx context.Context) error {
-	ln, err := httpapi.Listen(ctx, n.cfg.HTTP, httpapi.DefaultLimits())
+	ln, err := listen.TCP(ctx, n.cfg.HTTP, listen.DefaultLimits())
 	if err != nil {
 		return fmt.Errorf("http: %w", err)
 	}

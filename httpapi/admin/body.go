@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 )
 
 const (
@@ -40,7 +41,7 @@ func limitBody(w http.ResponseWriter, r *http.Request) *http.Request {
 		return &bounded
 	}
 	bounded.Body = http.MaxBytesReader(w, r.Body, httpapi.MaxSnapshotBytes)
-	paced := httpapi.PaceBody(w, &bounded, bodyTimeout, dial.MinProgress)
+	paced := listen.PaceBody(w, &bounded, bodyTimeout, dial.MinProgress)
 	paced.GiveUp()
 	bounded.Body = struct {
 		io.Reader

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -155,11 +156,11 @@ func TestCollectorRejectionsReachTheClient(t *testing.T) {
 // outcome must never be Unknown.
 func TestConnectionLimitIsRefused(t *testing.T) {
 	t.Parallel()
-	ln, err := httpapi.Listen(t.Context(), "127.0.0.1:0", httpapi.Limits{ConnsPerPeer: 1})
+	ln, err := listen.TCP(t.Context(), "127.0.0.1:0", listen.Limits{ConnsPerPeer: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := httpapi.NewServer(http.NotFoundHandler(), httpapi.Limits{ReadHeaderTimeout: time.Hour}, nil)
+	srv := listen.NewServer(http.NotFoundHandler(), listen.Limits{ReadHeaderTimeout: time.Hour}, nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

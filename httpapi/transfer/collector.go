@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -108,7 +109,7 @@ func NewCollector(cfg CollectorConfig) *Collector {
 
 // ServeHTTP implements [http.Handler].
 func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := httpapi.PaceBody(w, r, c.window, dial.MinProgress)
+	body := listen.PaceBody(w, r, c.window, dial.MinProgress)
 	ctx, upload := c.uploads.start(r.Context(), body)
 	defer upload.end()
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -253,7 +254,7 @@ func serveCollector(t testing.TB, in Inbox, change func(*Collector)) *collectorS
 func serveHandler(t testing.TB, h http.Handler) *collectorServer {
 	t.Helper()
 	srv := httptest.NewUnstartedServer(nil)
-	srv.Config = httpapi.NewServer(h, httpapi.Limits{}, nil)
+	srv.Config = listen.NewServer(h, listen.Limits{}, nil)
 	srv.Start()
 	t.Cleanup(srv.Close)
 	return &collectorServer{t, srv.Listener.Addr().String(), srv.URL, srv.Client()}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 )
 
 const (
@@ -26,7 +26,7 @@ type uploads struct {
 // upload is one request. Only the goroutine that handles the request calls its methods.
 type upload struct {
 	all  *uploads
-	body *httpapi.PacedBody
+	body *listen.PacedBody
 	keys []string      // its entries in all.byKey
 	done chan struct{} // closed when the request has released its files
 }
@@ -34,7 +34,7 @@ type upload struct {
 type uploadKey struct{}
 
 // start registers a request and adds it to ctx. The caller must call end on the result.
-func (all *uploads) start(ctx context.Context, body *httpapi.PacedBody) (context.Context, *upload) {
+func (all *uploads) start(ctx context.Context, body *listen.PacedBody) (context.Context, *upload) {
 	u := &upload{all: all, body: body, done: make(chan struct{})}
 	return context.WithValue(ctx, uploadKey{}, u), u
 }

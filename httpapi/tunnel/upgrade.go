@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 )
 
 const (
@@ -149,7 +150,7 @@ func switchProtocols(w http.ResponseWriter, roundTrip time.Duration) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	httpapi.Uncount(conn)
+	listen.Uncount(conn)
 	if buffered.Reader.Buffered() > 0 {
 		err = errors.New("the caller did not wait for the response")
 	} else if err = conn.SetDeadline(time.Time{}); err == nil {

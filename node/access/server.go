@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 )
 
 // Server is an HTTP server whose connections a [Control] can identify and abort. Every listener that
@@ -22,7 +22,7 @@ type Server struct {
 
 // NewServer returns a server for h. The contexts of its requests derive from base.
 func NewServer(base context.Context, h http.Handler, log *slog.Logger) *Server {
-	s := &Server{http: httpapi.NewServer(h, httpapi.DefaultLimits(), log)}
+	s := &Server{http: listen.NewServer(h, listen.DefaultLimits(), log)}
 	s.http.BaseContext = func(net.Listener) context.Context { return base }
 	s.http.ConnContext = withPeer
 	return s

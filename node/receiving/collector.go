@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -29,8 +30,8 @@ type role struct {
 	inbox     atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
 	ledger    atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
 	server    *access.Server
-	listener  *httpapi.Listener // nil if the collector opens no port
-	contacted atomic.Int64      // when a sender was last authorized, in Unix seconds; 0 for never
+	listener  *listen.Listener // nil if the collector opens no port
+	contacted atomic.Int64     // when a sender was last authorized, in Unix seconds; 0 for never
 	monitor   disk.Monitor
 	stalled   atomic.Bool // the result of the last isStalled
 	check     volume.Task // runs checkLocked

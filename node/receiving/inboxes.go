@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -204,8 +205,8 @@ func (r *role) recordingContact(allow httpapi.Authorize) httpapi.Authorize {
 
 // listen opens the port of a collector and records a failure for ListenErr. A port that is in use
 // is not recorded, because the registrar then asks for another one.
-func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*httpapi.Listener, error) {
-	ln, err := httpapi.Listen(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), httpapi.DefaultLimits())
+func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*listen.Listener, error) {
+	ln, err := listen.TCP(ctx, net.JoinHostPort(c.Address, strconv.Itoa(c.Port)), listen.DefaultLimits())
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if delete(in.unbound, c.Spool); err != nil && !errors.Is(err, syscall.EADDRINUSE) {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -90,10 +90,10 @@ func startCollector(t *testing.T, wrap func(net.Listener) net.Listener, middlewa
 		Network: func() string { return network }, Inbox: func() transfer.Inbox { return c.inbox },
 	})
 	server := httptest.Server{Listener: wrap(transfer.Listener{Listener: c.listener})}
-	server.Config = httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server.Config = listen.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.requests.Add(1)
 		middleware(handler).ServeHTTP(w, r)
-	}), httpapi.Limits{}, nil)
+	}), listen.Limits{}, nil)
 	server.Start()
 	t.Cleanup(func() {
 		c.Stop()

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"errors"
@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // slowPeer is a connection for use in a synctest bubble. Each read takes the duration in the field
@@ -61,7 +63,7 @@ func TestPaceFailsBelowMinimumRate(t *testing.T) {
 		for err == nil {
 			_, err = b.Read(make([]byte, 8))
 		}
-		if !errors.Is(err, ErrTooSlow) || time.Since(start) != 10*time.Second {
+		if !errors.Is(err, httpapi.ErrTooSlow) || time.Since(start) != 10*time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})
@@ -79,7 +81,7 @@ func TestPaceFailsStallAfterOneInterval(t *testing.T) {
 		}
 		p.wait = time.Hour
 		start := time.Now()
-		if _, err := b.Read(make([]byte, 8)); !errors.Is(err, ErrTooSlow) || time.Since(start) != 10*time.Second {
+		if _, err := b.Read(make([]byte, 8)); !errors.Is(err, httpapi.ErrTooSlow) || time.Since(start) != 10*time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})

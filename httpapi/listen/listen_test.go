@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -24,7 +25,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			ln, err := Listen(t.Context(), "127.0.0.1:0", limits)
+			ln, err := TCP(t.Context(), "127.0.0.1:0", limits)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -34,7 +35,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 				c.Send("", "GET / HTTP/1.1", "Host: x")
 				resp, body := c.ReadResponse()
 				if resp.StatusCode == 503 {
-					if p := ReadProblem(503, nil, body); p.Code != "busy" {
+					if p := httpapi.ReadProblem(503, nil, body); p.Code != "busy" {
 						t.Errorf("got %s", body)
 					}
 					if !strings.Contains(string(body), "2 connections ") {
@@ -71,7 +72,7 @@ func TestConnectionsAboveTheLimit(t *testing.T) {
 // not see the 503.
 func TestRejectionWaitsForTheRequest(t *testing.T) {
 	t.Parallel()
-	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
+	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +103,7 @@ func TestRejectionWaitsForTheRequest(t *testing.T) {
 
 func TestListenerCloseWaitsForRejections(t *testing.T) {
 	t.Parallel()
-	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
+	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{Conns: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,14 +140,14 @@ func TestListenerCloseWaitsForRejections(t *testing.T) {
 
 func TestListenRejectsInvalidAddress(t *testing.T) {
 	t.Parallel()
-	if ln, err := Listen(t.Context(), "127.0.0.1:no", Limits{}); err == nil {
+	if ln, err := TCP(t.Context(), "127.0.0.1:no", Limits{}); err == nil {
 		t.Error("listening", ln.Close())
 	}
 }
 
 func TestSlowHeadersTimeOut(t *testing.T) {
 	t.Parallel()
-	ln, err := Listen(t.Context(), "127.0.0.1:0", Limits{})
+	ln, err := TCP(t.Context(), "127.0.0.1:0", Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,5 +160,32 @@ func TestSlowHeadersTimeOut(t *testing.T) {
 	rest, err := io.ReadAll(c.In) // until the server closes
 	if err != nil && !errors.Is(err, syscall.ECONNRESET) || bytes.HasPrefix(rest, []byte("HTTP/1.1 2")) {
 		t.Errorf("got %q, then %v", rest, err)
+	}
+}
+
+// serve runs srv on ln until the test ends.
+func serve(t *testing.T, srv *http.Server, ln net.Listener) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			t.Error(err)
+		}
+	}()
+	t.Cleanup(func() {
+		if err := srv.Close(); err != nil {
+			t.Error(err)
+		}
+		<-done
+	})
+}
+
+// The limit on connections per address must exceed the highest max_conn: an uploader may have that
+// many requests in flight, and all users of a proxy share the proxy's address.
+func TestPeerLimitExceedsMaxConn(t *testing.T) {
+	const maxConn = 1000
+	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
+		t.Errorf("limits %+v", l)
 	}
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
@@ -33,7 +34,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		ReadHeaderTimeout: 5 * time.Second,
-		IdleTimeout:       IdleTimeout + time.Minute,
+		IdleTimeout:       httpapi.IdleTimeout + time.Minute,
 		MaxHeaderBytes:    64 << 10,
 		ConnsPerPeer:      2048,
 		Conns:             4096,
@@ -95,9 +96,9 @@ type Listener struct {
 	closed    bool // no more goroutines are added to wg
 }
 
-// Listen opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
+// TCP opens a TCP listener on addr, which is host:port. The port may be 0. All HTTP listeners of
 // a node are created here. ctx applies only to opening the listener.
-func Listen(ctx context.Context, addr string, limits Limits) (*Listener, error) {
+func TCP(ctx context.Context, addr string, limits Limits) (*Listener, error) {
 	// TCP keep-alive is off: its probes would cost idle clients traffic, and the idle timeout
 	// already closes dead connections.
 	lc := net.ListenConfig{KeepAlive: -1}
@@ -224,10 +225,10 @@ func respondAndDrain(conn *net.TCPConn, response []byte) {
 
 // busyResponse returns a raw HTTP response, because no ResponseWriter exists at this point.
 func busyResponse(reason string) []byte {
-	p := Problemf(ErrBusy, "%s", reason)
+	p := httpapi.Problemf(httpapi.ErrBusy, "%s", reason)
 	body, _ := json.Marshal(p) // strings and numbers always marshal
 	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nRetry-After: %d\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s",
-		p.Status, http.StatusText(p.Status), ProblemContentType, p.RetryAfter/time.Second, len(body), body)
+		p.Status, http.StatusText(p.Status), httpapi.ProblemContentType, p.RetryAfter/time.Second, len(body), body)
 }
 
 // countedConn releases its slot in the connection limits when it is closed.
@@ -248,4 +249,12 @@ func (c *countedConn) NetConn() net.Conn { return c.ServerConn }
 func (c *countedConn) Close() error {
 	defer c.listener.release(c)
 	return c.ServerConn.Close()
+}
+
+// Uncount exempts a hijacked connection from the limits of its [Listener]. The caller must have limits
+// of its own.
+func Uncount(conn net.Conn) {
+	if c, ok := dial.Unwrap[*countedConn](conn); ok {
+		c.listener.release(c)
+	}
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // PacedBody is a request body that must arrive at a minimum rate of quota bytes per interval. Only
@@ -47,7 +49,7 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	}
 	start := time.Now()
 	if !b.setWaiting(start) {
-		return 0, ErrTooSlow
+		return 0, httpapi.ErrTooSlow
 	}
 	n, err := b.r.Read(p)
 	b.setWaiting(time.Time{})
@@ -59,7 +61,7 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	case errors.Is(err, io.EOF):
 		b.ended = true
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = ErrTooSlow
+		err = httpapi.ErrTooSlow
 	}
 	return n, err
 }
