@@ -1,17 +1,15 @@
 package main
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
+	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
 )
 
 const eachToHelp = `With --to, each file is uploaded instead, and removed when the server has it. The
@@ -28,10 +26,7 @@ type destinationFlags struct {
 	url       string
 	overwrite bool
 	probeName string
-	s3        s3Flags
-	sftp      sftpFlags
-
-	s3Only, sftpOnly *pflag.FlagSet
+	serverFlags
 }
 
 // destination is an remote.Destination that holds connections.
@@ -46,18 +41,18 @@ func (d *destinationFlags) register(cmd *cobra.Command) {
 	f.BoolVar(&d.overwrite, "overwrite", false, "with --to: replace a file or object of the same name")
 	f.StringVar(&d.probeName, "probe-name", "", "with --to: `NAME` of the test file, if the server allows only certain names or with --in-place")
 	noCompletion(cmd, "to", "probe-name")
-	d.s3Only, d.sftpOnly = d.s3.register(cmd), d.sftp.register(cmd)
+	d.serverFlags.register(cmd, true)
 }
 
 // open returns the destination, or nil without --to. It does not contact the server.
 func (d *destinationFlags) open() (destination, error) {
 	scheme, _, _ := strings.Cut(d.url, "://")
 	d.s3.cfg.ProbeName, d.sftp.cfg.ProbeName = d.probeName, d.probeName
-	switch forS3, forSFTP := usedFlag(d.s3Only), usedFlag(d.sftpOnly); {
-	case scheme != "s3" && forS3 != "":
-		return nil, fmt.Errorf("--%s needs --to s3://BUCKET", forS3)
-	case scheme != "sftp" && forSFTP != "":
-		return nil, fmt.Errorf("--%s needs --to sftp://USER@HOST", forSFTP)
+	d.s3.cfg.Overwrite, d.sftp.cfg.Overwrite = d.overwrite, d.overwrite
+	if err := d.checkScheme(scheme, "--to "); err != nil {
+		return nil, err
+	}
+	switch {
 	case d.url == "" && d.overwrite:
 		return nil, errors.New("--overwrite needs --to")
 	case d.url == "" && d.probeName != "":
@@ -65,22 +60,17 @@ func (d *destinationFlags) open() (destination, error) {
 	case d.url == "":
 		return nil, nil
 	case scheme == "s3":
-		if err := cmp.Or(proxy.CheckEnvironment("https"), proxy.CheckEnvironment("http")); err != nil {
+		cfg, err := d.s3.config(d.url)
+		if err != nil {
 			return nil, err
 		}
-		return d.s3.open(d.url, d.overwrite)
+		return s3.New(cfg)
 	case scheme == "sftp":
-		return d.sftp.open(d.url, d.overwrite)
+		cfg, err := d.sftp.config(d.url)
+		if err != nil {
+			return nil, err
+		}
+		return sftp.New(cfg)
 	}
 	return nil, errors.New("--to must begin with s3:// or sftp://; to publish a command's output in a directory, use --out")
-}
-
-// usedFlag returns the name of a flag that does not have its default value, or "".
-func usedFlag(flags *pflag.FlagSet) (name string) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		if name == "" && f.Value.String() != f.DefValue {
-			name = f.Name
-		}
-	})
-	return name
 }

@@ -24,6 +24,15 @@ func (e usageError) Error() string { return e.err.Error() }
 // Unwrap returns the cause.
 func (e usageError) Unwrap() error { return e.err }
 
+// exitError is an error with an exit code of its own.
+type exitError struct {
+	error
+	code int
+}
+
+// Unwrap returns the cause.
+func (e exitError) Unwrap() error { return e.error }
+
 // errShown is returned by a command that has already printed its error.
 var errShown = errors.New("already shown")
 
@@ -45,6 +54,9 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 		if code == 2 {
 			fmt.Fprintf(w, "Run '%s --help' for usage.\n", cmd.CommandPath())
 		}
+	}
+	if own, ok := errors.AsType[exitError](err); ok {
+		return own.code
 	}
 	if searchFailed {
 		return 2

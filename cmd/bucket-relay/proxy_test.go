@@ -5,8 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/pflag"
-
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 )
 
@@ -19,7 +17,7 @@ func TestUnparsableProxyVariableStopsACommand(t *testing.T) {
 	if strings.Contains(got.err, "secret") || len(f.requests) > 0 {
 		t.Errorf("sent %q, and printed %s", f.requests, got.err)
 	}
-	if _, err := (&destinationFlags{url: "s3://bucket", s3Only: new(pflag.FlagSet), sftpOnly: new(pflag.FlagSet)}).open(); !errors.Is(err, proxy.ErrSetting) {
+	if _, err := new(s3Flags).config("s3://bucket"); !errors.Is(err, proxy.ErrSetting) {
 		t.Errorf("each --to: %v", err)
 	}
 }

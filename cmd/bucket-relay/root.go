@@ -80,7 +80,7 @@ Most other commands query a running node, by default the one on this machine.`,
 		commands  []*cobra.Command
 	}{
 		{groupNode, "Configure and run a node:", []*cobra.Command{newInit(), newJoin(), newGrant(), newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench(), newNotify()}},
-		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newHistory(), newResend(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach()}},
+		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newHistory(), newResend(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach(), newFetch()}},
 		{groupNetwork, "Manage the network:", []*cobra.Command{
 			newStatus(), newPage(), newMembers(), newSites(), newHealth(), newClusters(), newCollectors(),
 			newCluster(), newDrain(), newLeader(), newLeave(), newRemove(), newSnapshot(), newRecover(), newKey(), newToken(), newInvite(),

@@ -293,3 +293,6 @@ func hashName(name string) string {
 
 // StoredName returns the directory entry under which a view from [WithLongNames] stores a name.
 func StoredName(name string) string { return storedName(name) }
+
+// IsUnresolvedLongName reports whether a listed name may be a stored entry whose name record could not be read.
+func IsUnresolvedLongName(name string) bool { return strings.HasPrefix(name, longPrefix) }

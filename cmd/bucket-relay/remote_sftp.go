@@ -15,32 +15,39 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
 )
 
-// sftpFlags are the flags of `each` that apply only to --to sftp://.
+// sftpFlags are the flags that apply only to an sftp:// URL.
 type sftpFlags struct {
 	cfg   sftp.Config
 	proxy string
+	set   *pflag.FlagSet
 }
 
-// register adds the flags to the command and returns them.
-func (s *sftpFlags) register(cmd *cobra.Command) *pflag.FlagSet {
+// register adds the flags for the connection to the command, and with forUploads those for storing files.
+func (s *sftpFlags) register(cmd *cobra.Command, forUploads bool) {
 	f := pflag.NewFlagSet("sftp", pflag.ContinueOnError)
 	f.StringVar(&s.cfg.Identity, "identity", "", "SFTP: `FILE` with the private key")
 	f.StringVar(&s.cfg.PassphraseFile, "passphrase-file", "", "SFTP: `FILE` with the passphrase of the private key (default --password-file)")
 	f.StringVar(&s.cfg.PasswordFile, "password-file", "", "SFTP: `FILE` with the password")
 	f.StringVar(&s.cfg.KnownHosts, "known-hosts", "", "SFTP: `FILE` with the server's host key (default ~/.ssh/known_hosts and /etc/ssh/ssh_known_hosts)")
-	f.StringVar(&s.cfg.TempName, "temp-name", "", "SFTP: `PATTERN` for the name during the upload (default "+sftp.DefaultTempName+")")
-	f.BoolVar(&s.cfg.InPlace, "in-place", false, "SFTP: write under the final name; the partner may see partial or repeated files")
+	if forUploads {
+		f.StringVar(&s.cfg.TempName, "temp-name", "", "SFTP: `PATTERN` for the name during the upload (default "+sftp.DefaultTempName+")")
+		f.BoolVar(&s.cfg.InPlace, "in-place", false, "SFTP: write under the final name; the partner may see partial or repeated files")
+	}
 	f.StringVar(&s.proxy, "proxy", "", "SFTP: `URL` of an HTTP proxy, or env for $HTTPS_PROXY")
+	s.set = f
 	cmd.Flags().AddFlagSet(f)
-	noCompletion(cmd, "temp-name", "proxy")
-	return f
+	noCompletion(cmd, "proxy")
+	if forUploads {
+		noCompletion(cmd, "temp-name")
+	}
 }
 
-func (s *sftpFlags) open(url string, overwrite bool) (destination, error) {
-	s.cfg.URL, s.cfg.Overwrite = url, overwrite
+// config returns the configuration for a URL.
+func (s *sftpFlags) config(url string) (sftp.Config, error) {
+	s.cfg.URL = url
 	route, err := proxy.Route(s.proxy)
 	if err != nil {
-		return nil, fmt.Errorf("--proxy is %w", err)
+		return s.cfg, fmt.Errorf("--proxy is %w", err)
 	}
 	if route != nil {
 		s.cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -51,7 +58,7 @@ func (s *sftpFlags) open(url string, overwrite bool) (destination, error) {
 			return conn, nil
 		}
 	}
-	return sftp.New(s.cfg)
+	return s.cfg, nil
 }
 
 // proxyFailure describes a failed connection to an SFTP server through a proxy.
@@ -61,9 +68,9 @@ func proxyFailure(address string, err error) *remote.Failure {
 	case errors.Is(err, proxy.ErrDenied):
 		f.Remedy = "correct --proxy, or ask the proxy's operator to allow CONNECT to this host and port"
 	case errors.Is(err, proxy.ErrSetting):
-		f.Cause, f.Remedy = remote.Unsupported, "correct the variable and restart `each`"
+		f.Cause, f.Remedy = remote.Unsupported, "correct the variable and restart the command"
 	default:
-		f.Cause, f.Remedy = remote.Unreachable, "if this persists, check --proxy, the address in --to and the server"
+		f.Cause, f.Remedy = remote.Unreachable, "if this persists, check --proxy, the address in the URL and the server"
 	}
 	return f
 }

@@ -1,0 +1,44 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
+)
+
+// fetchFromSFTP returns the arguments that fetch from a test server without a settle time.
+func fetchFromSFTP(s *remotetest.Server, out string, more ...string) []string {
+	return append([]string{"fetch", s.SFTP.URL, "--out", out, "--identity", s.SFTP.Identity, "--known-hosts", s.SFTP.KnownHosts, "--settle", "0"}, more...)
+}
+
+func TestFetchOnce(t *testing.T) {
+	t.Parallel()
+	s, out := remotetest.FakeSFTP(t, t.TempDir()), t.TempDir()
+	step := func(code int, stdout, stderr string, flags ...string) {
+		t.Helper()
+		var gotOut, gotErr strings.Builder
+		got := run(t.Context(), fetchFromSFTP(s, out, flags...), streams{nil, &gotOut, &gotErr})
+		if got != code || !regexp.MustCompile(stdout).MatchString(gotOut.String()) || !regexp.MustCompile(stderr).MatchString(gotErr.String()) {
+			t.Errorf("%q: got exit code %d, want %d\nstdout: %s\nstderr: %s", flags, got, code, &gotOut, &gotErr)
+		}
+	}
+	s.Put(t, "old.csv", "1")
+	step(0, `^skipped old.csv\n$`, `1 skipped`, "--skip-existing")
+	s.Put(t, "a.csv", "22")
+	s.Put(t, "b.txt", "333")
+	step(0, `^would fetch a.csv \(2 B\)\n$`, `^1 file to fetch \(2 B\) in`, "--dry-run", "--match", "*.csv")
+	step(0, `^fetched a.csv \(2 B\)\n$`, `^1 file fetched \(2 B\) in`, "--once", "--exclude", "*.txt")
+	if err := os.Remove(filepath.Join(out, "a.csv")); err != nil {
+		t.Fatal(err)
+	}
+	step(0, `^moved a.csv to done on the server\n$`, `1 removed from the server`, "--once", "--exclude", "*.txt", "--move-to", "done")
+	s.Put(t, "bad\x1b[2J\nname", "4")
+	step(exitFilesFailed, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
+		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
+}

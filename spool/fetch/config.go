@@ -1,0 +1,145 @@
+package fetch
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+// Defaults of the command-line flags.
+const (
+	DefaultParallel = 4
+	DefaultSettle   = 5 * time.Second
+)
+
+// maxParallel bounds Config.Parallel.
+const maxParallel = 100
+
+// Config configures the functions of this package. It must not change during a call.
+type Config struct {
+	// Source is the remote directory. The caller closes it.
+	Source remote.Source
+	// Out is the existing directory in which files are published, usually an outbox.
+	Out string
+	// Next returns the start of the round that follows a round which began at the given time. Run requires it.
+	// For Once it is optional, and tells the node when to expect the next run.
+	Next func(time.Time) time.Time
+	// Settle is how long a file must be unchanged between two listings. With 0, one listing is enough.
+	Settle time.Duration
+	// DoneSuffix replaces Settle if it is set. A file is then ready when a file with its name and this
+	// suffix exists and is not older. That done file is not fetched.
+	DoneSuffix string
+	// Match selects the files that match one of its patterns, or all files if it is empty. Exclude leaves out
+	// files and directories.
+	Match, Exclude []spool.Pattern
+	// Subdirectories also fetches the files below the source's subdirectories, under their paths.
+	Subdirectories bool
+	// Parallel is the number of concurrent downloads or removals, from 1 to 100.
+	Parallel int
+	// Delete deletes a remote file when its local file has left the outbox. MoveTo moves it to that
+	// directory instead; see remote.Source.Move.
+	Delete bool
+	MoveTo string
+
+	// OnStart, if set, is called once the source's directory in the outbox is locked.
+	OnStart func()
+	// Report, if set, receives what happens to each file. It is called by one goroutine at a time.
+	Report func(Result)
+	// OnError, if set, receives warnings and each new cause that blocks all files. It is called like Report.
+	OnError func(error)
+	// Progress, if set, receives the downloaded bytes of a large file after each write. It is called concurrently.
+	Progress func(v remote.Version, bytes int64)
+	// OpenDir opens the outbox. Nil means disk.Open.
+	OpenDir func(path string) (disk.Dir, error)
+
+	location        string // of Source
+	checkpointBytes int64  // 0: checkpointBytes
+}
+
+// Validate reports all configuration errors at once, one per line.
+func (c Config) Validate() error {
+	var found []error
+	problem := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
+	if c.Out == "" {
+		problem("--out is missing: specify the outbox in which to publish the files")
+	}
+	if c.Parallel < 1 || c.Parallel > maxParallel {
+		problem("--parallel %d is out of range: must be from 1 to %d", c.Parallel, maxParallel)
+	}
+	if c.Settle < 0 {
+		problem("--settle cannot be negative")
+	}
+	if c.DoneSuffix != "" && (spool.CheckName("a"+c.DoneSuffix) != nil || strings.ContainsAny(c.DoneSuffix, "*{")) {
+		problem("--done-file %q must be the text that the partner appends to a file's name, such as .done", c.DoneSuffix)
+	}
+	if c.Delete && c.MoveTo != "" {
+		problem("--delete cannot be combined with --move-to")
+	}
+	if c.MoveTo != "" {
+		if _, err := c.moveToInSource(); err != nil {
+			found = append(found, err)
+		}
+	}
+	return errors.Join(found...)
+}
+
+// resolve validates the configuration and returns it with an absolute path and defaults.
+func (c Config) resolve() (_ Config, err error) {
+	if err := c.Validate(); err != nil {
+		return c, err
+	}
+	if c.Report == nil {
+		c.Report = func(Result) {}
+	}
+	if c.OnError == nil {
+		c.OnError = func(error) {}
+	}
+	if c.OpenDir == nil {
+		c.OpenDir = disk.Open
+	}
+	if c.location == "" {
+		c.location = c.Source.Location()
+	}
+	c.checkpointBytes = cmp.Or(c.checkpointBytes, checkpointBytes)
+	c.Out, err = filepath.Abs(c.Out)
+	return c, err
+}
+
+// removes reports whether remote files are deleted or moved.
+func (c Config) removes() bool { return c.Delete || c.MoveTo != "" }
+
+// moveToInSource returns the path of MoveTo below the source's directory, or "" if it lies elsewhere.
+// Listings must leave that directory out, or each moved file would be fetched again.
+func (c Config) moveToInSource() (string, error) {
+	if c.MoveTo == "" {
+		return "", nil
+	}
+	source := strings.TrimPrefix(c.Source.Location(), "s3://") // which is not escaped
+	if location, err := url.Parse(source); err == nil && strings.Contains(source, "://") {
+		source = location.Path
+	} else {
+		_, source, _ = strings.Cut(source, "/")
+	}
+	source, target := path.Join("/", source), path.Clean(c.MoveTo)
+	if !path.IsAbs(target) {
+		target = path.Join(source, target)
+	} else if c.Subdirectories && strings.HasPrefix(source+"/", "/~/") {
+		return "", errors.New("cannot tell whether --move-to is inside the source, which is relative to the home directory: give --move-to as a relative path")
+	}
+	if target == source {
+		return "", fmt.Errorf("--move-to %s is the source directory itself: name another directory, such as done or ../done", c.MoveTo)
+	}
+	if below, ok := strings.CutPrefix(target, strings.TrimSuffix(source, "/")+"/"); ok {
+		return below, nil
+	}
+	return "", nil
+}

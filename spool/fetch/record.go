@@ -1,0 +1,143 @@
+package fetch
+
+import (
+	"bufio"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+// state says what has been done with a recorded version.
+type state string
+
+const (
+	published state = "published" // it is in the outbox or has been, or it is still staged and due
+	skipped   state = "skipped"   // it was never fetched, so it is never removed
+	removed   state = "removed"   // it was published, and then deleted or moved on the server
+	forgotten state = "forgotten" // appears only in the file, where it cancels the earlier lines of a name
+)
+
+// record is what the fetcher knows about the latest version of a remote name.
+type record struct {
+	remote.Version
+	state  state
+	as     string // the name in the outbox, if the version was published
+	missed bool   // the last complete listing lacked the name
+
+	// The numbers of the last listings that had the name, and this version of it. They are not stored.
+	nameListed, versionListed uint32
+}
+
+// covers reports whether a listed version needs no download. An object that is uploaded again with the same
+// content keeps its ETag. After its removal it is still a new file, which must not be removed unfetched.
+func (r *record) covers(v remote.Version) bool {
+	return r.Same(v) && (r.state != removed || r.ModTime.Equal(v.ModTime))
+}
+
+// compareVersions orders versions from the oldest to the newest, and then by name.
+func compareVersions(a, b remote.Version) int {
+	return cmp.Or(a.ModTime.Compare(b.ModTime), strings.Compare(a.Name, b.Name))
+}
+
+// shortHash returns the first 128 bits of a text's SHA-256 in hexadecimal.
+func shortHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:16])
+}
+
+// stagedID identifies the staged file of a version.
+func stagedID(v remote.Version) string {
+	return shortHash(fmt.Sprintf("%d %d %x %x", v.Size, v.ModTime.Unix(), v.Name, v.ETag))
+}
+
+// appendTo appends the record's line. See the package comment for the format.
+func (r *record) appendTo(b []byte) []byte {
+	as := r.as
+	if as == r.Name {
+		as = ""
+	}
+	return appendLine(b, fmt.Sprintf("%s %t %d %d %q %q %q", r.state, r.missed, r.Size, r.ModTime.Unix(), r.Name, r.ETag, as))
+}
+
+func parseRecord(text string) (*record, error) {
+	p := fieldParser{rest: text}
+	r := &record{}
+	if i := slices.Index(states, state(p.word())); i >= 0 {
+		r.state = states[i]
+	}
+	r.missed = p.word() == "true"
+	r.Size, r.ModTime = p.number(), time.Unix(p.number(), 0).UTC()
+	r.Name, r.ETag = p.quoted(), p.quoted()
+	if r.as = cmp.Or(p.quoted(), r.Name); p.failed || r.state == "" {
+		return nil, fmt.Errorf("unknown record %.60q", text)
+	}
+	return r, nil
+}
+
+var states = []state{published, skipped, removed, forgotten}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// appendLine appends a line with a checksum. The text contains no newline.
+func appendLine(b []byte, text string) []byte {
+	return fmt.Appendf(b, "%08x %s\n", crc32.Checksum([]byte(text), castagnoli), text)
+}
+
+// readLines calls visit with the text of each intact line. It counts the damaged lines that precede an intact
+// one, and reports whether the file ends with damage, as it may after a crash.
+func readLines(r io.Reader, visit func(text string) error) (damaged int, isTorn bool, err error) {
+	in, pending := bufio.NewReaderSize(r, 64<<10), 0
+	for {
+		line, err := in.ReadString('\n')
+		if errors.Is(err, io.EOF) {
+			return damaged, pending > 0 || line != "", nil
+		}
+		if err != nil {
+			return damaged, false, err
+		}
+		sum, text, _ := strings.Cut(line[:len(line)-1], " ")
+		if want, err := strconv.ParseUint(sum, 16, 32); err != nil || text == "" || uint32(want) != crc32.Checksum([]byte(text), castagnoli) {
+			pending++
+			continue
+		}
+		damaged, pending = damaged+pending, 0
+		if err := visit(text); err != nil {
+			return damaged, false, err
+		}
+	}
+}
+
+// fieldParser reads fields that are separated by spaces.
+type fieldParser struct {
+	rest   string
+	failed bool
+}
+
+func (p *fieldParser) word() (word string) {
+	word, p.rest, _ = strings.Cut(p.rest, " ")
+	return word
+}
+
+func (p *fieldParser) number() int64 {
+	n, err := strconv.ParseInt(p.word(), 10, 64)
+	p.failed = p.failed || err != nil
+	return n
+}
+
+func (p *fieldParser) quoted() string {
+	quoted, _ := strconv.QuotedPrefix(p.rest) // Unquote rejects the empty result of an error
+	p.rest = strings.TrimPrefix(p.rest[len(quoted):], " ")
+	text, err := strconv.Unquote(quoted)
+	p.failed = p.failed || err != nil
+	return strings.Clone(text) // a substring would keep the whole line in memory
+}

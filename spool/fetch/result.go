@@ -1,0 +1,52 @@
+package fetch
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+)
+
+// Outcome is what has happened to a remote file.
+type Outcome string
+
+// The outcomes. The last three occur only in a dry run.
+const (
+	Fetched     Outcome = "fetched" // it is published in the outbox
+	Failed      Outcome = "failed"  // it could not be fetched or removed, and will be retried
+	Deleted     Outcome = "deleted" // on the server
+	Moved       Outcome = "moved"   // on the server
+	Skipped     Outcome = "skipped" // it is recorded without being fetched
+	WouldFetch  Outcome = "would-fetch"
+	WouldRemove Outcome = "would-remove"
+	NotReady    Outcome = "not-ready" // it is still changing, or lacks its done file
+)
+
+// Result describes an event of one remote file. A failure is reported again only if its reason changes.
+type Result struct {
+	Name     string    `json:"name"` // the server's text, which may contain any character
+	Outcome  Outcome   `json:"outcome"`
+	Size     int64     `json:"size"`
+	Modified time.Time `json:"modified,omitzero"`
+	ETag     string    `json:"etag,omitempty"`
+	// PublishedAs is the file's name in the outbox. It differs from Name if that name was in use.
+	PublishedAs string       `json:"published_as,omitempty"`
+	Cause       remote.Cause `json:"cause,omitempty"` // of a failure, like Why
+	Why         string       `json:"why,omitempty"`
+}
+
+func resultOf(v remote.Version, outcome Outcome) Result {
+	return Result{Name: v.Name, Outcome: outcome, Size: v.Size, Modified: v.ModTime, ETag: v.ETag}
+}
+
+// Summary is the result of a whole call. In a dry run, Fetched, Bytes and Removed count what would happen.
+type Summary struct {
+	Fetched int
+	Bytes   int64 // of the fetched files
+	Removed int   // deleted or moved on the server
+	Skipped int
+
+	// These counts describe the state after the last round.
+	Failed   int // files that could not be fetched or removed
+	NotReady int // files that are still changing, lack their done file, or have a temporary name
+	Kept     int // files that stay on the server until they have left the outbox
+}

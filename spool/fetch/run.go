@@ -1,0 +1,203 @@
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// onceTries is the number of consecutive rounds without progress after which Once gives up on a transient
+// failure. It exceeds maxBlocks, so that one file cannot block every run.
+const onceTries = maxBlocks + 1
+
+// fetcher fetches one source into one outbox. One goroutine owns all fields. Downloads use only cfg and store.
+type fetcher struct {
+	cfg      Config
+	selector selector
+	store    *store  // nil in a dry run
+	ledger   *ledger // nil until recovery, and after an error of the disk
+	status   Status  // as it was last written
+
+	listings uint32   // counts the listings that have begun
+	listing  *listing // the last one that has succeeded
+	failures failures
+	notReady []remote.Version // of the current round
+	outdated []remote.Version // listed in the current round, but changed or gone when they were requested
+	advanced bool             // the current round has published a file or continued a large one
+	summary  Summary
+
+	lastPublished string          // the name in the outbox; "" before the first file
+	lastBlocked   string          // the blocking cause that was last reported
+	warned        map[string]bool // by topic
+}
+
+func newFetcher(cfg Config) (*fetcher, error) {
+	cfg, err := cfg.resolve()
+	if err != nil {
+		return nil, err
+	}
+	f := &fetcher{cfg: cfg, listing: &listing{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
+	f.selector.cfg = &f.cfg
+	f.selector.moveTo, err = cfg.moveToInSource()
+	return f, err
+}
+
+// withFetcher locks the source's directory in the outbox for the duration of a call of work.
+func withFetcher(cfg Config, work func(*fetcher) error) (Summary, error) {
+	f, err := newFetcher(cfg)
+	if err != nil {
+		return Summary{}, err
+	}
+	if f.store, err = openStore(f.cfg); err != nil {
+		return Summary{}, err
+	}
+	if f.cfg.OnStart != nil {
+		f.cfg.OnStart()
+	}
+	err = work(f)
+	f.summary.Failed = len(f.failures.files)
+	return f.summary, cmp.Or(err, errors.Join(f.closeLedger(), f.store.close()))
+}
+
+// Run fetches files in rounds until ctx ends. The first round starts at once. After a failure that blocks all
+// files, it retries without waiting for cfg.Next.
+//
+// Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process fetches this
+// source into this outbox, or an outbox that is missing or unusable. Later errors go to cfg.OnError.
+func Run(ctx context.Context, cfg Config) (Summary, error) {
+	return withFetcher(cfg, func(f *fetcher) error {
+		f.openStatus(true)
+		defer f.closeStatus()
+		var pauses retry.Backoff
+		for ctx.Err() == nil {
+			began := time.Now()
+			err := f.round(ctx)
+			if ctx.Err() != nil {
+				break
+			}
+			if err == nil || f.advanced {
+				pauses.Reset()
+			}
+			f.pause(ctx, err, &pauses, f.cfg.Next(began))
+		}
+		return nil
+	})
+}
+
+// pause reports the result of a round, and waits for the next one. next is its start according to the schedule.
+func (f *fetcher) pause(ctx context.Context, blocked error, pauses *retry.Backoff, next time.Time) {
+	failure, _ := errors.AsType[*remote.Failure](blocked)
+	login := sidecar.NewLoginWait(failure, sidecar.LoginPause)
+	if login != nil {
+		blocked = login.Failure
+	}
+	if isNew := f.updateStatus(blocked); isNew {
+		f.cfg.OnError(blocked)
+	}
+	switch {
+	case login != nil:
+		for ctx.Err() == nil && !login.IsOver() {
+			sidecar.Sleep(ctx, retry.Poll.Limit())
+		}
+	case blocked == nil:
+		sleepUntil(ctx, next)
+	case remote.CauseOf(blocked).IsTransient() || failure == nil:
+		sidecar.Sleep(ctx, pauses.Next(retry.Work))
+	default: // an operator must act, and each attempt may cost a listing
+		sidecar.Sleep(ctx, max(pauses.Next(retry.Work), min(time.Until(next), retry.Work.Limit())))
+	}
+}
+
+// sleepUntil waits for a time. It checks the clock every minute, because a schedule follows the wall clock, which
+// can jump.
+func sleepUntil(ctx context.Context, t time.Time) {
+	for ctx.Err() == nil && time.Until(t) > 0 {
+		sidecar.Sleep(ctx, min(time.Until(t), time.Minute))
+	}
+}
+
+// Once runs one round, and repeats it a few times after a transient failure. It returns the errors of Run, the
+// failure that has blocked all files, or the error of ctx. Summary.Failed counts the files that have failed by themselves.
+func Once(ctx context.Context, cfg Config) (Summary, error) {
+	return withFetcher(cfg, func(f *fetcher) (err error) {
+		f.openStatus(false)
+		defer f.closeStatus()
+		var pauses retry.Backoff
+		for try := 1; ; try++ {
+			if err = f.round(ctx); f.advanced {
+				try = 0
+				pauses.Reset()
+			}
+			if !remote.CauseOf(err).IsTransient() || try == onceTries || ctx.Err() != nil {
+				break
+			}
+			sidecar.Sleep(ctx, pauses.Next(retry.Work))
+		}
+		if err == nil && f.summary.Fetched > 0 {
+			err = f.linger(ctx)
+		}
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		f.updateStatus(err)
+		return err
+	})
+}
+
+// round lists the source, fetches the new files, and removes the delivered ones. It returns the cause that
+// blocks all files, if any.
+func (f *fetcher) round(ctx context.Context) (err error) {
+	f.failures.round++
+	f.advanced, f.outdated = false, nil
+	defer func() {
+		if _, isFailure := errors.AsType[*remote.Failure](err); err != nil && !isFailure {
+			_ = f.closeLedger() // the disk has failed, so the next round recovers
+		}
+	}()
+	if err := f.store.checkInPlace(f.cfg.OpenDir); err != nil {
+		return err
+	}
+	if f.ledger == nil {
+		if err := f.recover(); err != nil {
+			return err
+		}
+	}
+	ready, others, err := f.survey(ctx, f.forgetMissing)
+	if err != nil {
+		return err
+	}
+	f.notReady = others
+	paused := f.transfer(ctx, ready)
+	if paused != nil && remote.CauseOf(paused) != remote.Full { // removals need no space
+		return paused
+	}
+	if err := cmp.Or(f.removeDelivered(ctx), paused); err != nil {
+		return err
+	}
+	if err := f.explainOutdated(ctx); err != nil {
+		return err
+	}
+	f.summary.NotReady = len(f.notReady) + f.listing.temporary
+	f.failures.endRound()
+	return nil
+}
+
+func (f *fetcher) warnOnce(topic string, err error) {
+	if !f.warned[topic] {
+		f.warned[topic] = true
+		f.cfg.OnError(err)
+	}
+}
+
+func (f *fetcher) closeLedger() error {
+	l := f.ledger
+	if f.ledger = nil; l == nil {
+		return nil
+	}
+	return l.close()
+}

@@ -1,0 +1,137 @@
+//go:build unix
+
+package fetch
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+func TestStatusFollowsTheFetcher(t *testing.T) {
+	inWorld(t, func(w *world) {
+		stop := w.start()
+		w.pass(time.Second)
+		if got := w.mustFetcher(); !got.IsRunning || !got.IsService || got.Source != w.Location() || got.LastRound.IsZero() {
+			t.Errorf("got %+v, want a running service", got)
+		}
+		if _, err := Once(w.t.Context(), w.cfg); !errors.Is(err, spool.ErrLocked) {
+			t.Errorf("a second fetcher: got %v, want ErrLocked", err)
+		}
+		if err := Retire(w.cfg.Out, w.Location()); !errors.Is(err, spool.ErrLocked) {
+			t.Errorf("retiring a running fetcher: got %v, want ErrLocked", err)
+		}
+		w.onList = func() error { return errCut }
+		w.put("a", "1")
+		w.pass(time.Hour)
+		if got := w.mustFetcher().Blocked; got.Reason != errCut.Reason || time.Since(got.Since) < 59*time.Minute || len(w.errors) != 1 {
+			t.Errorf("got %+v and %v, want one report of the outage", got, w.errors)
+		}
+		w.onList = nil
+		w.pass(retry.Work.Limit() + w.cfg.Settle)
+		w.wantOutbox("a", "1")
+		stop()
+		if got := w.mustFetcher(); got.IsRunning || got.Blocked != (Problem{}) {
+			t.Errorf("got %+v, want a stopped fetcher", got)
+		}
+		w.must(Retire(w.cfg.Out, w.Location()))
+		if all, err := Fetchers(w.cfg.Out); len(all) > 0 || err != nil {
+			t.Errorf("after retiring it: %+v, %v", all, err)
+		}
+		if s := w.mustOnce(); s.Fetched > 0 {
+			t.Errorf("a retired fetcher has lost its records: %+v", s)
+		}
+	})
+}
+
+func TestRunsFromCronShareTheirStatus(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.onList = func() error { return errCut }
+		_, _ = Once(w.t.Context(), w.cfg)
+		if all, err := Fetchers(w.cfg.Out); len(all) > 0 || err != nil {
+			t.Errorf("a source that has never worked leaves %+v, %v", all, err)
+		}
+		w.cfg.Next = func(t time.Time) time.Time { return t.Add(time.Hour) }
+		_, _ = Once(w.t.Context(), w.cfg)
+		first := w.mustFetcher()
+		w.pass(time.Hour)
+		_, _ = Once(w.t.Context(), w.cfg)
+		if got := w.mustFetcher(); got.IsService || !got.Blocked.Since.Equal(first.Blocked.Since) || time.Until(got.Due) != 2*time.Hour {
+			t.Errorf("got %+v after %+v", got, first)
+		}
+	})
+}
+
+func TestLongTextsFitIntoTheStatus(t *testing.T) {
+	inWorld(t, func(w *world) {
+		long := strings.Repeat("<", 5000)
+		w.put(long, "1")
+		w.mustOnce()
+		w.onList = func() error { return &remote.Failure{Cause: remote.Denied, Reason: long, Remedy: long} }
+		_, _ = Once(w.t.Context(), w.cfg)
+		if got := w.mustFetcher(); got.Failed.Count != 1 || got.Blocked.Cause != remote.Denied {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestRejectedLoginIsNotRepeatedUntilTheCredentialsChange(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var changed atomic.Bool
+		w.onList = func() error { return &remote.Failure{Cause: remote.Credentials, CredentialsChanged: changed.Load} }
+		w.start()
+		if w.pass(sidecar.LoginPause + time.Minute); w.listings != 2 {
+			t.Errorf("got %d logins, want 2", w.listings)
+		}
+		w.onList = nil
+		changed.Store(true)
+		if w.pass(time.Second); w.listings != 3 {
+			t.Errorf("got %d logins, want 3", w.listings)
+		}
+	})
+}
+
+func TestRunningFetcherDoesNotStartAfreshInAnotherDirectory(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", "1")
+		w.start()
+		w.pass(30 * time.Second)
+		w.must(os.Rename(w.path(fetchDir), w.path(".relay")))
+		w.put("b", "2")
+		w.pass(time.Hour)
+		if w.wantOutbox("a", "1"); len(w.errors) == 0 || !strings.Contains(w.errors[len(w.errors)-1].Error(), "no longer accessible") {
+			t.Errorf("got %v, want a report of the missing directory", w.errors)
+		}
+	})
+}
+
+func TestOriginOutlivesTheRecord(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", "1")
+		w.mustOnce()
+		w.must(os.Truncate(w.statePath(originsName), maxOriginsBytes))
+		w.put("a", "22")
+		w.mustOnce()
+		clear(w.files)
+		w.mustOnce()
+		w.mustOnce()
+		var got []string
+		w.must(FindOrigins(w.t.Context(), w.cfg.Out, func(name string) bool { return name == "a" }, func(o Origin) error {
+			got = append(got, fmt.Sprintln(o.Source, o.As, o.Size))
+			return nil
+		}))
+		if want := []string{w.Location() + " a 1\n", w.Location() + " a~2 2\n"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}

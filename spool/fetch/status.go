@@ -1,0 +1,213 @@
+package fetch
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// Status is what a fetcher tells the node. Every client of the node may read it, so it contains no secret.
+type Status struct {
+	Source string `json:"source"` // see remote.Source.Location
+	// IsService is set if the process should run permanently. Otherwise Due is when a further run is
+	// overdue, or zero if none is expected.
+	IsService bool      `json:"service,omitempty"`
+	Due       time.Time `json:"due,omitzero"`
+	// LastRound is the end of the last round that nothing has blocked, or zero.
+	LastRound time.Time `json:"last_round,omitzero"`
+	Blocked   Problem   `json:"blocked,omitzero"`   // what has blocked the last round
+	Failed    Files     `json:"failed,omitzero"`    // the files that could not be fetched or removed
+	NotReady  Files     `json:"not_ready,omitzero"` // the files that keep changing or lack their done file
+}
+
+// Problem is a cause with its remedy. The zero value means none.
+type Problem struct {
+	Cause  remote.Cause `json:"cause,omitempty"` // empty for most errors of the local disk
+	Reason string       `json:"reason,omitempty"`
+	Remedy string       `json:"remedy,omitempty"`
+	Since  time.Time    `json:"since,omitzero"`
+}
+
+// Files counts remote files, and describes the problem of one of them.
+type Files struct {
+	Count   int    `json:"count"`
+	Example string `json:"example"`
+	Problem
+}
+
+func problemOf(err error, since time.Time) Problem {
+	b := sidecar.BlockerOf(err)
+	return Problem{b.Cause, b.Reason, b.Remedy, since}
+}
+
+// fitted returns the status with texts that are short enough for a report, even if JSON escapes many of their bytes.
+func (s Status) fitted() Status {
+	texts := []*string{
+		&s.Source, &s.Blocked.Reason, &s.Blocked.Remedy, &s.Failed.Example, &s.Failed.Reason, &s.Failed.Remedy, &s.NotReady.Example,
+	}
+	for maxBytes := spool.MaxPathBytes; ; maxBytes /= 2 {
+		for _, text := range texts {
+			*text = sidecar.Truncate(*text, maxBytes)
+		}
+		if text, _ := json.Marshal(s); len(text) <= sidecar.ReportBytes { // WriteReport returns any error
+			return s
+		}
+	}
+}
+
+// openStatus announces the fetcher to the node. The problems of the previous run remain until the first round ends,
+// so that runs from cron show how long a problem has lasted.
+func (f *fetcher) openStatus(isService bool) {
+	f.status, _, _ = sidecar.ReadReport[Status](f.store.Stage, statusName) // writeStatus reports an unusable file
+	f.status.Source, f.status.IsService = f.cfg.location, isService
+	f.writeStatus()
+	f.store.share(statusName)
+	if file, err := f.store.Stage.Append(statusName); err == nil { // the node must know the fetcher after a power cut
+		_, _ = file.Sync(), file.Close()
+	}
+}
+
+// updateStatus records the result of a round. It reports whether this process is blocked for a new reason.
+func (f *fetcher) updateStatus(blocked error) (isNew bool) {
+	now, s := time.Now(), &f.status
+	if blocked == nil {
+		s.LastRound, s.Blocked, f.lastBlocked = now, Problem{}, ""
+		s.NotReady = f.describeNotReady(now)
+	} else {
+		s.Blocked = problemOf(blocked, cmp.Or(s.Blocked.Since, now))
+		isNew, f.lastBlocked = f.lastBlocked != disk.RootCauseText(blocked), disk.RootCauseText(blocked)
+	}
+	if failed := f.failures.describe(); failed.Count > 0 || blocked == nil {
+		if failed.Count > 0 && sidecar.Truncate(failed.Example, spool.MaxPathBytes) == s.Failed.Example {
+			failed.Since = s.Failed.Since
+		}
+		s.Failed = failed
+	}
+	f.writeStatus()
+	return isNew
+}
+
+// describeNotReady describes the files that are not ready. The example stays the same for as long as it waits.
+func (f *fetcher) describeNotReady(now time.Time) Files {
+	if len(f.notReady) == 0 {
+		return Files{}
+	}
+	files := f.status.NotReady
+	if !slices.ContainsFunc(f.notReady, func(v remote.Version) bool { return v.Name == files.Example }) {
+		files.Example, files.Since = f.notReady[0].Name, now
+	}
+	files.Count, files.Reason, files.Remedy = len(f.notReady), "it keeps changing", "ask the partner to finish the file"+excludeRemedy
+	if f.cfg.DoneSuffix != "" {
+		files.Reason, files.Remedy = "its done file is missing or older than the file", "ask the partner to write the done file last"+excludeRemedy
+	}
+	return files
+}
+
+func (f *fetcher) writeStatus() {
+	f.status.Due = time.Time{}
+	if !f.status.IsService && f.cfg.Next != nil { // one run may be late or missing
+		f.status.Due = f.cfg.Next(f.cfg.Next(time.Now()))
+	}
+	if err := sidecar.WriteReport(f.store.Stage, statusName, f.status.fitted()); err != nil {
+		f.warnOnce(statusName, fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+}
+
+// closeStatus withdraws the status of a source that has never been listed, such as a mistyped URL. A run
+// that announces further runs keeps it.
+func (f *fetcher) closeStatus() {
+	if _, err := f.store.Stage.Stat(ledgerName); errors.Is(err, fs.ErrNotExist) && f.status.Due.IsZero() {
+		_ = f.store.Stage.Remove(statusName) // otherwise the node reports it, with the remedy
+	}
+}
+
+// Retire tells the node that a source is no longer fetched, and removes its partial downloads. The record
+// of versions remains, so that a later start repeats no file. location is the result of remote.Source.Location.
+//
+// Retire returns fs.ErrNotExist if the outbox has no such fetcher, and spool.ErrLocked if it is running.
+func Retire(outbox, location string) error {
+	if _, err := os.Stat(filepath.Join(outbox, fetchDir, shortHash(location))); err != nil {
+		return err
+	}
+	_, err := withFetcher(Config{Out: outbox, Parallel: 1, location: location}, func(f *fetcher) error {
+		if err := f.recover(); err != nil {
+			return err
+		}
+		if _, err := f.sweepStaged(); err != nil {
+			return err
+		}
+		return errors.Join(disk.RemoveIfExists(f.store.Stage, statusName), f.store.Stage.Sync())
+	})
+	return err
+}
+
+// Fetcher is the state of a fetcher as the node sees it.
+type Fetcher struct {
+	Status
+	IsRunning bool
+}
+
+// Fetchers returns the fetchers of an outbox that are not retired, sorted by source. It changes nothing and
+// needs only read access. After an error it still returns the fetchers that it could read.
+func Fetchers(outbox string) (all []Fetcher, err error) {
+	err = eachSource(outbox, func(dir disk.Dir) error {
+		s, ok, err := sidecar.ReadReport[Status](dir, statusName)
+		if !ok && err == nil { // it may have been overwritten during the read
+			s, ok, err = sidecar.ReadReport[Status](dir, statusName)
+		}
+		if !ok {
+			return err
+		}
+		isRunning, err := sidecar.IsRunning(dir)
+		if err == nil {
+			all = append(all, Fetcher{s, isRunning})
+		}
+		return err
+	})
+	slices.SortFunc(all, func(a, b Fetcher) int { return strings.Compare(a.Source, b.Source) })
+	return all, err
+}
+
+// eachSource calls visit with the directory of each source of an outbox. It continues after an error.
+func eachSource(outbox string, visit func(disk.Dir) error) error {
+	root, err := disk.Open(outbox)
+	if err != nil {
+		return err
+	}
+	parent, err := root.Sub(fetchDir, false)
+	_ = root.Close() // like the other directories, it is only read
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = parent.Close() }()
+	var errs []error
+	err = disk.Each(parent, func(e disk.Entry) error {
+		if !e.Type.IsDir() {
+			return nil
+		}
+		dir, err := parent.Sub(e.Name, false)
+		if err == nil {
+			err = errors.Join(visit(dir), dir.Close())
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+		return nil
+	})
+	return errors.Join(append(errs, err)...)
+}

@@ -1,0 +1,158 @@
+package fetch
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// Names below an outbox; see the package comment.
+const (
+	fetchDir    = ".fetch"
+	ledgerName  = "versions"
+	writingName = "writing"
+	statusName  = "status"
+	originsName = "origins"
+)
+
+// store is an outbox and the directory of one source in it. One process holds it at a time.
+type store struct {
+	*sidecar.Outbox
+	id    string // the name of Stage
+	lock  *os.File
+	owner *owner
+}
+
+// openStore locks the source's directory in the outbox, and creates it if necessary. It returns
+// spool.ErrLocked if another process holds it.
+func openStore(cfg Config) (_ *store, err error) {
+	s := &store{id: shortHash(cfg.location)}
+	if s.Outbox, err = sidecar.OpenOutbox(cfg.OpenDir, cfg.Out, fetchDir, s.id); err != nil {
+		return nil, outboxError(cfg.Out, err)
+	}
+	if s.owner, err = openOwner(s.Root); err == nil {
+		s.owner.shareDir(fetchDir)
+		s.owner.shareDir(path.Join(fetchDir, s.id))
+		s.lock, err = sidecar.Lock(s.Stage)
+	}
+	if errors.Is(err, spool.ErrLocked) {
+		err = fmt.Errorf("%w: another 'fetch' is running for %s and this outbox; use --parallel for more downloads at a time", spool.ErrLocked, cfg.location)
+	}
+	if err != nil {
+		return nil, errors.Join(outboxError(cfg.Out, err), s.close())
+	}
+	s.share(sidecar.LockName)
+	return s, nil
+}
+
+func outboxError(path string, err error) error {
+	if errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w: run this command as the node's user, or give this user access with 'bucket-relay grant'", err)
+	}
+	return spool.ErrorAt("outbox", path, err)
+}
+
+// share lets the other users of the outbox use a new file in the source's directory.
+func (s *store) share(name string) { s.owner.shareFile(path.Join(fetchDir, s.id, name)) }
+
+// checkInPlace returns an error if the source's directory is no longer at its path. The fetcher does not create
+// a new one, because it would fetch all files again, possibly below the mount point of a missing disk.
+func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
+	if err := disk.CheckPathLeadsTo(open, s.Stage.Path(), s.Stage); err != nil {
+		return &remote.Failure{
+			Reason: fmt.Sprintf("the record of fetched files in %s is no longer accessible: %s", s.Stage.Path(), disk.RootCauseText(err)),
+			Remedy: "mount or restore that directory and restart `fetch`; a restart without it fetches all files on the server again",
+		}
+	}
+	return nil
+}
+
+// stagedFile is a file in the source's directory that holds the content of a version, or its start.
+type stagedFile struct {
+	id     string // see stagedID
+	synced int64  // this many bytes are durable
+}
+
+func (f stagedFile) name() string { return f.id + "." + strconv.FormatInt(f.synced, 10) }
+
+// listStaged returns the staged files by their IDs.
+func (s *store) listStaged() (map[string]stagedFile, error) {
+	found := map[string]stagedFile{}
+	err := disk.Each(s.Stage, func(e disk.Entry) error {
+		id, number, _ := strings.Cut(e.Name, ".")
+		synced, err := strconv.ParseInt(number, 10, 64)
+		if f := (stagedFile{id, synced}); err == nil && synced >= 0 && len(id) == len(s.id) && f.name() == e.Name {
+			found[id] = f
+		}
+		return nil
+	})
+	return found, err
+}
+
+func (s *store) close() error {
+	err := s.Close()
+	if s.owner != nil {
+		err = errors.Join(err, s.owner.root.Close())
+	}
+	if s.lock != nil {
+		err = errors.Join(err, s.lock.Close())
+	}
+	return err
+}
+
+// owner gives new entries the outbox's group and permissions, so that the node can use them although another
+// user runs the fetcher. Root also gives them to the outbox's owner, who can then run the fetcher too.
+//
+// Errors are ignored: only a member may assign a group, and some file systems have no owners. The node
+// reports a file that it cannot read.
+type owner struct {
+	root   *os.Root // the outbox
+	outbox disk.Stat
+}
+
+func openOwner(outbox disk.Dir) (*owner, error) {
+	st, err := outbox.Self()
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(outbox.Path())
+	if err != nil {
+		return nil, err
+	}
+	return &owner{root, st}, nil
+}
+
+// isOther reports whether the outbox belongs to another user than this process.
+func (o *owner) isOther() bool { return runtime.GOOS != "windows" && int(o.outbox.UID) != os.Geteuid() }
+
+func (o *owner) shareDir(name string)  { o.share(name, o.outbox.Mode.Perm()|0o700) }
+func (o *owner) shareFile(name string) { o.share(name, o.outbox.Mode.Perm()&0o664|0o600) }
+
+func (o *owner) share(name string, mode fs.FileMode) {
+	uid := -1
+	if os.Geteuid() == 0 {
+		uid = int(o.outbox.UID)
+	}
+	_ = o.root.Lchown(name, uid, int(o.outbox.GID))
+	_ = o.root.Chmod(name, mode)
+}
+
+// handOverParents gives the directories of a published file to the outbox's owner if root has created them.
+// They already have the group and the permissions.
+func (o *owner) handOverParents(outbox *disk.Tree, name string) {
+	for dir := path.Dir(name); dir != "." && os.Geteuid() == 0 && o.isOther(); dir = path.Dir(dir) {
+		if st, err := outbox.Stat(dir); err == nil && st.UID == 0 {
+			_ = o.root.Lchown(dir, int(o.outbox.UID), -1)
+		}
+	}
+}
