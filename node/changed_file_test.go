@@ -102,4 +102,6 @@ type toClusterC struct{}
 
 func (toClusterC) Named() []fsm.ClusterName { return []fsm.ClusterName{"c"} }
 
-func (r toClusterC) Clusters(string, int64) ([]fsm.ClusterName, string) { return r.Named(), "" }
+func (r toClusterC) Clusters(string, int64) ([]fsm.ClusterName, intake.Reason) {
+	return r.Named(), intake.Reason{}
+}

@@ -78,7 +78,7 @@ func explainComplete(t fsm.Table, u Uploader, f routing.FileFacts) Route {
 // skipReason returns why an outbox skips a name before evaluating its rules, or "".
 func skipReason(u Uploader, name string) string {
 	if intake.Ignores(u.Ignore, name, false) {
-		return intake.Ignored
+		return intake.Ignored.Text
 	}
 	if err := checkName(u, name); err != nil {
 		return err.Error()

@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Config configures an Uploader.
@@ -33,7 +34,7 @@ type Config struct {
 // Rules selects the clusters for a file.
 type Rules interface {
 	// Clusters returns the clusters for a file. If there are none, reason says why.
-	Clusters(name string, size int64) (clusters []fsm.ClusterName, reason string)
+	Clusters(name string, size int64) (clusters []fsm.ClusterName, reason intake.Reason)
 	// Named lists the clusters that the rules can select. It returns none if they are not known in
 	// advance.
 	Named() []fsm.ClusterName

@@ -50,11 +50,11 @@ type ruleset struct {
 	named []fsm.ClusterName
 }
 
-func (r ruleset) Clusters(name string, _ int64) ([]fsm.ClusterName, string) {
+func (r ruleset) Clusters(name string, _ int64) ([]fsm.ClusterName, intake.Reason) {
 	if to := r.rule(name); len(to) > 0 {
-		return to, ""
+		return to, intake.Reason{}
 	}
-	return nil, "no rule takes it"
+	return nil, intake.Unrouted("no rule takes it")
 }
 
 func (r ruleset) Named() []fsm.ClusterName { return r.named }
@@ -214,7 +214,7 @@ func (b *fixture) remaining() (out []string) {
 }
 
 func (b *fixture) dump() string {
-	raw, _ := json.MarshalIndent(map[string]any{"outbox": b.ob.Stats(), "queues": b.up.Status(), "left": b.remaining()}, "", " ")
+	raw, _ := json.MarshalIndent(map[string]any{"outbox": fmt.Sprintf("%+v", b.ob.Stats()), "queues": b.up.Status(), "left": b.remaining()}, "", " ")
 	return string(raw)
 }
 

@@ -224,7 +224,7 @@ func TestFileForAnUnknownClusterHoldsBackAnOrderedOutbox(t *testing.T) {
 		b.start()
 		b.advance(time.Minute)
 		b.wantArrived("a", "1")
-		if reason, _, _ := b.ob.WaitReason("y3"); !strings.Contains(reason, "x2 (cluster x is unknown)") {
+		if reason, _ := b.ob.WaitReason("y3"); !strings.Contains(reason.Text, "x2 (cluster x is unknown)") {
 			t.Errorf("y3 has the reason %q", reason)
 		}
 		b.routes(byPrefix("x", "c"), c, x)

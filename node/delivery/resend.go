@@ -67,11 +67,11 @@ func (r *Resend) Skips(f outbox.Archived) (reason string) {
 	routes := r.u.router.Routes
 	r.u.mu.Unlock()
 	if routes.Filter != nil && !routes.Filter.MatchString(f.Name) {
-		return ReasonFilter
+		return reasonFilter.Text
 	}
-	clusters, reason := routes.Rules.Clusters(f.Name, f.Size)
+	clusters, why := routes.Rules.Clusters(f.Name, f.Size)
 	if len(clusters) == 0 {
-		return reason
+		return why.Text
 	}
 	if cluster, _, _ := outbox.CutQueueName(r.to); r.to != "" && !slices.Contains(clusters, fsm.ClusterName(cluster)) {
 		return "the rules do not send it to cluster " + cluster

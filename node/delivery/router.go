@@ -3,7 +3,6 @@ package delivery
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -33,12 +32,11 @@ func (r *router) admit(f intake.File) intake.File {
 	}
 	if len(f.Only) == 0 {
 		routed.To, routed.Reason = r.recipients(f)
-		routed.Holds = len(routed.To) == 0 && ClusterRemedy(routed.Reason) != ""
 		return routed
 	}
 	for _, id := range f.Only {
 		to, reason := r.boundRecipients(f, fsm.CollectorID(id))
-		if reason != "" {
+		if len(to) == 0 {
 			return intake.File{Reason: reason}
 		}
 		routed.To = append(routed.To, to...)
@@ -46,13 +44,10 @@ func (r *router) admit(f intake.File) intake.File {
 	return routed
 }
 
-// ReasonFilter is the reason given for a file that stays because the filter excludes it.
-const ReasonFilter = "name does not pass the filter"
-
 // recipients applies the rules and the modes of the clusters.
-func (r *router) recipients(f intake.File) ([]intake.Recipient, string) {
+func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 	if r.Filter != nil && !r.Filter.MatchString(f.Name) {
-		return nil, ReasonFilter
+		return nil, reasonFilter
 	}
 	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
 	if len(clusters) == 0 {
@@ -73,15 +68,15 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, string) {
 		}
 		to = append(to, in...)
 	}
-	return to, ""
+	return to, intake.Reason{}
 }
 
 // recipientsIn returns a file's recipients in one cluster. old marks a file claimed in format
 // version 1. Such a file may also go to draining collectors. It bypasses the pool, because it keeps
 // its id only while it stays in one queue.
-func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, string) {
+func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
 	if len(cl.Collectors) == 0 {
-		return nil, "cluster " + string(cl.Name) + suffixNoCollectors
+		return nil, reasonNoCollectors(cl.Name)
 	}
 	var members []*queue
 	for i, q := range r.members[cl.Name] {
@@ -90,20 +85,20 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 		}
 	}
 	if len(members) == 0 {
-		return nil, "all collectors of cluster " + string(cl.Name) + suffixDraining
+		return nil, reasonAllDraining(cl.Name)
 	}
 	if routing.IsAll(cl.Mode) {
 		to := make([]intake.Recipient, len(members))
 		for i, q := range members {
 			to[i] = intake.Recipient{Queue: q.name, Fixed: true}
 		}
-		return to, ""
+		return to, intake.Reason{}
 	}
 	if q := r.choose(cl, members, name, old); q != nil {
 		q.promise()
-		return []intake.Recipient{{Queue: q.name}}, ""
+		return []intake.Recipient{{Queue: q.name}}, intake.Reason{}
 	}
-	return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, ""
+	return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}
 }
 
 // choose returns the collector for a file in mode one or key, or nil if the file should wait
@@ -170,7 +165,7 @@ func leastFull(members []*queue, bulk bool) (best *queue, capacity int) {
 // it to that collector or already delivered it to the others. The binding holds while the rules lead
 // to that collector. In mode all, the others have the file. In other modes, the collector may
 // already have it.
-func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Recipient, string) {
+func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Recipient, intake.Reason) {
 	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
 	if len(clusters) == 0 {
 		return nil, reason
@@ -178,7 +173,7 @@ func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Re
 	for _, c := range clusters {
 		cl := r.Table.Clusters[c]
 		if slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return c.ID == id }) {
-			return []intake.Recipient{{Queue: outbox.QueueName(string(c), string(id)), Fixed: routing.IsAll(cl.Mode)}}, ""
+			return []intake.Recipient{{Queue: outbox.QueueName(string(c), string(id)), Fixed: routing.IsAll(cl.Mode)}}, intake.Reason{}
 		}
 	}
 	cl, ok := r.Table.Clusters[clusters[0]]
@@ -186,7 +181,7 @@ func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Re
 		return nil, reasonUnknownCluster(clusters[0])
 	}
 	if routing.IsAll(cl.Mode) { // only that collector may take it, unless an operator moves it
-		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), string(id)), Fixed: true}}, ""
+		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), string(id)), Fixed: true}}, intake.Reason{}
 	}
 	return r.recipientsIn(cl, f.Name, true)
 }
@@ -201,36 +196,20 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 	return r.Table.Clusters[q.cluster], ids
 }
 
-// Suffixes of the reason texts for a cluster that takes no files.
-const (
-	suffixNoCollectors = " has no collectors"
-	suffixDraining     = " are draining"
-)
+// reasonFilter is the reason of a file that the filter excludes.
+var reasonFilter = intake.Reason{Kind: intake.Intended, Text: "name does not pass the filter"}
 
-// ClusterRemedy returns the remedy for a file that stays in the outbox because of its cluster, or ""
-// for any other reason.
-func ClusterRemedy(reason string) string {
-	switch {
-	case IsUnknownCluster(reason):
-		return "correct the cluster's name in the rules and reload, or start a collector for that cluster; `bucket-relay clusters` lists the names"
-	case strings.HasPrefix(reason, "cluster ") && strings.HasSuffix(reason, suffixNoCollectors):
-		return "start a collector for that cluster, or change the rules and reload"
-	case strings.HasPrefix(reason, "all collectors ") && strings.HasSuffix(reason, suffixDraining):
-		return "run `bucket-relay drain COLLECTOR --undo` for one of them, or start another collector for that cluster"
-	}
-	return ""
+func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.UnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",
+		Remedy: "correct the cluster's name in the rules and reload, or start a collector for that cluster; `bucket-relay clusters` lists the names"}
 }
 
-// IsUnknownCluster reports whether a file stays in the outbox because the table lacks its cluster.
-func IsUnknownCluster(reason string) bool {
-	_, ok := UnknownCluster(reason)
-	return ok
+func reasonNoCollectors(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.NoCollector, Text: "cluster " + string(c) + " has no collectors",
+		Remedy: "start a collector for that cluster, or change the rules and reload"}
 }
 
-// UnknownCluster is like IsUnknownCluster, and also returns the cluster.
-func UnknownCluster(reason string) (fsm.ClusterName, bool) {
-	name, ok := strings.CutPrefix(strings.TrimSuffix(reason, " is unknown"), "cluster ")
-	return fsm.ClusterName(name), ok && reason == reasonUnknownCluster(fsm.ClusterName(name))
+func reasonAllDraining(c fsm.ClusterName) intake.Reason {
+	return intake.Reason{Kind: intake.NoCollector, Text: "all collectors of cluster " + string(c) + " are draining",
+		Remedy: "run `bucket-relay drain COLLECTOR --undo` for one of them, or start another collector for that cluster"}
 }
-
-func reasonUnknownCluster(c fsm.ClusterName) string { return "cluster " + string(c) + " is unknown" }

@@ -163,11 +163,11 @@ type rules func(name string) []*collector
 
 func (r rules) Named() []fsm.ClusterName { return nil }
 
-func (r rules) Clusters(name string, _ int64) (clusters []fsm.ClusterName, reason string) {
+func (r rules) Clusters(name string, _ int64) (clusters []fsm.ClusterName, reason intake.Reason) {
 	for _, c := range r(name) {
 		clusters = append(clusters, c.cluster.Name)
 	}
-	return clusters, ""
+	return clusters, reason
 }
 
 // addUploader runs an ordered outbox in dir. Its small limits make listings and scans take several steps.

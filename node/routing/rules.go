@@ -28,11 +28,9 @@ type Decision struct {
 	Urgent bool
 	// Reason explains why the file stays. It is empty if the file has a target.
 	Reason string
+	// Intended reports that the operator wants the file to stay: the expression has returned nil or an empty list.
+	Intended bool
 }
-
-// ReasonNoCluster is the Reason of a Decision when the expression returns nil or an empty list.
-// The operator intends such a file to stay.
-const ReasonNoCluster = "the expression returns no cluster"
 
 // Rule routes files with matching names to clusters.
 type Rule struct {
@@ -175,7 +173,7 @@ func (e *expression) route(f FileFacts) Decision {
 	case err != nil:
 		d.Reason = "the expression failed: " + err.Error()
 	case len(clusters) == 0:
-		d.Reason = ReasonNoCluster
+		d.Reason, d.Intended = "the expression returns no cluster", true
 	}
 	d.Clusters = clusters
 	return d

@@ -158,7 +158,7 @@ func (o *Outboxes) checkFormer(r *role) {
 }
 
 // isDrained reports whether an outbox has nothing left to send: it holds no files except those that
-// the configuration leaves there on purpose (see intendedReasons).
+// the configuration leaves there on purpose (see countIntended).
 func (r *role) isDrained() bool {
 	quiet := r.outbox.IsUpToDate() // must precede reading the counts
 	sending := inFlight(r.uploader.Status())

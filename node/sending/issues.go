@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -157,13 +156,12 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 
 // unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest
 // is the earliest time at which one of them last changed.
-func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Condition {
-	c := spool.Condition{Status: spool.StatusOK, Reason: reason, Since: oldest}
-	remedy := cmp.Or(delivery.ClusterRemedy(reason), intake.Remedy(reason, rejected))
+func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
+	c := spool.Condition{Status: spool.StatusOK, Reason: why.Text, Since: oldest}
 	switch {
-	case slices.Contains(intendedReasons, reason), reason == intake.Scheduled:
-	case remedy != "":
-		c.Status, c.Remedy = spool.StatusStuck, remedy
+	case why.Kind == intake.Intended, why == intake.Scheduled:
+	case why.Remedy != "":
+		c.Status, c.Remedy = spool.StatusStuck, why.Remedy
 	case !oldest.IsZero() && time.Since(oldest) >= writingTime:
 		c.Status, c.Remedy = spool.StatusWaiting, "if this persists, check the program that writes these files"
 	}
@@ -175,7 +173,7 @@ func unclaimedCondition(reason string, oldest time.Time, rejected bool) spool.Co
 // table.
 func explainMissingTable(all []Unclaimed, cause string) {
 	for i := range all {
-		if c := &all[i].Condition; cause != "" && delivery.IsUnknownCluster(c.Reason) {
+		if c := &all[i].Condition; cause != "" && all[i].why.Kind == intake.UnknownCluster {
 			c.Status, c.Reason = spool.StatusWaiting, cause+", so "+c.Reason
 			c.Remedy = "the files are sent once a server responds; if this lasts, check the link and network.servers"
 		}
@@ -186,13 +184,12 @@ func explainMissingTable(all []Unclaimed, cause string) {
 // to waiting.
 const writingTime = time.Minute
 
-// intendedReasons are the reasons of files that the configuration leaves in the outbox on purpose.
-var intendedReasons = []string{delivery.ReasonFilter, routing.ReasonNoCluster, intake.Ignored}
-
-// countIntended counts the files that have one of the intendedReasons.
+// countIntended counts the files that the configuration leaves in the outbox on purpose.
 func countIntended(st outbox.Stats) (n int) {
-	for _, reason := range intendedReasons {
-		n += st.Waiting[reason].N
+	for why, c := range st.Waiting {
+		if why.Kind == intake.Intended {
+			n += c.N
+		}
 	}
 	return n
 }

@@ -2,6 +2,7 @@ package sending
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 func TestOutboxHasTheStatusOfItsWorstIssue(t *testing.T) {
@@ -46,21 +48,21 @@ func TestStatusOfUnclaimedFilesDependsOnTheirReason(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	for _, c := range []struct {
-		reason   string
-		at       time.Time
-		rejected bool
-		status   spool.Status
+		why    intake.Reason
+		at     time.Time
+		status spool.Status
 	}{
-		{"name does not pass the filter", now.Add(-time.Hour), false, "ok"},
-		{"not ready: open for writing", now, false, "ok"},
-		{"not ready: open for writing", now.Add(-time.Hour), false, "waiting"},
-		{"no rule matches", now, false, "stuck"},
-		{"cannot be claimed: no space left on device", now, false, "stuck"},
-		{"cannot be read: permission denied", now, true, "stuck"},
-		{"is a FIFO", time.Time{}, true, "stuck"},
+		{intake.Ignored, now.Add(-time.Hour), "ok"},
+		{intake.Scheduled, now.Add(-time.Hour), "ok"},
+		{intake.HasWriter, now, "ok"},
+		{intake.HasWriter, now.Add(-time.Hour), "waiting"},
+		{intake.NoRule, now, "stuck"},
+		{intake.Unclaimable(syscall.ENOSPC), now, "stuck"},
+		{intake.Unreadable(syscall.EACCES), now, "stuck"},
+		{intake.Foreign, time.Time{}, "stuck"},
 	} {
-		if w := unclaimedCondition(c.reason, c.at, c.rejected); w.Status != c.status || (w.Remedy == "") != (c.status == "ok") {
-			t.Errorf("%s: %s (%s), want %s", c.reason, w.Status, w.Remedy, c.status)
+		if w := unclaimedCondition(c.why, c.at); w.Status != c.status || (w.Remedy == "") != (c.status == "ok") {
+			t.Errorf("%s: %s (%s), want %s", c.why.Text, w.Status, w.Remedy, c.status)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // RouteLoop gives the uploaders every new table until the node closes. It also ends their backoffs
@@ -69,9 +70,15 @@ type outboxRules struct {
 }
 
 // Clusters implements delivery.Rules.
-func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, string) {
+func (r outboxRules) Clusters(name string, size int64) ([]fsm.ClusterName, intake.Reason) {
 	d := r.rules.Route(routing.FileFacts{Name: name, Size: size, Outbox: r.outbox})
-	return d.Clusters, d.Reason
+	switch {
+	case len(d.Clusters) > 0:
+		return d.Clusters, intake.Reason{}
+	case d.Intended:
+		return nil, intake.Reason{Kind: intake.Intended, Text: d.Reason}
+	}
+	return nil, intake.Unrouted(d.Reason)
 }
 
 // Named implements delivery.Rules.

@@ -1,8 +1,8 @@
 package sending
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -42,6 +42,8 @@ type Unclaimed struct {
 	Condition spool.Condition // has a Reason even if it is ok
 	Files     int
 	Sample    string // the name of one file
+
+	why intake.Reason
 }
 
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
@@ -89,7 +91,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
-	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting, false), unclaimed(s.Stats.Rejected, true)
+	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting), unclaimed(s.Stats.Rejected)
 	token := ownToken{o.maySend, o.network.TokenRejection()}
 	token.explainUnclaimed(s.Waiting)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
@@ -147,11 +149,11 @@ func inFlight(queues []delivery.QueueStatus) (files int) {
 	return files
 }
 
-func unclaimed(byReason map[string]intake.Count, rejected bool) (all []Unclaimed) {
-	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		c := byReason[reason]
-		all = append(all, Unclaimed{unclaimedCondition(reason, c.Oldest, rejected), c.N, c.Sample})
+func unclaimed(byReason map[intake.Reason]intake.Count) (all []Unclaimed) {
+	for why, c := range byReason {
+		all = append(all, Unclaimed{unclaimedCondition(why, c.Oldest), c.N, c.Sample, why})
 	}
+	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })
 	return all
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // ownToken corrects the conditions that a client node's own token causes. A server sends only the
@@ -25,8 +26,8 @@ func (t ownToken) lacksScope(cluster fsm.ClusterName) bool {
 func (t ownToken) explainUnclaimed(all []Unclaimed) {
 	for i := range all {
 		c := &all[i].Condition
-		switch cluster, unknown := delivery.UnknownCluster(c.Reason); {
-		case !unknown:
+		switch cluster := fsm.ClusterName(all[i].why.Cluster); {
+		case all[i].why.Kind != intake.UnknownCluster:
 		case t.rejection != "":
 			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, network.RemedyToken
 		case t.lacksScope(cluster):

@@ -7,6 +7,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 func TestQueueConditionNamesTheOwnToken(t *testing.T) {
@@ -43,7 +44,7 @@ func TestUnknownClusterIsExplainedByTheOwnToken(t *testing.T) {
 		"cluster c is unknown; the token was revoked":            {rejection: "the token was revoked"},
 		"cluster c is unknown":                                   {maySend: func(string) bool { return true }},
 	} {
-		all := []Unclaimed{{Condition: spool.Stuck("cluster c is unknown", "correct the rules")}}
+		all := []Unclaimed{{Condition: spool.Stuck("cluster c is unknown", "correct the rules"), why: intake.Reason{Kind: intake.UnknownCluster, Cluster: "c"}}}
 		if token.explainUnclaimed(all); all[0].Condition.Reason != want {
 			t.Errorf("got %+v, want the reason %q", all[0].Condition, want)
 		}

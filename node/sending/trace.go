@@ -27,13 +27,13 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
 func (r *role) locateUnclaimed(search *trace.Search, name string) {
-	reason, rejected, since := r.outbox.WaitReason(name)
-	if reason == "" && !trace.FileExists(r.path(), name) {
+	why, since := r.outbox.WaitReason(name)
+	if why.Text == "" && !trace.FileExists(r.path(), name) {
 		return
 	}
 	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
-	if reason != "" {
-		step.SetCondition(unclaimedCondition(reason, since, rejected))
+	if why.Text != "" {
+		step.SetCondition(unclaimedCondition(why, since))
 	}
 	search.Add(step)
 }

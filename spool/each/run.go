@@ -443,7 +443,7 @@ func (r *runner) checkInbox() error {
 	}
 	st := r.finder.Stats()
 	for why, n := range st.Rejected {
-		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why, n.Sample, intake.Remedy(why, true)), why)
+		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
 	}
 	for _, why := range st.Fallbacks {
 		r.reportOnce(fmt.Sprintf("%s, every %s", why, checkInterval), why)

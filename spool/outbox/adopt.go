@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,7 @@ type adopter struct {
 	remaining atomic.Bool // queues is not empty
 
 	mu      sync.Mutex
-	waiting map[string]intake.Count // guarded by mu: the claims without a recipient, by reason
+	waiting map[intake.Reason]intake.Count // guarded by mu: the claims without a recipient, by reason
 }
 
 // load opens the directories of version 1 claims as queues, which return the files in order.
@@ -105,14 +106,16 @@ func (a *adopter) adopt(q *Queue, items []Item, admit func(intake.File) intake.F
 }
 
 // addWaiting counts a claim that cannot be adopted yet.
-func (a *adopter) addWaiting(reason, name string) {
+func (a *adopter) addWaiting(why intake.Reason, name string) {
+	// A claimed file never stays on purpose, so its reason always has a remedy.
+	reason := intake.Reason{Text: why.Text + " (claimed)", Remedy: cmp.Or(why.Remedy, intake.NoRule.Remedy)}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.waiting[reason] = intake.Count{N: a.waiting[reason].N + 1, Sample: name}
 }
 
 // waitingClaims returns the claims that cannot be adopted yet, by reason. It never waits for the disk.
-func (a *adopter) waitingClaims() map[string]intake.Count {
+func (a *adopter) waitingClaims() map[intake.Reason]intake.Count {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.waiting)

@@ -189,7 +189,7 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 			bound = c.Only[0]
 			return routeTo(QueueName("c", bound))
 		}
-		return intake.File{Reason: "no cluster"}
+		return intake.File{Reason: intake.Unrouted("no cluster")}
 	}
 	adopt := func(restart bool) {
 		t.Helper()
@@ -223,7 +223,7 @@ func TestV1ClaimsKeepTheirIDs(t *testing.T) {
 		}
 		mustFinishIn(t, q, items...)
 	}
-	if s := o.Stats(); s.Claimed != 1 || s.Waiting["no cluster (claimed)"].N != 1 {
+	if s := o.Stats(); s.Claimed != 1 || s.Waiting[intake.Unrouted("no cluster (claimed)")].N != 1 {
 		t.Errorf("stats %+v", s)
 	}
 	admit = func(intake.File) intake.File { return routeTo("c@y") }

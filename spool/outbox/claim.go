@@ -341,9 +341,9 @@ func (cl *claimer) checkClaims(c *claimBatch) {
 			for i := range f.items {
 				f.items[i] = f.items[i].withStat(f.Stat)
 			}
-			reason, err = "", nil
+			reason, err = intake.Reason{}, nil
 		}
-		if reason == "" && err == nil || !cl.putBackClaim(f, reason, err) {
+		if reason == (intake.Reason{}) && err == nil || !cl.putBackClaim(f, reason, err) {
 			cl.finder.ClaimSucceeded(f.File)
 			return false
 		}
@@ -356,11 +356,11 @@ func (cl *claimer) checkClaims(c *claimBatch) {
 // and has no writer will not get one, because its old name can no longer be opened. That check
 // applies only in Auto and Quiet. In the other modes the producer declares the file complete, and
 // Unchanged and Finish detect later changes.
-func (cl *claimer) checkClaim(f *claim) (reason string, err error) {
+func (cl *claimer) checkClaim(f *claim) (reason intake.Reason, err error) {
 	first := f.items[0]
 	opened, st, err := first.queue.open(first)
 	if err != nil {
-		return "", err
+		return reason, err
 	}
 	defer func() { _ = opened.Close() }()
 	seen, busy := first.withStat(st), false
@@ -385,7 +385,7 @@ func (cl *claimer) checkClaim(f *claim) (reason string, err error) {
 // reports whether it succeeded. If a newer file has the name, the claim remains. The file then
 // becomes available when its writer is done. An unreadable file becomes available at once, and the
 // sender reports the error.
-func (cl *claimer) putBackClaim(f *claim, reason string, err error) bool {
+func (cl *claimer) putBackClaim(f *claim, reason intake.Reason, err error) bool {
 	first := f.items[0]
 	d, at := first.queue.locate(first)
 	if cl.root.Put(d, at, f.Name, false) != nil {

@@ -71,7 +71,7 @@ func v1Recipients(d Dead, admit func(intake.File) intake.File) ([]intake.Recipie
 	}
 	r := admit(c)
 	if len(r.To) == 0 {
-		return nil, errors.New(r.Reason)
+		return nil, errors.New(r.Reason.Text)
 	}
 	return r.To, nil
 }

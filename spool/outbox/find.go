@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Query is a query for a file by name, by pattern or by id. For an id, Name holds the text of the id.
@@ -87,6 +88,6 @@ func (o *Outbox) Find(ctx context.Context, want Query, visit func(QueuedFile) er
 }
 
 // WaitReason returns the reason why a file in the outbox has not been claimed. See [intake.Finder.WaitReason].
-func (o *Outbox) WaitReason(name string) (reason string, rejected bool, since time.Time) {
+func (o *Outbox) WaitReason(name string) (why intake.Reason, since time.Time) {
 	return o.finder.WaitReason(name)
 }

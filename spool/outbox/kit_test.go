@@ -224,7 +224,7 @@ func mustPickNothing(t testing.TB, o *Outbox) {
 
 // mustStay calls Pick until Stats shows the file with the given reason, and fails if any file is
 // claimed.
-func mustStay(t testing.TB, o *Outbox, name, reason string) {
+func mustStay(t testing.TB, o *Outbox, name string, reason intake.Reason) {
 	t.Helper()
 	deadline := time.After(time.Minute)
 	for {
@@ -247,7 +247,7 @@ func mustStay(t testing.TB, o *Outbox, name, reason string) {
 		select {
 		case <-o.Wake():
 		case <-deadline:
-			t.Fatalf("%s is not reported with the reason %q; stats %+v", name, reason, s)
+			t.Fatalf("%s is not reported with the reason %q; stats %+v", name, reason.Text, s)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (o *Outbox) createParts() {
 		done: doneRecords{enabled: cfg.Ready == intake.DoneFile, root: o.dirs.root, dir: o.dirs.done, finder: o.finder, log: o.log,
 			shared: o.dirs.shared.Dir, queues: o.claimedQueues},
 	}
-	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[string]intake.Count{}}
+	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[intake.Reason]intake.Count{}}
 	o.dead = &DeadLetters{calls: &o.calls, spoolID: o.id, ordered: cfg.Ordered, dir: o.dirs.dead, dirs: deadDirs,
 		queues: o.queues, claims: o.claims, counts: map[string]int{}}
 	o.mover = &mover{ordered: cfg.Ordered, ids: ids, digests: o.digests, positions: o.positions, dead: o.dead, claims: o.claims}

@@ -142,8 +142,8 @@ func TestClosedFileHoldsLaterFilesBackWhileItSettles(t *testing.T) {
 		}
 	}
 	want(t, "claimed", mustTake(t, o), []Item{})
-	reason, _, _ := o.WaitReason("data.md5")
-	want(t, "reason", reason, intake.Behind+": data ("+intake.Settling+")")
+	reason, _ := o.WaitReason("data.md5")
+	want(t, "reason", reason.Text, intake.Behind.Text+": data ("+intake.Settling.Text+")")
 	want(t, "files behind", o.Stats().Waiting[intake.Behind].N, 1)
 	want(t, "unclaimed files", o.Stats().Unclaimed, 2)
 }

@@ -66,9 +66,9 @@ func TestUnmovableFileDoesNotBlockOthers(t *testing.T) {
 				if c.rejected {
 					in = s.Rejected
 				}
-				reason := intake.ClaimFailed + c.err.Error()
+				reason := intake.Unclaimable(c.err)
 				want(t, "reason", in[reason].Sample, "stuck")
-				if intake.Remedy(reason, c.rejected) == "" {
+				if reason.Remedy == "" {
 					t.Errorf("no remedy for %q", reason)
 				}
 				for _, name := range queues {
@@ -179,8 +179,8 @@ func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 }
 
 func TestDescriptorExhaustionHasItsOwnRemedy(t *testing.T) {
-	reason := intake.Unreadable + disk.RootCauseText(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
-	if got := intake.Remedy(reason, true); got != intake.RemedyOpenFiles {
+	reason := intake.Unreadable(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
+	if got := reason.Remedy; got != intake.RemedyOpenFiles {
 		t.Errorf("%s: %s", reason, got)
 	}
 }

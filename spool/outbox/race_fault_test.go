@@ -78,7 +78,7 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 		for deadline := time.Now().Add(time.Minute); ; {
 			_, err := m.o.Adopt(t.Context(), false, func(c intake.File) intake.File {
 				if len(c.Only) > 0 {
-					return intake.File{Reason: "not now"}
+					return intake.File{Reason: intake.Unrouted("not now")}
 				}
 				return intake.File{To: toAll()}
 			})

@@ -32,7 +32,7 @@ func TestIgnoredEntriesAreNeitherTakenNorReported(t *testing.T) {
 			}
 			o.Rescan()
 		}
-		reason, _, _ := o.WaitReason("old.bak")
+		reason, _ := o.WaitReason("old.bak")
 		want(t, "reason", reason, intake.Ignored)
 		d.write("@eaDir.txt", "1")
 		want(t, "taken", itemNames(mustPick(t, o, 1)), []string{"@eaDir.txt"})
@@ -88,9 +88,9 @@ func (d renameHookDir) Rename(name string, to disk.Dir, newName string) error {
 }
 
 func TestFileWhoseClaimsKeepFailingStaysStuck(t *testing.T) {
-	for reason, fail := range map[string]func(outboxDir, int) error{
-		intake.Reclaimed:                         func(d outboxDir, n int) error { d.write("a", string(make([]byte, n))); return nil },
-		intake.ClaimFailed + syscall.EIO.Error(): func(outboxDir, int) error { return syscall.EIO },
+	for reason, fail := range map[intake.Reason]func(outboxDir, int) error{
+		intake.Reclaimed:                func(d outboxDir, n int) error { d.write("a", string(make([]byte, n))); return nil },
+		intake.Unclaimable(syscall.EIO): func(outboxDir, int) error { return syscall.EIO },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newOutboxDir(t)
@@ -99,7 +99,7 @@ func TestFileWhoseClaimsKeepFailingStaysStuck(t *testing.T) {
 			var claims atomic.Int32
 			mustBeStuck := func() {
 				if s := o.Stats(); claims.Load() > 3 && s.Rejected[reason].N+s.Waiting[reason].N != 1 {
-					t.Errorf("after %d claims: want %q, got %+v", claims.Load(), reason, s)
+					t.Errorf("after %d claims: want %q, got %+v", claims.Load(), reason.Text, s)
 				}
 			}
 			const failures = 8

@@ -37,7 +37,7 @@ func TestRejectedFilesStayWithReason(t *testing.T) {
 		o := d.mustOpen(func(c *Config) { c.Watch = watch })
 		admit := func(c intake.File) intake.File {
 			if c.Name == "unwanted" || c.Name == "good" || c.Name == "filtered" {
-				return intake.File{Reason: "no cluster"}
+				return intake.File{Reason: intake.Unrouted("no cluster")}
 			}
 			return admitAll(c)
 		}
@@ -49,20 +49,24 @@ func TestRejectedFilesStayWithReason(t *testing.T) {
 			}
 		}
 		s := o.Stats()
+		rejected := map[string]int{}
+		for why, c := range s.Rejected {
+			rejected[why.Text] = c.N
+		}
 		for reason, want := range map[string]int{
 			"is a symbolic link": 1, "is a directory": 1, "is a FIFO": 1,
 			"bad name: contains a control character (U+000A)":     1,
 			"bad name: contains a bidirectional control (U+202E)": 1,
 			"bad name: not valid UTF-8":                           1,
 		} {
-			if s.Rejected[reason].N != want {
-				t.Errorf("rejected %q: %d, want %d", reason, s.Rejected[reason].N, want)
+			if rejected[reason] != want {
+				t.Errorf("rejected %q: %d, want %d", reason, rejected[reason], want)
 			}
 		}
 		if len(s.Rejected) != 6 {
 			t.Errorf("rejected %+v", s.Rejected)
 		}
-		if s.Waiting["no cluster"].N != 3 || s.Waiting["no cluster"].Sample != "filtered" ||
+		if s.Waiting[intake.Unrouted("no cluster")].N != 3 || s.Waiting[intake.Unrouted("no cluster")].Sample != "filtered" ||
 			s.Waiting[intake.AwaitsRename].N != 4 || s.Unclaimed != 7 {
 			t.Errorf("%d files wait: %+v", s.Unclaimed, s.Waiting)
 		}
@@ -79,11 +83,11 @@ func TestReasonIsDroppedWhenFileIsRemoved(t *testing.T) {
 	d := newOutboxDir(t)
 	d.write("a", "1")
 	o := d.mustOpen(mode(intake.Rename))
-	refuse := func(intake.File) intake.File { return intake.File{Reason: "no cluster"} }
+	refuse := func(intake.File) intake.File { return intake.File{Reason: intake.Unrouted("no cluster")} }
 	if _, err := o.Pick(t.Context(), 8, refuse); err != nil {
 		t.Fatal(err)
 	}
-	if s := o.Stats(); s.Waiting["no cluster"].N != 1 || s.Oldest.IsZero() {
+	if s := o.Stats(); s.Waiting[intake.Unrouted("no cluster")].N != 1 || s.Oldest.IsZero() {
 		t.Errorf("stats %+v", s)
 	}
 	if err := os.Remove(d.join("a")); err != nil {
@@ -104,7 +108,7 @@ func TestPassOverUnroutedFilesIsIncremental(t *testing.T) {
 	bounds := intake.DefaultBounds
 	bounds.Checks, bounds.Chunk, bounds.Reasons, bounds.Count = 50, 16, 20, 64
 	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Bounds = bounds })
-	refuse := func(intake.File) intake.File { return intake.File{Reason: "no cluster"} }
+	refuse := func(intake.File) intake.File { return intake.File{Reason: intake.Unrouted("no cluster")} }
 	picks := 0
 	for more := true; more; picks++ {
 		var err error
@@ -118,7 +122,7 @@ func TestPassOverUnroutedFilesIsIncremental(t *testing.T) {
 	if picks < 6 || picks > 12 {
 		t.Errorf("%d picks for 300 files, 50 checks each", picks)
 	}
-	if s := o.Stats(); s.Waiting["no cluster"].N != 300 || s.Unclaimed != 300 || s.Claimed != 0 {
+	if s := o.Stats(); s.Waiting[intake.Unrouted("no cluster")].N != 300 || s.Unclaimed != 300 || s.Claimed != 0 {
 		t.Errorf("stats %+v", s)
 	}
 }

@@ -213,7 +213,7 @@ func (lc *linkCheck) reportOrphans(d disk.Dir) (orphans int, err error) {
 	})
 	if orphans > 0 {
 		lc.log.Error("shared files are in no queue, probably because the outbox was copied without its symbolic links",
-			"dir", lc.bodies.dir.Path(), "files", orphans, "remedy", intake.Remedy(intake.Orphaned, true))
+			"dir", lc.bodies.dir.Path(), "files", orphans, "remedy", intake.Orphaned.Remedy)
 	}
 	return orphans, err
 }

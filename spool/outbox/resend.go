@@ -148,7 +148,7 @@ func (rs *resender) claimCopies(files []Archived, stats []disk.Stat, errs []erro
 			errs[i] = errBehind
 		} else if errs[i] == nil {
 			if routed = admit(intake.File{Name: f.Name, Stat: stats[i]}); len(routed.To) == 0 {
-				errs[i] = errors.New(routed.Reason)
+				errs[i] = errors.New(routed.Reason.Text)
 			} else if routed.To = slices.DeleteFunc(routed.To, f.IsPendingFor); len(routed.To) == 0 {
 				errs[i] = errors.New("all its collectors have yet to receive the original")
 			}

@@ -129,7 +129,7 @@ func (m *simulation) admit(c intake.File) intake.File {
 			}
 		}
 	}
-	return intake.File{To: to, Reason: "no recipient"}
+	return intake.File{To: to, Reason: intake.Unrouted("no recipient")}
 }
 
 func (m *simulation) recipients(clusters []string, name string) []intake.Recipient {

@@ -28,7 +28,7 @@ func (o *Outbox) Stats() Stats {
 	}
 	s.Dead = o.dead.total()
 	for reason, c := range o.adopter.waitingClaims() {
-		s.Waiting[reason+" (claimed)"] = c
+		s.Waiting[reason] = c
 		s.Claimed += c.N
 	}
 	if o.links.orphans.N > 0 {

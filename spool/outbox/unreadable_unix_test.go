@@ -29,7 +29,7 @@ func TestAnUnreadableFileStaysWithAReason(t *testing.T) {
 		if m != intake.DoneFile {
 			d.remove("a.done")
 		}
-		mustStay(t, o, "a", intake.Unreadable+unix.EACCES.Error())
+		mustStay(t, o, "a", intake.Unreadable(unix.EACCES))
 		woken, timeout := 0, time.After(300*time.Millisecond)
 		for waiting := true; waiting; { // the events of the claim and the put-back must not cause a loop
 			select {

@@ -30,10 +30,7 @@ type File struct {
 	// To lists the file's queues, without duplicates. The file is taken as soon as it is ready. If
 	// To is empty, the file stays, and Reason explains why.
 	To     []Recipient
-	Reason string
-	// Holds reports that a file without recipients will get some, because a rule matches it. In an
-	// ordered directory, later files then wait for it.
-	Holds bool
+	Reason Reason
 	// Final reports that the name is final although it looks like a temporary name.
 	Final bool
 	// InTempDir reports that a directory in the file's path has a temporary name.
@@ -135,22 +132,22 @@ func (f *Finder) Rescan() {
 // Stats returns the numbers of waiting files and their reasons. It never waits for the disk.
 func (f *Finder) Stats() Stats { return f.records.stats(time.Now()) }
 
-// WaitReason returns the reason why a file is not taken, in the form that [Remedy] accepts, and the time
-// since which it applies. The reason is "" if the file was taken, has not been checked yet, or
+// WaitReason returns the reason why a file is not taken, and the time
+// since which it applies. The reason is zero if the file was taken, has not been checked yet, or
 // exceeds Bounds.Reasons.
-func (f *Finder) WaitReason(name string) (text string, rejected bool, since time.Time) {
+func (f *Finder) WaitReason(name string) (why Reason, since time.Time) {
 	if filepath.IsLocal(name) && f.ignores(name, false) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
-			return Ignored, false, time.Time{}
+			return Ignored, time.Time{}
 		}
 	}
-	why, since := f.records.lookup(name)
-	if front, cause := f.records.front(); why.text == "" && front != "" && filepath.IsLocal(name) {
+	why, since = f.records.lookup(name)
+	if front, cause := f.records.front(); why.Text == "" && front != "" && filepath.IsLocal(name) {
 		if _, err := os.Lstat(filepath.Join(f.dir.Path(), name)); err == nil {
-			return fmt.Sprintf("%s: %s (%s)", Behind, front, cause.text), false, time.Time{}
+			return Reason{Text: fmt.Sprintf("%s: %s (%s)", Behind.Text, front, cause.Text)}, time.Time{}
 		}
 	}
-	return why.text, why.rejected, since
+	return why, since
 }
 
 // IsUpToDate reports whether every file in the directory has been checked since its last change.
@@ -293,7 +290,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		f.forget(name)
 		return
 	}
-	if why := f.rejectReason(name, st, err); why.text != "" {
+	if why := f.rejectReason(name, st, err); why.Text != "" {
 		f.leaveInPlace(r, name, st, why)
 		return
 	}
@@ -308,16 +305,16 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	awaitsRename := !movedIn && !to.Final && f.cfg.Ready != DoneFile && spool.IncompleteSuffix(name) != ""
 	switch {
 	case to.InTempDir && f.cfg.Ready != DoneFile:
-		f.leaveInPlace(r, name, st, reason{text: AwaitsDirRename})
+		f.leaveInPlace(r, name, st, AwaitsDirRename)
 		return
 	case awaitsRename && r.inPass:
-		f.leaveInPlace(r, name, st, reason{text: AwaitsRename})
+		f.leaveInPlace(r, name, st, AwaitsRename)
 		return
 	case len(to.To) == 0 && !awaitsRename:
-		f.leaveInPlace(r, name, st, reason{text: cmp.Or(to.Reason, NoRule)})
+		f.leaveInPlace(r, name, st, cmp.Or(to.Reason, NoRule))
 		return
 	case f.awaitsSchedule(r, name):
-		f.leaveInPlace(r, name, st, reason{text: Scheduled})
+		f.leaveInPlace(r, name, st, Scheduled)
 		return
 	}
 	file := f.observed.files[name]
@@ -331,11 +328,11 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	if awaitsRename {
 		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
 		// rename.
-		why, after := f.backoff(file, reason{text: AwaitsRename})
+		why, after := f.backoff(file, AwaitsRename)
 		f.observe(r, file, st, why, after)
 		return
 	}
-	if why, after := f.checkReady(file, st); why.text != "" {
+	if why, after := f.checkReady(file, st); why.Text != "" {
 		f.observe(r, file, st, why, after)
 		return
 	}
@@ -346,35 +343,35 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 
 // rejectReason returns the reason why an entry cannot be sent, if there is one. It checks the name
 // before the error of Stat, because Stat fails below a directory whose name is not UTF-8.
-func (f *Finder) rejectReason(name string, st disk.Stat, err error) reason {
+func (f *Finder) rejectReason(name string, st disk.Stat, err error) Reason {
 	check := spool.CheckName
 	if f.cfg.Subdirectories {
 		check = spool.CheckPath
 	}
 	if err := check(name); err != nil {
-		return reason{err.Error(), true}
+		return invalidName(err)
 	}
 	if err != nil {
-		return unreadable(err)
+		return Unreadable(err)
 	}
-	return reason{disk.DescribeType(st.Mode), true}
+	return checkType(st.Mode)
 }
 
 // observe records why a file is not ready, and observes the file if it needs another check.
-func (f *Finder) observe(r *findState, file *File, now disk.Stat, why reason, after time.Duration) {
+func (f *Finder) observe(r *findState, file *File, now disk.Stat, why Reason, after time.Duration) {
 	if after == 0 || file.checks >= maxChecks && f.observed.full() { // files that never settle must not block the pass
 		f.leaveInPlace(r, file.Name, now, why)
 		return
 	}
-	file.due, file.Reason = time.Now().Add(after), why.text
+	file.due, file.Reason = time.Now().Add(after), why
 	if !f.observed.put(file) {
 		f.wantPass.Store(true) // the set is full; a later pass finds the file again
 	}
-	f.records.put(file.Name, reason{text: why.text}, now.Changed(), r.inPass)
+	f.records.put(file.Name, why, now.Changed(), r.inPass)
 }
 
 // leaveInPlace records why a file stays in place. The next event or pass checks it again.
-func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why reason) {
+func (f *Finder) leaveInPlace(r *findState, name string, st disk.Stat, why Reason) {
 	f.observed.drop(name)
 	f.records.put(name, why, st.Changed(), r.inPass)
 }
@@ -412,9 +409,9 @@ func (f *Finder) ClaimFailed(file *File, err error) {
 		f.records.forget(file.Name)
 		return
 	}
-	why, after := reason{text: ClaimFailed + disk.RootCauseText(err)}, f.cfg.Settle
-	if disk.IsNotPermitted(err) || disk.IsCrossDevice(err) {
-		why.rejected, after = true, 0
+	why, after := Unclaimable(err), f.cfg.Settle
+	if why.Rejected {
+		after = 0
 	}
 	file.checks = 0
 	f.observe(&findState{}, file, file.Stat, why, after)
@@ -423,15 +420,15 @@ func (f *Finder) ClaimFailed(file *File, err error) {
 // PutBack resumes observing a file that was claimed too early and has been returned to its name.
 // seen is its metadata during the claim. Either why is HasWriter or Settling, or err is the error
 // from reading the file.
-func (f *Finder) PutBack(file *File, seen disk.Stat, why string, err error) {
+func (f *Finder) PutBack(file *File, seen disk.Stat, why Reason, err error) {
 	// Bound the map like the observed set. An unrecognized event only costs one more claim.
 	if len(f.returned) >= f.observed.max {
 		clear(f.returned)
 	}
 	f.returned[file.Name] = file.Stat.Ino // from before the claim, because the file may be unreadable
-	cause, after, now := reason{text: why}, f.shortPause(), file.Stat
+	cause, after, now := why, f.shortPause(), file.Stat
 	if err != nil {
-		cause, after = unreadable(err), 0
+		cause, after = Unreadable(err), 0
 		if st, err := f.dir.Stat(file.Name); err == nil {
 			now = st // the two renames have changed the ctime
 		}

@@ -176,7 +176,7 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 		f.forget(c.name)
 		return nil, 0
 	}
-	if why := f.rejectReason(c.name, st, err); why.text != "" {
+	if why := f.rejectReason(c.name, st, err); why.Text != "" {
 		f.leaveInPlace(r, c.name, st, why)
 		if err != nil && spool.CheckName(c.name) == nil {
 			return nil, maxCheckPause
@@ -193,12 +193,12 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 	case c.kind != renamedIn && !to.Final && spool.IncompleteSuffix(c.name) != "":
 		f.leaveLine(r, c.name, st, AwaitsRename)
 	case len(to.To) == 0:
-		f.leaveInPlace(r, c.name, st, reason{text: cmp.Or(to.Reason, NoRule)})
-		if to.Holds {
+		f.leaveInPlace(r, c.name, st, cmp.Or(to.Reason, NoRule))
+		if to.Reason.awaitsCluster() {
 			return nil, maxCheckPause
 		}
 	case f.cfg.Scheduled && (o.pass == nil || !o.pass.scheduled):
-		f.leaveInPlace(r, c.name, st, reason{text: Scheduled})
+		f.leaveInPlace(r, c.name, st, Scheduled)
 	case c.kind == listed && c.modified != st.MTime.UnixNano(): // the listing no longer gives its position
 		f.leaveLine(r, c.name, st, Settling)
 	default:
@@ -222,22 +222,22 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	file.To = to
 	if file.movedIn && f.cfg.Ready.ChecksWriters() && time.Since(c.since) < f.cfg.Grace {
 		if state, _ := f.writerOf(file); state == writing { // the claim reports any error
-			f.leaveInPlace(r, c.name, st, reason{text: HasWriter})
+			f.leaveInPlace(r, c.name, st, HasWriter)
 			return nil, f.shortPause() // its writer may be about to close it
 		}
 	}
 	why, after := f.checkReady(file, st)
-	if why.text == "" || why.rejected {
+	if why.Text == "" || why.Rejected {
 		f.observed.drop(c.name)
 		return file, 0
 	}
 	// The kernel reports a close before it grants a lease, so a closed file first waits for the settle time.
-	if why.text == Settling && c.kind != writerDone {
+	if why == Settling && c.kind != writerDone {
 		if state, _ := f.writerOf(file); state == writing { // an error is reported after the settle time
-			why.text = HasWriter
+			why = HasWriter
 		}
 	}
-	if why.text == HasWriter {
+	if why == HasWriter {
 		f.leaveLine(r, c.name, st, HasWriter)
 		return nil, 0
 	}
@@ -247,8 +247,8 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 
 // leaveLine is leaveInPlace for a file that is likely to be renamed soon. It observes the file for a
 // few seconds, so that forgetVanished removes its old name from Stats.
-func (f *Finder) leaveLine(r *findState, name string, st disk.Stat, why string) {
-	f.leaveInPlace(r, name, st, reason{text: why})
+func (f *Finder) leaveLine(r *findState, name string, st disk.Stat, why Reason) {
+	f.leaveInPlace(r, name, st, why)
 	f.observed.put(&File{Name: name, due: time.Now().Add(f.shortPause())})
 }
 
@@ -256,7 +256,7 @@ func (f *Finder) leaveLine(r *findState, name string, st disk.Stat, why string) 
 func (f *Finder) forgetVanished() {
 	for _, file := range f.observed.due(time.Now()) {
 		file.checks++
-		_, after := f.backoff(file, reason{})
+		_, after := f.backoff(file, Reason{})
 		file.due = time.Now().Add(after)
 		if _, err := f.dir.Stat(file.Name); errors.Is(err, fs.ErrNotExist) {
 			f.forget(file.Name)
@@ -278,7 +278,7 @@ func (f *Finder) returnToLine(file *File, err error) {
 	pause := f.shortPause()
 	if !errors.Is(err, fs.ErrNotExist) {
 		pause = min(f.cfg.Settle, maxCheckPause)
-		f.records.put(file.Name, reason{ClaimFailed + disk.RootCauseText(err), disk.IsNotPermitted(err)}, file.Stat.Changed(), false)
+		f.records.put(file.Name, Unclaimable(err), file.Stat.Changed(), false)
 	}
 	o.notBefore = time.Now().Add(pause)
 	o.due = o.notBefore

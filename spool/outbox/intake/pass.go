@@ -138,22 +138,22 @@ func (f *Finder) checkEntry(r *findState, e disk.Entry) {
 		return
 	}
 	if f.cfg.Subdirectories && e.Type.IsDir() {
-		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{UnreadableDir, true})
+		f.leaveInPlace(r, e.Name, disk.Stat{}, UnreadableDir)
 		return
 	}
-	if text := disk.DescribeType(e.Type); text != "" {
-		f.leaveInPlace(r, e.Name, disk.Stat{}, reason{text, true})
+	if why := checkType(e.Type); why.Text != "" {
+		f.leaveInPlace(r, e.Name, disk.Stat{}, why)
 		return
 	}
 	name, isDone := f.fileFor(e.Name)
 	if isDone { // the file is checked under its own entry, if it exists
 		if _, err := f.dir.Stat(name); err != nil {
-			f.leaveInPlace(r, e.Name, disk.Stat{}, reason{text: OrphanedDoneFile})
+			f.leaveInPlace(r, e.Name, disk.Stat{}, OrphanedDoneFile)
 		}
 		return
 	}
 	if file := f.observed.files[name]; file != nil {
-		f.records.put(name, reason{text: file.Reason}, file.Stat.Changed(), true)
+		f.records.put(name, file.Reason, file.Stat.Changed(), true)
 		return
 	}
 	f.checkName(r, name, false)

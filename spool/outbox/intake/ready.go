@@ -86,11 +86,9 @@ func (s *observedSet) clearMovedIn() {
 	}
 }
 
-func unreadable(err error) reason { return reason{Unreadable + disk.RootCauseText(err), true} }
-
 // checkReady applies the readiness rule. An empty reason means that the file is ready. Otherwise the
 // file is checked again after the returned time or, if that is 0, with the next event or pass.
-func (f *Finder) checkReady(file *File, st disk.Stat) (why reason, after time.Duration) {
+func (f *Finder) checkReady(file *File, st disk.Stat) (why Reason, after time.Duration) {
 	now := time.Now()
 	if !file.Stat.Same(st) {
 		file.Stat = st
@@ -100,7 +98,7 @@ func (f *Finder) checkReady(file *File, st disk.Stat) (why reason, after time.Du
 	case Rename:
 		return f.checkReadable(file.Name), 0
 	case DoneFile:
-		if why := f.checkDoneFile(file.Name); why.text != "" {
+		if why := f.checkDoneFile(file.Name); why.Text != "" {
 			return why, 0
 		}
 		return f.checkReadable(file.Name), 0
@@ -108,45 +106,45 @@ func (f *Finder) checkReady(file *File, st disk.Stat) (why reason, after time.Du
 		return f.checkSettled(file, f.cfg.Settle, now)
 	}
 	if file.movedIn && f.opens.state(file.Name) != writing {
-		return reason{}, 0 // the claim asks for a lease after its rename
+		return Reason{}, 0 // the claim asks for a lease after its rename
 	}
 	return f.checkSettled(file, f.cfg.Grace, now)
 }
 
 // checkReadable verifies before the claim that the file can be opened.
-func (f *Finder) checkReadable(name string) reason {
+func (f *Finder) checkReadable(name string) Reason {
 	file, err := f.dir.Open(name)
 	if err == nil {
 		err = file.Close()
 	}
 	if err != nil {
-		return unreadable(err)
+		return Unreadable(err)
 	}
-	return reason{}
+	return Reason{}
 }
 
 // checkDoneFile applies the readiness rule of DoneFile mode.
-func (f *Finder) checkDoneFile(name string) reason {
+func (f *Finder) checkDoneFile(name string) Reason {
 	st, err := f.dir.Stat(name + DoneSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
-		return reason{text: AwaitsDoneFile}
+		return AwaitsDoneFile
 	}
 	if err != nil {
-		return unreadable(err)
+		return Unreadable(err)
 	}
 	if text := disk.DescribeType(st.Mode); text != "" {
-		return reason{"its .done file " + text, true}
+		return rejected("its .done file "+text, remedyInvalidEntry)
 	}
-	return reason{}
+	return Reason{}
 }
 
 // backoff returns the delay until the next check, which grows each time. After maxChecks checks it
 // returns 0, which leaves the file to the next event or pass.
-func (f *Finder) backoff(file *File, why reason) (reason, time.Duration) {
+func (f *Finder) backoff(file *File, why Reason) (Reason, time.Duration) {
 	if file.checks >= maxChecks {
 		return why, 0
 	}
-	return reason{text: why.text}, min(retry.Work.Delay(file.checks+1, nil), maxCheckPause)
+	return why, min(retry.Work.Delay(file.checks+1, nil), maxCheckPause)
 }
 
 // IsOpenForWriting reports whether some process has a file open for writing.

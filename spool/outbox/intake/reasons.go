@@ -1,87 +1,123 @@
 package intake
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Reasons why a file is not taken, as they appear in Stats. Unclaimed and Unreadable are prefixes,
-// followed by the text of the disk error.
-const (
-	Settling         = "not ready: modified recently"
-	HasWriter        = "not ready: open for writing"
-	Unconfirmed      = "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"
-	AwaitsDoneFile   = "not ready: waiting for its .done file"
-	OrphanedDoneFile = "is a .done file without a matching file"
-	NoRule           = "no rule matches the file"
-	ClaimFailed      = "cannot be claimed: "
-	Unreadable       = "cannot be read: "
-	UnreadableDir    = "is a directory that is unreadable or nested too deeply"
-	AwaitsRename     = "has a temporary name and is waiting to be renamed"
-	NotRenamed       = "still has a temporary name"
+// Reason explains why a file is not taken. The zero value means that there is no reason. Reasons are
+// comparable. Code tests the Kind, or compares a reason with the values of this package.
+type Reason struct {
+	Kind Kind
+	// Text is for people. It continues a sentence that begins with the file.
+	Text string
+	// Remedy is what an operator must do. It is "" if the file proceeds without that or is meant to stay.
+	Remedy string
+	// Rejected reports that the entry will not be taken as it is.
+	Rejected bool
+	// Cluster names the cluster if Kind is UnknownCluster.
+	Cluster string
+}
 
-	AwaitsDirRename = "is in a directory with a temporary name and is waiting for the directory to be renamed"
-	Ignored         = "is ignored because it matches `ignore` or is in lost+found"
-	Scheduled       = "is waiting for the next scan at cron_time"
-	Reclaimed       = "was modified or open for writing each time the node tried to queue it"
-	Behind          = "is waiting behind an earlier file of the ordered outbox"
-	DirNotRenamed   = "is still in a directory with a temporary name"
+// Kind groups the reasons that code treats alike.
+type Kind uint8
+
+// The kinds of reasons. In an ordered directory, a file that waits for its cluster holds back the later files.
+const (
+	Other          Kind = iota
+	Intended            // the configuration leaves the file in place
+	UnknownCluster      // a rule names a cluster that the table lacks
+	NoCollector         // a rule names a cluster in which no collector takes files
+	failedClaim
 )
 
-// Reasons that an outbox adds to Stats for entries in its .relay directory.
-const (
-	Orphaned = "is in no queue, probably because the outbox was copied without its symbolic links"
-	Foreign  = "is in the .relay directory but was not created by the node"
+// awaitsCluster reports whether a rule matches the file, so that the file will get recipients.
+func (r Reason) awaitsCluster() bool { return r.Kind == UnknownCluster || r.Kind == NoCollector }
+
+// Reasons that need no operator.
+var (
+	Settling         = Reason{Text: "not ready: modified recently"}
+	HasWriter        = Reason{Text: "not ready: open for writing"}
+	Unconfirmed      = Reason{Text: "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"}
+	AwaitsDoneFile   = Reason{Text: "not ready: waiting for its .done file"}
+	OrphanedDoneFile = Reason{Text: "is a .done file without a matching file"}
+	AwaitsRename     = Reason{Text: "has a temporary name and is waiting to be renamed"}
+	AwaitsDirRename  = Reason{Text: "is in a directory with a temporary name and is waiting for the directory to be renamed"}
+	Scheduled        = Reason{Text: "is waiting for the next scan at cron_time"}
+	Behind           = Reason{Text: "is waiting behind an earlier file of the ordered outbox"}
+	Ignored          = Reason{Kind: Intended, Text: "is ignored because it matches `ignore` or is in lost+found"}
 )
 
-// HasLinks was the reason of a file with several hard links.
-//
-// Deprecated: Such files are taken like any other.
-const HasLinks = "has more than one hard link"
+// Reasons that need an operator. An outbox adds Orphaned and Foreign for entries in its .relay directory.
+var (
+	NoRule        = Unrouted("no rule matches the file")
+	NotRenamed    = rejected("still has a temporary name", "rename the files, or allow their names with final_names")
+	DirNotRenamed = rejected("is still in a directory with a temporary name", "rename the directory, or allow its name with final_names")
+	UnreadableDir = rejected("is a directory that is unreadable or nested too deeply",
+		fmt.Sprintf("give the node's user read access to the directories, and nest them at most %d levels deep", spool.MaxDepth))
+	Reclaimed = rejected("was modified or open for writing each time the node tried to queue it",
+		"stop the program that keeps opening or modifying the files; if there is none, the file system changes "+
+			"a file's inode number or time on rename, so move the outbox to another file system or set `ready` to rename or done-file")
+	Orphaned = rejected("is in no queue, probably because the outbox was copied without its symbolic links",
+		"stop the node, copy the outbox again from its source with `rsync -aH`, and start the node")
+	Foreign = rejected("is in the .relay directory but was not created by the node",
+		"move the files out of .relay and restart the node; to send a file, put it in the outbox itself")
+)
 
 // RemedyOpenFiles is the remedy when the process has run out of file descriptors.
 const RemedyOpenFiles = "raise the open file limit (LimitNOFILE or ulimit -n) and restart the node"
 
-// Remedy returns the action that an operator must take for a reason from Stats. It returns "" if
-// the files will proceed without intervention.
-func Remedy(reason string, rejected bool) string {
-	switch {
-	case strings.HasPrefix(reason, Behind):
-		return ""
-	case reason == NotRenamed:
-		return "rename the files, or allow their names with final_names"
-	case reason == DirNotRenamed:
-		return "rename the directory, or allow its name with final_names"
-	case reason == Reclaimed:
-		return "stop the program that keeps opening or modifying the files; if there is none, the file system changes " +
-			"a file's inode number or time on rename, so move the outbox to another file system or set `ready` to rename or done-file"
-	case reason == Orphaned:
-		return "stop the node, copy the outbox again from its source with `rsync -aH`, and start the node"
-	case reason == Foreign:
-		return "move the files out of .relay and restart the node; to send a file, put it in the outbox itself"
-	case reason == UnreadableDir:
-		return fmt.Sprintf("give the node's user read access to the directories, and nest them at most %d levels deep", spool.MaxDepth)
-	case strings.HasSuffix(reason, syscall.EMFILE.Error()):
+const remedyInvalidEntry = "move these entries away, or replace them with regular files that have valid names"
+
+// Unrouted returns the reason of a file to which the rules give no cluster.
+func Unrouted(text string) Reason {
+	return Reason{Text: text, Remedy: "add a rule that matches the files, or start a collector for their cluster; `bucket-relay route` explains the rules"}
+}
+
+// Unreadable returns the reason of a file that cannot be read.
+func Unreadable(err error) Reason {
+	return rejected("cannot be read: "+disk.RootCauseText(err),
+		diskRemedy(err, "give the node's user read access to the files, for example with `sudo bucket-relay grant USER DIRECTORY`"))
+}
+
+// Unclaimable returns the reason of a file whose claim has failed.
+func Unclaimable(err error) Reason {
+	return Reason{
+		Kind: failedClaim, Text: "cannot be claimed: " + disk.RootCauseText(err),
+		Remedy:   diskRemedy(err, "give the node's user permission to move the files, and check the disk for errors and free space"),
+		Rejected: disk.IsNotPermitted(err) || disk.IsCrossDevice(err),
+	}
+}
+
+func rejected(text, remedy string) Reason { return Reason{Text: text, Remedy: remedy, Rejected: true} }
+
+func diskRemedy(err error, usual string) string {
+	if errors.Is(err, syscall.EMFILE) {
 		return RemedyOpenFiles
-	case strings.HasPrefix(reason, Unreadable):
-		return "give the node's user read access to the files, for example with `sudo bucket-relay grant USER DIRECTORY`"
-	case strings.HasPrefix(reason, ClaimFailed):
-		return "give the node's user permission to move the files, and check the disk for errors and free space"
-	case reason == spool.ErrNameEncoding.Error():
-		return "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8"
-	case rejected && reason == disk.DescribeType(fs.ModeDir):
-		return "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere"
-	case rejected:
-		return "move these entries away, or replace them with regular files that have valid names"
 	}
-	switch reason {
-	case Settling, HasWriter, Unconfirmed, AwaitsDoneFile, OrphanedDoneFile, AwaitsRename, AwaitsDirRename, Ignored, Scheduled:
-		return ""
+	return usual
+}
+
+// invalidName returns the reason of an entry whose name has failed a check of package spool.
+func invalidName(err error) Reason {
+	if errors.Is(err, spool.ErrNameEncoding) {
+		return rejected(err.Error(), "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8")
 	}
-	return "add a rule that matches the files, or start a collector for their cluster; `bucket-relay route` explains the rules"
+	return rejected(err.Error(), remedyInvalidEntry)
+}
+
+// checkType returns the reason of an entry that is not a regular file.
+func checkType(mode fs.FileMode) Reason {
+	switch {
+	case mode.IsRegular():
+		return Reason{}
+	case mode.IsDir():
+		return rejected(disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
+	}
+	return rejected(disk.DescribeType(mode), remedyInvalidEntry)
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -18,24 +19,20 @@ func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 		}
 		write(t, dir, name)
 		find(t, f)
-		why, rejected, _ := f.WaitReason(name)
-		if remedy := Remedy(why, rejected); why != spool.ErrNameEncoding.Error() || !rejected || !strings.Contains(remedy, "convmv -r") {
-			t.Errorf("%q: reason %q, rejected %v, remedy %q", name, why, rejected, remedy)
+		why, _ := f.WaitReason(name)
+		if why.Text != spool.ErrNameEncoding.Error() || !why.Rejected || !strings.Contains(why.Remedy, "convmv -r") {
+			t.Errorf("%q: reason %+v", name, why)
 		}
 	}
 }
 
-func TestUnreadableFileGetsTheCommandThatGrantsAccess(t *testing.T) {
-	why := unreadable(os.ErrPermission)
-	if got := Remedy(why.text, why.rejected); !strings.Contains(got, "bucket-relay grant") {
-		t.Errorf("remedy %q does not name the command grant", got)
-	}
-}
-
-func TestEntriesInRelayHaveTheirOwnRemedies(t *testing.T) {
-	for why, want := range map[string]string{Orphaned: "rsync -aH", Foreign: "out of .relay"} {
-		if got := Remedy(why, true); !strings.Contains(got, want) {
-			t.Errorf("%s: remedy %q, want %q in it", why, got, want)
+func TestRemedyFitsTheReason(t *testing.T) {
+	for why, want := range map[Reason]string{
+		Unreadable(os.ErrPermission): "bucket-relay grant", Unclaimable(syscall.EMFILE): "ulimit", checkType(os.ModeDir): "`subdirectories`",
+		Orphaned: "rsync -aH", Foreign: "out of .relay", NoRule: "add a rule",
+	} {
+		if !strings.Contains(why.Remedy, want) {
+			t.Errorf("%s: remedy %q, want %q in it", why.Text, why.Remedy, want)
 		}
 	}
 }

@@ -11,35 +11,35 @@ import (
 
 // checkSettled is checkReady for a file that must be closed and unchanged for settle. If there is no
 // evidence about its writers, the file must be unchanged for SettleUnseen instead.
-func (f *Finder) checkSettled(file *File, settle time.Duration, now time.Time) (why reason, after time.Duration) {
+func (f *Finder) checkSettled(file *File, settle time.Duration, now time.Time) (why Reason, after time.Duration) {
 	if left := file.remaining(settle, now); left > 0 {
 		if f.opens.state(file.Name) == writing {
-			return reason{text: HasWriter}, left
+			return HasWriter, left
 		}
-		return reason{text: Settling}, left
+		return Settling, left
 	}
 	state, err := f.writerOf(file)
 	switch {
 	case err != nil:
-		return unreadable(err), 0
+		return Unreadable(err), 0
 	case state == writing:
 		file.wasOpen = true
-		return f.backoff(file, reason{text: HasWriter})
+		return f.backoff(file, HasWriter)
 	case file.wasOpen: // closed since the last check, and no event said when
 		file.wasOpen = false
 		file.restart(now)
-		return reason{text: Settling}, settle
+		return Settling, settle
 	case state == closed:
-		return reason{}, 0
+		return Reason{}, 0
 	}
 	left := file.remaining(f.cfg.SettleUnseen, now)
 	if left <= 0 {
-		return reason{}, 0
+		return Reason{}, 0
 	}
 	if state == uncertain { // a reader may have the file open, and its close does not wake the Finder
 		left = min(left, maxCheckPause)
 	}
-	return reason{text: Unconfirmed}, left
+	return Unconfirmed, left
 }
 
 // writerOf asks for a lease, and falls back to events where a lease is unavailable or meaningless.

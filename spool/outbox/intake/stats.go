@@ -3,7 +3,6 @@ package intake
 import (
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -24,26 +23,27 @@ type Stats struct {
 	// Oldest is the time since which the oldest file has been waiting, or zero if there is none.
 	Oldest time.Time
 	// Waiting counts the files that are not taken yet. Rejected counts the entries that will never
-	// be taken and stay in place. Both are indexed by the text of the reason.
-	Waiting, Rejected map[string]Count
+	// be taken and stay in place.
+	Waiting, Rejected map[Reason]Count
 	// Fallbacks describes the features that are unavailable and what is done instead.
 	Fallbacks []string
-}
-
-// reason explains why a file is not taken. rejected reports that the cause is permanent.
-type reason struct {
-	text     string
-	rejected bool
 }
 
 // maxReasons limits the number of distinct reasons in Stats.
 const maxReasons = 64
 
-const otherReasons = "other reasons"
+// otherReasons stands for the reasons beyond maxReasons.
+func otherReasons(isRejected bool) Reason {
+	const text = "other reasons"
+	if isRejected {
+		return rejected(text, remedyInvalidEntry)
+	}
+	return Unrouted(text)
+}
 
 // reasonRecord records why one name was not taken.
 type reasonRecord struct {
-	reason
+	Reason
 	at   time.Time // when the file entered this state
 	pass uint64    // the last pass that saw the file
 	// putBacks counts the consecutive claims that ended with the file back under its name.
@@ -52,27 +52,27 @@ type reasonRecord struct {
 
 // claimFailed reports whether an earlier attempt to claim the file failed.
 func (n reasonRecord) claimFailed() bool {
-	return n.rejected || n.putBacks > 0 || strings.HasPrefix(n.text, ClaimFailed)
+	return n.Rejected || n.putBacks > 0 || n.Kind == failedClaim
 }
 
 // isPending reports whether a reason only delays the next attempt to claim a file.
-func (r reason) isPending() bool {
-	return r.text == Settling || r.text == Unconfirmed || r.text == Scheduled
+func (r Reason) isPending() bool {
+	return r == Settling || r == Unconfirmed || r == Scheduled
 }
 
 // asOf returns the reason that applies at the given time. A file that waits too long for its rename
 // becomes stuck. The wall clock affects only the reported reason.
-func (n reasonRecord) asOf(now time.Time) reason {
-	if n.text == AwaitsRename && !n.at.IsZero() && now.Sub(n.at) >= renameTimeout {
-		return reason{NotRenamed, true}
+func (n reasonRecord) asOf(now time.Time) Reason {
+	if n.Reason == AwaitsRename && !n.at.IsZero() && now.Sub(n.at) >= renameTimeout {
+		return NotRenamed
 	}
-	if n.text == AwaitsDirRename && !n.at.IsZero() && now.Sub(n.at) >= dirRenameTimeout {
-		return reason{DirNotRenamed, true}
+	if n.Reason == AwaitsDirRename && !n.at.IsZero() && now.Sub(n.at) >= dirRenameTimeout {
+		return DirNotRenamed
 	}
-	if n.putBacks >= maxPutBacks && (n.isPending() || n.text == HasWriter) {
-		return reason{Reclaimed, true}
+	if n.putBacks >= maxPutBacks && (n.isPending() || n.Reason == HasWriter) {
+		return Reclaimed
 	}
-	return n.reason
+	return n.Reason
 }
 
 // reasonRecords records why files are not taken. It keeps up to max names, and for further files only the
@@ -82,24 +82,24 @@ type reasonRecords struct {
 	max       int
 	pass      uint64 // the current or last pass
 	files     map[string]reasonRecord
-	extra     map[reason]int // files beyond max in the last pass
-	extraNext map[reason]int // files beyond max in the current pass
+	extra     map[Reason]int // files beyond max in the last pass
+	extraNext map[Reason]int // files beyond max in the current pass
 	ahead     int            // entries that the pass has not reached
 	holder    string         // the file of an ordered directory that holds back the ahead entries; "" for none
 	fallbacks map[string]string
 }
 
 func newReasonRecords(max int) reasonRecords {
-	return reasonRecords{max: max, files: map[string]reasonRecord{}, extraNext: map[reason]int{}, fallbacks: map[string]string{}}
+	return reasonRecords{max: max, files: map[string]reasonRecord{}, extraNext: map[Reason]int{}, fallbacks: map[string]string{}}
 }
 
 // put records why a name is not taken. inPass reports that the pass found the name.
-func (rs *reasonRecords) put(name string, why reason, at time.Time, inPass bool) {
+func (rs *reasonRecords) put(name string, why Reason, at time.Time, inPass bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	was, known := rs.files[name]
-	if was.claimFailed() && !was.isPending() && was.text != HasWriter && why.isPending() && at.Equal(was.at) {
-		why = was.reason // the file has not changed, so the cause holds until the next attempt
+	if was.claimFailed() && !was.isPending() && was.Reason != HasWriter && why.isPending() && at.Equal(was.at) {
+		why = was.Reason // the file has not changed, so the cause holds until the next attempt
 	}
 	if was.putBacks >= maxPutBacks {
 		at = was.at // every claim changes the ctime
@@ -157,19 +157,19 @@ func (rs *reasonRecords) beginPass() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.pass++
-	rs.extraNext = map[reason]int{}
+	rs.extraNext = map[Reason]int{}
 }
 
 func (rs *reasonRecords) endPass() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.ahead = 0
-	rs.extra, rs.extraNext = rs.extraNext, map[reason]int{}
+	rs.extra, rs.extraNext = rs.extraNext, map[Reason]int{}
 	maps.DeleteFunc(rs.files, func(_ string, n reasonRecord) bool { return n.pass != rs.pass })
 }
 
 // lookup returns the current reason for a name. The reason is empty if there is no record.
-func (rs *reasonRecords) lookup(name string) (why reason, since time.Time) {
+func (rs *reasonRecords) lookup(name string) (why Reason, since time.Time) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	n := rs.files[name]
@@ -190,10 +190,10 @@ func (rs *reasonRecords) setLine(holder string, n int) {
 }
 
 // front returns the file that holds back an ordered directory, and its reason. name is "" if none does.
-func (rs *reasonRecords) front() (name string, why reason) {
+func (rs *reasonRecords) front() (name string, why Reason) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	return rs.holder, rs.files[rs.holder].reason
+	return rs.holder, rs.files[rs.holder].Reason
 }
 
 // setFallback records an unavailable feature and reports whether its description changed.
@@ -208,11 +208,11 @@ func (rs *reasonRecords) setFallback(feature, text string) bool {
 func (rs *reasonRecords) stats(now time.Time) Stats {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	s := Stats{Unclaimed: rs.ahead, Waiting: map[string]Count{}, Rejected: map[string]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	s := Stats{Unclaimed: rs.ahead, Waiting: map[Reason]Count{}, Rejected: map[Reason]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
 	for name, n := range rs.files {
 		why := n.asOf(now)
 		s.add(why, Count{1, name, n.at})
-		if !why.rejected {
+		if !why.Rejected {
 			s.Oldest = earlier(s.Oldest, n.at)
 		}
 	}
@@ -221,7 +221,7 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 	}
 	if rs.holder != "" && rs.ahead > 0 {
 		s.Unclaimed = 0
-		s.add(reason{text: Behind}, Count{N: rs.ahead})
+		s.add(Behind, Count{N: rs.ahead})
 	}
 	for _, c := range s.Waiting {
 		s.Unclaimed += c.N
@@ -230,19 +230,19 @@ func (rs *reasonRecords) stats(now time.Time) Stats {
 }
 
 // add counts files that stay for the same reason.
-func (s *Stats) add(why reason, c Count) {
+func (s *Stats) add(why Reason, c Count) {
 	to := s.Waiting
-	if why.rejected {
+	if why.Rejected {
 		to = s.Rejected
 	}
-	if _, ok := to[why.text]; !ok && len(to) >= maxReasons {
-		why.text = otherReasons
+	if _, ok := to[why]; !ok && len(to) >= maxReasons {
+		why = otherReasons(why.Rejected)
 	}
-	was := to[why.text]
+	was := to[why]
 	if c.Sample == "" || was.Sample != "" && was.Sample < c.Sample {
 		c.Sample = was.Sample
 	}
-	to[why.text] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
+	to[why] = Count{was.N + c.N, c.Sample, earlier(was.Oldest, c.Oldest)}
 }
 
 // earlier returns the earlier of two times, ignoring a zero time.
