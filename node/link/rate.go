@@ -25,12 +25,6 @@ const (
 	ratePerRequest = 512 << 10
 	// minRequests lets a batch, a file of medium size and an urgent file overtake a large file at any rate.
 	minRequests = 4
-	// longRequest is the time at the full rate, in seconds, from which a request counts as long. The
-	// batches of an uploader take up to two seconds, and their last file may add two more.
-	longRequest = 4
-	// maxTurnWait is how long a long request waits for the shared turn before it takes its own. A collector
-	// on the LAN aborts a body after 10 s without progress.
-	maxTurnWait = 2500 * time.Millisecond
 
 	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly.
 	// Collectors of version 0.3.0 and earlier require 16 KiB/s.
@@ -53,15 +47,12 @@ const (
 // the time that up to 1 MiB would take, and then sends that much at full speed.
 type RateLimit struct {
 	limiter *rate.Limiter
-	// longTurn has capacity 1 and is full while a long request waits for a burst. A short request thus
-	// waits behind one burst of the long requests, unless they have waited for maxTurnWait.
-	longTurn chan struct{}
 }
 
 // NewRateLimit returns a limit of bytesPerSecond, which must be positive.
 func NewRateLimit(bytesPerSecond int64) *RateLimit {
 	burst := int(min(max(float64(bytesPerSecond)*rateBurst, minBurst), math.MaxInt32))
-	return &RateLimit{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst), longTurn: make(chan struct{}, 1)}
+	return &RateLimit{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst)}
 }
 
 // Wrap returns an Opener whose links share the limit.
@@ -78,35 +69,17 @@ func (r *RateLimit) MaxRequests(most int) int {
 // Delaying reports whether the limit is currently delaying files.
 func (r *RateLimit) Delaying() bool { return r.limiter.TokensAt(time.Now()) < 0 }
 
-// isLong reports whether a request of the given size is long.
-func (r *RateLimit) isLong(bytes int64) bool {
-	return float64(bytes) > longRequest*float64(r.limiter.Limit())
-}
-
 // wait returns when n bytes may be sent. It waits for one burst at a time, so that concurrent
-// requests take turns. All long requests share one turn.
-func (r *RateLimit) wait(ctx context.Context, n int64, long bool) error {
+// requests take turns.
+func (r *RateLimit) wait(ctx context.Context, n int64) error {
 	for n > 0 {
 		piece := min(n, int64(r.limiter.Burst()))
-		if err := r.waitBurst(ctx, int(piece), long); err != nil {
+		if err := r.limiter.WaitN(ctx, int(piece)); err != nil {
 			return err
 		}
 		n -= piece
 	}
 	return nil
-}
-
-func (r *RateLimit) waitBurst(ctx context.Context, n int, long bool) error {
-	if long {
-		select {
-		case r.longTurn <- struct{}{}:
-			defer func() { <-r.longTurn }()
-		case <-time.After(maxTurnWait):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return r.limiter.WaitN(ctx, n)
 }
 
 // limitedLink is a Link that reads the bodies of its offers at a limited rate.
@@ -187,7 +160,7 @@ type allowance struct {
 // It returns no error if the context ends, because the request that follows then fails with the
 // context's error.
 func (a *allowance) save(n int64) {
-	if n = min(n, savedBytes); a.limit.wait(a.ctx, n, a.limit.isLong(a.total)) == nil {
+	if n = min(n, savedBytes); a.limit.wait(a.ctx, n) == nil {
 		a.saved.Add(n)
 	}
 }
@@ -228,7 +201,7 @@ func (b limitedBody) ReadAt(p []byte, offset int64) (int, error) {
 		// Wait for whole bursts. Otherwise each tiny file of a batch would wait behind a burst of a large file.
 		burst := int64(b.MaxRead())
 		ahead := max(0, min((burst-missing%burst)%burst, b.total-b.read.Load()-n))
-		if err := b.limit.wait(b.ctx, missing+ahead, b.limit.isLong(b.total)); err != nil {
+		if err := b.limit.wait(b.ctx, missing+ahead); err != nil {
 			return 0, err
 		}
 		b.saved.Add(missing + ahead)

@@ -76,13 +76,13 @@ func (l *strictLink) Send(_ context.Context, offers []Offer) []spool.Result {
 	if !o.Resume || o.Size < 1<<20 {
 		l.have = 0
 	}
-	for window, start := time.Now(), l.have; l.have < o.Size; {
+	for began, start := time.Now(), l.have; l.have < o.Size; {
 		n, _ := o.Body.ReadAt(buf, l.have)
-		if time.Since(window) > 10*time.Second {
+		if time.Since(began) > 10*time.Second {
 			return []spool.Result{{Err: &Error{Outcome: Transient, Code: codeTooSlow}}}
 		}
 		if l.have += int64(n); l.have-start >= 160<<10 {
-			window, start = time.Now(), l.have
+			began, start = time.Now(), l.have
 		}
 	}
 	return make([]spool.Result, 1)
@@ -150,7 +150,7 @@ func TestAttemptWithoutAConnectionDoesNotUseUpTheRate(t *testing.T) {
 	})
 }
 
-// The batch needs one burst. It waits behind one burst of the large files, and not behind one for each file.
+// The batch needs one burst. It waits behind one burst of each large file once, and not once for each of its files.
 func TestBatchOfTinyFilesWaitsForOneTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return readingLink{} })(Endpoint{})
@@ -164,8 +164,8 @@ func TestBatchOfTinyFilesWaitsForOneTurn(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		began := time.Now()
 		l.Send(t.Context(), slices.Repeat([]Offer{offerOf(100)}, 10))
-		if took := time.Since(began); took < time.Second || took > 2100*time.Millisecond {
-			t.Errorf("1000 bytes took %s, want between 1 and 2 s", took)
+		if took := time.Since(began); took < time.Second || took > 4100*time.Millisecond {
+			t.Errorf("1000 bytes took %s, want between 1 and 4 s", took)
 		}
 		wg.Wait()
 	})
@@ -213,9 +213,10 @@ func TestStreamOfSmallFilesDoesNotStallLargeOnes(t *testing.T) {
 	})
 }
 
-// With many large uploads at the lowest rate, several reserve a burst at once; see maxTurnWait.
+// A small file waits behind one burst of each upload, which takes a second at the lowest rate.
 func TestSmallFileWaitsLongerBesideManyUploads(t *testing.T) {
-	for uploads, limit := range map[int]time.Duration{1: 2100 * time.Millisecond, 3: 2100 * time.Millisecond, 8: 6 * time.Second} {
+	for _, uploads := range []int{1, 3, 8} {
+		limit := time.Duration(uploads+1) * time.Second
 		synctest.Test(t, func(t *testing.T) {
 			l := NewRateLimit(1000).Wrap(func(Endpoint) Link { return readingLink{} })(Endpoint{})
 			send := func(size int64) {
