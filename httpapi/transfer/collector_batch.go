@@ -12,10 +12,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// publishWindow is the most parts of a batch that are published together. It equals the batch size
+// publishGroup is the most parts of a batch that are published together. It equals the batch size
 // of the uploaders. maxStagedParts limits the open files of all batches of a collector.
 const (
-	publishWindow  = 512
+	publishGroup   = 512
 	maxStagedParts = 2048
 )
 
@@ -128,7 +128,7 @@ func (b *batchRun) readParts(parts partReader) {
 		}
 		// A sender may stall in several batches at once, so no batch holds more slots than remain
 		// free.
-		if len(b.waiting) >= min(publishWindow, cap(b.slots)/4, cap(b.slots)-len(b.slots)) {
+		if len(b.waiting) >= min(publishGroup, cap(b.slots)/4, cap(b.slots)-len(b.slots)) {
 			b.publish()
 		}
 	}
@@ -136,7 +136,7 @@ func (b *batchRun) readParts(parts partReader) {
 
 // stage writes a part to the inbox and adds it to b.waiting.
 func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
-	b.upload.claim(part.scopedKey())
+	b.upload.acquire(part.scopedKey())
 	part.hasSlot = b.acquireSlot()
 	whole := false
 	defer func() {

@@ -217,7 +217,7 @@ func TestInterruptedBatchPublishesCompleteParts(t *testing.T) {
 func TestSlowBatchTimesOut(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
+	s := serveCollector(t, in, func(c *Collector) { c.bodyTimeout = 50 * time.Millisecond })
 	c := wiretest.Dial(t, s.addr)
 	c.Send("--b\r\nContent-Location: /a\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\ntw",
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000")
@@ -234,7 +234,7 @@ func TestSlowBatchTimesOut(t *testing.T) {
 // All parts must be in Publish at the same time, so that they share one group commit.
 func TestPartsArePublishedTogether(t *testing.T) {
 	t.Parallel()
-	const n = publishWindow
+	const n = publishGroup
 	in := newFakeInbox(t)
 	arrived, all := make(chan struct{}, n), make(chan struct{})
 	in.publish = func(spool.Arrival) error {
@@ -260,20 +260,20 @@ func TestPartsArePublishedTogether(t *testing.T) {
 	}
 }
 
-// A window of parts is published before the rest of the batch is read. That limits the open files of
+// A group of parts is published before the rest of the batch is read. That limits the open files of
 // a batch and leaves slots for other batches.
-func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
+func TestGroupIsPublishedBeforeTheRest(t *testing.T) {
 	t.Parallel()
-	for window, slots := range map[int]struct{ all, taken int }{publishWindow: {maxStagedParts, 0}, 64: {256, 0}, 32: {256, 192}} {
+	for group, slots := range map[int]struct{ all, taken int }{publishGroup: {maxStagedParts, 0}, 64: {256, 0}, 32: {256, 192}} {
 		in := newFakeInbox(t)
-		published := make(chan struct{}, window+1)
+		published := make(chan struct{}, group+1)
 		in.publish = func(spool.Arrival) error { published <- struct{}{}; return nil }
 		in.begin = func(a spool.Arrival) error {
-			if a.Name == fmt.Sprintf("f%d", window) {
+			if a.Name == fmt.Sprintf("f%d", group) {
 				select {
 				case <-published:
 				case <-time.After(time.Minute):
-					return errors.New("the first window was not published")
+					return errors.New("the first group was not published")
 				}
 			}
 			return nil
@@ -284,7 +284,7 @@ func TestWindowIsPublishedBeforeTheRest(t *testing.T) {
 			c.slots <- struct{}{}
 		}
 		s := serveHandler(t, c)
-		for i, a := range s.postParts(parts(window + 1)...) {
+		for i, a := range s.postParts(parts(group + 1)...) {
 			if a.Err != nil {
 				t.Fatalf("part %d: %v", i, a.Err)
 			}

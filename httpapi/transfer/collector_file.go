@@ -105,7 +105,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
-	uploadOf(r.Context()).claim(d.scopedKey())
+	uploadOf(r.Context()).acquire(d.scopedKey())
 	return d, nil
 }
 
@@ -222,7 +222,7 @@ func (c *Collector) head(r *http.Request) (responseFunc, error) {
 		return nil, err
 	}
 	key := spool.ScopedKey(c.keyScope(r), m.Key)
-	uploadOf(r.Context()).claim(key)
+	uploadOf(r.Context()).acquire(key)
 	p, err := c.cfg.Inbox().Progress(key)
 	return progressResponse(p), err
 }

@@ -231,13 +231,13 @@ type collectorServer struct {
 }
 
 // newTestCollector returns a collector for in. A body may stall for a minute, to allow for a busy
-// machine. Tests of stalls set a shorter window.
+// machine. Tests of stalls set a shorter bodyTimeout.
 func newTestCollector(in Inbox) *Collector {
 	c := NewCollector(CollectorConfig{
 		ID: "c1", Cluster: "cluster1", NodeID: "n1", Inbox: func() Inbox { return in },
 		Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler),
 	})
-	c.window = time.Minute
+	c.bodyTimeout = time.Minute
 	return c
 }
 

@@ -42,25 +42,25 @@ func (all *uploads) start(ctx context.Context, body *listen.PacedBody) (context.
 // uploadOf returns the upload that start has added to a request's context.
 func uploadOf(ctx context.Context) *upload { return ctx.Value(uploadKey{}).(*upload) }
 
-// claim records that the request is about to use a file. It first ends a stalled request for the
+// acquire records that the request is about to use a file. It first ends a stalled request for the
 // same file. A request that is making progress keeps the file, and the inbox rejects the newer one.
-func (u *upload) claim(scopedKey string) {
+func (u *upload) acquire(scopedKey string) {
 	if scopedKey == "" {
 		return
 	}
-	holder := u.tryClaim(scopedKey)
+	holder := u.tryAcquire(scopedKey)
 	if holder == u || !holder.body.Interrupt(takeoverAfter) {
 		return
 	}
 	select {
 	case <-holder.done:
-		u.tryClaim(scopedKey)
+		u.tryAcquire(scopedKey)
 	case <-time.After(takeoverWait):
 	}
 }
 
-// tryClaim claims a file unless another request holds it, and returns the holder.
-func (u *upload) tryClaim(scopedKey string) *upload {
+// tryAcquire acquires a file unless another request holds it, and returns the holder.
+func (u *upload) tryAcquire(scopedKey string) *upload {
 	u.all.mu.Lock()
 	defer u.all.mu.Unlock()
 	if holder := u.all.byKey[scopedKey]; holder != nil {

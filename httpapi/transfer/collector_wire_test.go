@@ -130,7 +130,7 @@ func TestFileIsPublishedAfterTheSenderDisconnects(t *testing.T) {
 func TestSlowBodyTimesOut(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, func(c *Collector) { c.window = 50 * time.Millisecond })
+	s := serveCollector(t, in, func(c *Collector) { c.bodyTimeout = 50 * time.Millisecond })
 	c := wiretest.Dial(t, s.addr)
 	c.Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
 	resp, body := c.ReadResponse() // send nothing more
@@ -144,7 +144,7 @@ func TestSlowBodyTimesOut(t *testing.T) {
 // body first.
 func TestRejectionDoesNotWaitForTheBody(t *testing.T) {
 	t.Parallel()
-	s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.window = 50 * time.Millisecond })
+	s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.bodyTimeout = 50 * time.Millisecond })
 	for _, line := range []string{"PUT /a%2fb HTTP/1.1", "HEAD /a HTTP/1.1", "GET / HTTP/1.1", "DELETE /a HTTP/1.1"} {
 		c := wiretest.Dial(t, s.addr)
 		c.Send("", line, "Host: x", "Content-Length: 1000")
@@ -158,17 +158,17 @@ func TestRejectionDoesNotWaitForTheBody(t *testing.T) {
 // would then treat the connection as broken.
 func TestSlowPublishKeepsTheConnection(t *testing.T) {
 	t.Parallel()
-	const window = 50 * time.Millisecond
+	const timeout = 50 * time.Millisecond
 	in := newFakeInbox(t)
 	requests := make(chan context.Context, 2)
 	slow := newTestCollector(in)
-	slow.window = window
+	slow.bodyTimeout = timeout
 	s := serveHandler(t, contextRecorder{slow, requests})
 	in.publish = func(spool.Arrival) error {
 		select {
 		case <-(<-requests).Done():
 			t.Error("the request was cancelled")
-		case <-time.After(4 * window):
+		case <-time.After(4 * timeout):
 		}
 		return nil
 	}

@@ -15,7 +15,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for limit, value := range map[string]string{
-		"Slowest body":                 fmt.Sprintf("%d bytes in %v", dial.MinProgress, rateWindow),
+		"Slowest body":                 fmt.Sprintf("%d bytes in %v", dial.MinProgress, bodyTimeout),
 		"Nodes that a file passes":     fmt.Sprint(maxHops),
 		"Files in a batch":             fmt.Sprint(maxBatchParts),
 		"File in a batch":              fmt.Sprintf("%d MiB", maxBatchPartBytes>>20),

@@ -16,7 +16,7 @@ import (
 func TestRetryTakesOverAStalledUpload(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, func(c *Collector) { c.window = time.Hour })
+	s := serveCollector(t, in, func(c *Collector) { c.bodyTimeout = time.Hour })
 	wiretest.Dial(t, s.addr).Send("hello", "PUT /a HTTP/1.1", "Host: x", "Idempotency-Key: k", "Content-Length: 10")
 	nodetest.Eventually(t, "the upload begins", func() (bool, string) { return len(in.endings()) == 1, "" })
 	nodetest.Eventually(t, "the received bytes are kept", func() (bool, string) {
@@ -28,7 +28,7 @@ func TestRetryTakesOverAStalledUpload(t *testing.T) {
 func TestRetryTakesOverAStalledBatch(t *testing.T) {
 	t.Parallel()
 	in := newFakeInbox(t)
-	s := serveCollector(t, in, func(c *Collector) { c.window = time.Hour })
+	s := serveCollector(t, in, func(c *Collector) { c.bodyTimeout = time.Hour })
 	wiretest.Dial(t, s.addr).Send("--b\r\nContent-Location: /a\r\nIdempotency-Key: k\r\n\r\none\r\n--b\r\nContent-Location: /b\r\n\r\n"+strings.Repeat("x", 2*maxPartHeader),
 		"POST / HTTP/1.1", "Host: x", "Content-Type: "+rawType, "Content-Length: 1000000")
 	nodetest.Eventually(t, "both parts begin", func() (bool, string) { return len(in.endings()) == 2, "" })
