@@ -19,6 +19,7 @@ const (
 	// Poll is for a cheap check on this machine or its LAN. The loop notices a recovery within a second.
 	Poll Policy = iota
 	// Control is for a request between the members of a network, such as a write that needs a leader.
+	// It also suits a command for which a user waits.
 	Control
 	// Unavailable is for a cheap request over a link that may be metered, to a server that expects to
 	// recover soon, such as a member without a leader.
@@ -31,6 +32,9 @@ const (
 	// Rejected is for a request that failed after its connection was opened, over a link that may be
 	// metered. An attempt costs a TLS handshake of about 8 KB.
 	Rejected
+	// Unsupported is for an optional feature that a peer has declined, such as compression. Work continues
+	// without the feature meanwhile.
+	Unsupported
 
 	policyCount
 )
@@ -46,6 +50,7 @@ func (p Policy) curve() curve {
 		Work:        {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
 		Offline:     {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
 		Rejected:    {250 * time.Millisecond, time.Second, meteredLimit},
+		Unsupported: {2 * time.Second, 6 * time.Hour, 6 * time.Hour},
 	}[p]
 }
 

@@ -60,7 +60,7 @@ func (c *clientConn) readReply(peer *Peer) error {
 	case err != nil:
 		// The link may have failed after the server processed the request, so this is not
 		// ErrDeclined. However, some servers close the connection instead of responding 400.
-		peer.pause(pauseAfterFailure)
+		peer.pause(1)
 		return err
 	case reply == replyAccepted:
 		peer.recordAccepted()

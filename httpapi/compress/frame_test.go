@@ -161,7 +161,7 @@ func FuzzFrameReader(f *testing.F) {
 		if err != nil && !errors.Is(err, ErrMalformed) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("unexpected error %v", err)
 		}
-		if cap(r.history) > windowSize || len(r.secret) > maxFrame || len(r.payload) > maxFrame {
+		if cap(r.history) > historySize || len(r.secret) > maxFrame || len(r.payload) > maxFrame {
 			t.Error("a buffer exceeds its limit")
 		}
 	})

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
@@ -15,14 +17,9 @@ const (
 	slowFor = time.Hour
 )
 
-// After a failed negotiation, a Peer opens ordinary connections for a while. The pause is multiplied
-// by pauseFactor for each failure in a row, because every attempt costs a connection.
-const (
-	pauseAfterFailure = time.Second // the connection broke before the reply
-	pauseAfterDecline = 10 * time.Minute
-	maxPause          = 6 * time.Hour
-	pauseFactor       = 4
-)
+// declineWeight is how many broken negotiations one decline counts as. The first pause after a decline
+// thus lasts a quarter of an hour.
+const declineWeight = 10
 
 // Peer decides whether the connections to one address are compressed. In mode Auto they are if the
 // link is distant or slow. It is safe for concurrent use.
@@ -34,8 +31,8 @@ type Peer struct {
 	mu          sync.Mutex // guards the fields below
 	slowUntil   time.Time
 	pausedUntil time.Time
-	lastPause   time.Duration // 0 unless the last negotiation failed
-	declined    bool          // the server has declined since it last accepted
+	failures    int  // negotiations that have failed in a row
+	declined    bool // the server has declined since it last accepted
 }
 
 // NewPeer returns a Peer. distant reports whether the address is known to be beyond the local network,
@@ -75,11 +72,11 @@ func (p *Peer) RecordSlow() {
 func (p *Peer) recordAccepted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lastPause, p.declined = 0, false
+	p.failures, p.declined = 0, false
 }
 
 func (p *Peer) recordDeclined(reason string) {
-	p.pause(pauseAfterDecline)
+	p.pause(declineWeight)
 	p.mu.Lock()
 	first := !p.declined
 	p.declined = true
@@ -89,15 +86,16 @@ func (p *Peer) recordDeclined(reason string) {
 	}
 }
 
-// pause turns compression off for at least the given time. Connections that fail together count as
-// one failure.
-func (p *Peer) pause(least time.Duration) {
+// pause turns compression off for a while after a failed negotiation, because every attempt costs a
+// connection. It raises the count of failures to at least the given number. Connections that fail
+// together count once.
+func (p *Peer) pause(least int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	if !now.Before(p.pausedUntil) {
-		p.lastPause *= pauseFactor
+		p.failures++
 	}
-	p.lastPause = min(max(p.lastPause, least), maxPause)
-	p.pausedUntil = now.Add(p.lastPause)
+	p.failures = max(p.failures, least)
+	p.pausedUntil = now.Add(retry.Unsupported.Delay(p.failures, nil))
 }

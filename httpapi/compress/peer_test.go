@@ -46,25 +46,25 @@ func TestDeclinesPauseCompressionForLongerEachTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		p := NewPeer(Always, near, slog.New(slog.NewTextHandler(&log, nil)))
-		wantPause := func(want time.Duration) {
+		wantPause := func(least, most time.Duration) {
 			t.Helper()
 			p.recordDeclined("test")
 			p.recordDeclined("test") // a concurrent connection
-			<-time.After(want - time.Second)
+			<-time.After(least)
 			before := p.Wanted()
-			<-time.After(time.Second)
+			<-time.After(most - least)
 			if before || !p.Wanted() {
-				t.Fatalf("the pause did not last %v", want)
+				t.Fatalf("the pause did not last between %v and %v", least, most)
 			}
 		}
-		for _, minutes := range []time.Duration{10, 40, 160, 360, 360} {
-			wantPause(minutes * time.Minute)
+		for _, minutes := range []time.Duration{18, 35, 69, 137, 274, 360, 360} {
+			wantPause(minutes*time.Minute*2/3, minutes*time.Minute)
 		}
 		if n := strings.Count(log.String(), "\n"); n != 1 {
 			t.Errorf("logged %d lines, want 1", n)
 		}
 		p.recordAccepted()
-		wantPause(10 * time.Minute)
+		wantPause(12*time.Minute, 18*time.Minute)
 	})
 }
 

@@ -24,7 +24,7 @@ var decompressors = sync.Pool{New: func() any { return flate.NewReader(nil) }}
 // progress within a frame is therefore kept in the fields.
 type frameReader struct {
 	from    *bufio.Reader
-	history window
+	history history
 	secret  []byte
 	err     error // wraps ErrMalformed; final
 

@@ -44,7 +44,7 @@ type frameWriter struct {
 	// limit returns the most bytes that a frame should take, or 0 for no limit. It may be nil. A broken
 	// connection loses the incomplete frame.
 	limit   func() int
-	history window
+	history history
 	secret  []byte // the last secret that was sent
 	out     []byte // encoded, but not yet written
 	err     error  // the first write error; the peer's dictionary is unknown after it

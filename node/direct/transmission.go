@@ -5,19 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/link"
-)
-
-// The backoff doubles from minBackoff to maxBackoff. An uploader's grows further, but here a user is
-// waiting.
-const (
-	minBackoff = 250 * time.Millisecond
-	maxBackoff = 4 * time.Second
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // fillTime is an upper bound on the time to fill the network buffers to a collector that is not
@@ -92,7 +85,7 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 			}
 			return receipt, fmt.Errorf("gave up after %s: %w", since.Round(time.Second), err)
 		}
-		pause := min(max(backoff(n), failed.RetryAfter), c.cfg.Timeout-since)
+		pause := min(max(retry.Control.Delay(n, nil), failed.RetryAfter), c.cfg.Timeout-since)
 		c.progress.Waits(c.file.Name(), string(c.to().ID), err, pause)
 		select {
 		case <-ctx.Done():
@@ -101,13 +94,6 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 			c.switchTo(next)
 		}
 	}
-}
-
-// backoff returns the delay after the n-th consecutive failure, for n of at least 1. It is drawn from
-// the upper half of its range, so that files do not retry in step.
-func backoff(n int) time.Duration {
-	limit := min(minBackoff<<min(n-1, 10), maxBackoff)
-	return limit/2 + rand.N(limit/2+1)
 }
 
 // switchTo switches to another candidate and resets the progress, which is per collector.
