@@ -7,8 +7,6 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
 // clientConn is a compressed connection to a server. It sends the preface with the first Write and
@@ -23,7 +21,6 @@ type clientConn struct {
 
 func newClientConn(conn net.Conn, peer *Peer) *clientConn {
 	c := &clientConn{Conn: conn, r: newFrameReader(conn), w: frameWriter{to: conn, out: []byte(preface)}}
-	c.w.limit = dial.Of(conn).RecordSize
 	c.reply = sync.OnceValue(func() error { return c.readReply(peer) })
 	return c
 }

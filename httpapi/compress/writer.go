@@ -16,10 +16,6 @@ const (
 	// level is the lowest DEFLATE level that searches for matches in very short input, such as a
 	// receipt. Level 8 takes twice as long and saves 2 % more.
 	level = 7
-	// minLimit is the size in bytes up to which data is never split.
-	minLimit = 1 << 10
-	// maxHeader is the size of the longest header of a stored frame in bytes.
-	maxHeader = 3
 	// sampleSize is the size of a sample for looksRandom, in bytes.
 	sampleSize = 1 << 10
 	// randomBits is the entropy from which a sample counts as random. Random bytes have about 7.8
@@ -40,10 +36,7 @@ var (
 // frameWriter encodes one direction of a connection. Each Write is sent at once. It is not safe for
 // concurrent use.
 type frameWriter struct {
-	to io.Writer
-	// limit returns the most bytes that a frame should take, or 0 for no limit. It may be nil. A broken
-	// connection loses the incomplete frame.
-	limit   func() int
+	to      io.Writer
 	history history
 	secret  []byte // the last secret that was sent
 	out     []byte // encoded, but not yet written
@@ -54,13 +47,13 @@ type frameWriter struct {
 func (w *frameWriter) Write(p []byte) (sent int, err error) {
 	for w.err == nil && sent < len(p) {
 		chunk := p[sent:min(len(p), sent+maxFrame)]
-		data, least := chunk, 1
+		data := chunk
 		if sent == 0 {
-			data, least = w.extractSecret(chunk)
+			data = w.extractSecret(chunk)
 		}
-		unsent := len(data) - w.appendData(data, least)
+		w.appendData(data)
 		if _, w.err = w.to.Write(w.out); w.err == nil {
-			sent += len(chunk) - unsent
+			sent += len(chunk)
 		}
 		w.out = w.out[:0]
 	}
@@ -69,19 +62,18 @@ func (w *frameWriter) Write(p []byte) (sent int, err error) {
 
 // extractSecret returns p without its Authorization line, and appends the frames that restore the
 // line. Compressing a token together with names or content that an attacker chooses would reveal
-// the token through the size of the frames (CRIME, CVE-2012-4929). The next data frame must hold
-// at least the returned number of bytes, because the line belongs there.
-func (w *frameWriter) extractSecret(p []byte) (data []byte, least int) {
+// the token through the size of the frames (CRIME, CVE-2012-4929).
+func (w *frameWriter) extractSecret(p []byte) []byte {
 	start, end := findAuthorization(p)
 	if start == end {
-		return p, 1
+		return p
 	}
 	if line := p[start:end]; !bytes.Equal(line, w.secret) {
 		w.secret = bytes.Clone(line)
 		w.out = append(appendHeader(w.out, kindSecret, len(line)), line...)
 	}
 	w.out = appendHeader(w.out, kindInsert, start)
-	return slices.Concat(p[:start], p[end:]), start
+	return slices.Concat(p[:start], p[end:])
 }
 
 // findAuthorization returns the bounds of the Authorization line if p starts with a request head,
@@ -102,29 +94,12 @@ func findAuthorization(p []byte) (start, end int) {
 	return 0, 0
 }
 
-// appendData appends one frame with the start of data, and returns how many bytes it holds. That is all
-// of data unless the frame would exceed the limit, but never fewer than least.
-func (w *frameWriter) appendData(data []byte, least int) int {
-	limit, start := 0, len(w.out)
-	if w.limit != nil && len(data) > minLimit {
-		limit = w.limit()
+// appendData appends one frame with data.
+func (w *frameWriter) appendData(data []byte) {
+	if looksRandom(data) || !w.appendDeflated(data) {
+		w.out = append(appendHeader(w.out, kindStored, len(data)), data...)
 	}
-	for {
-		deflated := !looksRandom(data) && w.appendDeflated(data)
-		if !deflated {
-			w.out = append(appendHeader(w.out, kindStored, len(data)), data...)
-		}
-		size := len(w.out) - start
-		if limit == 0 || size <= limit || len(data) <= least {
-			w.history.add(data)
-			return len(data)
-		}
-		fitting := limit - maxHeader
-		if deflated { // a shorter piece compresses a little worse
-			fitting = len(data) * limit / size * 15 / 16
-		}
-		w.out, data = w.out[:start], data[:max(least, fitting)]
-	}
+	w.history.add(data)
 }
 
 // appendDeflated appends a deflated frame, or reports false if the data does not shrink.

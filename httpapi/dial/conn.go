@@ -22,6 +22,11 @@ const (
 	// assumedRate, in bytes per second, estimates when written data has reached a distant peer if
 	// the kernel does not report it.
 	assumedRate = 1 << 10
+	// patientResends is the number of retransmission timeouts that covers a packet that is lost twice,
+	// because TCP doubles its timeout each time.
+	patientResends = 4
+	// maxPatience limits how far a slow link lengthens a timeout.
+	maxPatience = 2 * time.Minute
 )
 
 // Conn is a connection from a [Dialer]. It fails if its peer stops acknowledging data, which TCP
@@ -38,7 +43,6 @@ type Conn struct {
 	stall    time.Duration // 0 for no limit
 	paths    *paths
 	peer     *peer
-	openedAt time.Time
 
 	mu         sync.Mutex  // guards the fields below
 	near       bool        // once set, it stays set
@@ -57,7 +61,7 @@ type Conn struct {
 // newConn wraps a connection to address whose handshake has just completed.
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
 	to, now := peerOf(conn), time.Now()
-	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), openedAt: now, progressAt: now, heardAt: now}
+	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
 	if c.state, c.observed = readSocket(conn); c.state.least == 0 {
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse
 		c.state.least, c.state.smoothed, c.state.variation = handshake, handshake, handshake/2
@@ -94,7 +98,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	case c.relay != nil:
 		n, err = c.writeRelayed(p)
 	case c.observed || c.stall == 0:
-		n, err = c.writeWithinWindow(p)
+		n, err = c.writeWithinLimit(p)
 	default:
 		n, err = c.writeUnobserved(p)
 	}
@@ -145,7 +149,7 @@ func (c *Conn) Remaining(timeout time.Duration, start time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sampleLocked()
-	return c.remainingLocked(timeout, c.patienceLocked(), start)
+	return c.remainingLocked(timeout, start)
 }
 
 // Pending reports whether written data has not reached the peer yet. The connection fails by itself
@@ -263,7 +267,7 @@ func (c *Conn) check() {
 		c.watchdog.Reset(c.checkInterval())
 		return
 	}
-	if left := c.remainingLocked(c.stall, c.stallPatienceLocked(), c.busySince); left > 0 {
+	if left := c.remainingLocked(c.stall, c.busySince); left > 0 {
 		c.watchdog.Reset(min(left, c.checkInterval()))
 		return
 	}
@@ -306,6 +310,14 @@ func (c *Conn) sampleLocked() bool {
 		}
 	}
 	return progressed
+}
+
+// remainingLocked implements Remaining.
+func (c *Conn) remainingLocked(timeout time.Duration, start time.Time) time.Duration {
+	if !c.near || c.state.smoothed >= congested {
+		timeout = max(timeout+c.state.least, min(patientResends*c.state.retransmitTimeout(), maxPatience))
+	}
+	return max(timeout, c.relayedPatience()) - time.Since(latest(start, latest(c.progressAt, c.drainedAt)))
 }
 
 func (c *Conn) measurementLocked() Measurement {

@@ -20,8 +20,8 @@ var (
 // Dialer opens TCP connections. It ignores proxy environment variables. A Dialer is safe for
 // concurrent use.
 type Dialer struct {
-	// Timeout limits the TCP handshake on a LAN. It is longer for a distant host, while this
-	// process's other connections fill the link, and after each expiry. With 0, only the context
+	// Timeout limits the TCP handshake on a LAN. It is longer for a distant host, while other
+	// connections to that host fill the link, and after each expiry. With 0, only the context
 	// limits the handshake. It applies to each address of a name. A name lookup has its own limit of 20 s.
 	Timeout time.Duration
 	// Stall is how long a peer on a LAN may acknowledge none of the data that was written. It is
@@ -115,7 +115,7 @@ func (a *attempt) onTimer() {
 	if a.ended {
 		return
 	}
-	if left := a.paths.connectTimeout(a.to.Addr(), a.base, a.expiries, a.start) - time.Since(a.start); left > 0 {
+	if left := a.paths.connectTimeout(a.to.Addr(), a.base, a.expiries) - time.Since(a.start); left > 0 {
 		a.timer.Reset(left)
 		return
 	}

@@ -27,8 +27,7 @@ const (
 	maxRemembered = 8192
 )
 
-// machine is shared by all dialers, because their connections share the machine's links. One
-// outbox can fill the queue in which the packets of another outbox wait.
+// machine is shared by all dialers, so that all outboxes and the admin client agree about a host.
 var machine = new(paths)
 
 // paths remembers what connections have measured. It is safe for concurrent use.
@@ -38,8 +37,6 @@ type paths struct {
 	peers    map[netip.AddrPort]*peer
 	resolved map[string]netip.Addr // by the address as it was dialed
 	relayed  map[string]*peer      // by the address of the far end; see Through
-	queue    time.Duration         // the longest recent queueing delay of a distant connection
-	queueAt  time.Time
 }
 
 // host is the latest sample of a connection to one IP address.
@@ -104,26 +101,15 @@ func (p *paths) recordConnect(address string, to netip.AddrPort) *peer {
 func (p *paths) recordSample(to netip.Addr, m Measurement, smoothed time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	remember(&p.hosts, to, host{p.hosts[to].add(m), smoothed, now})
-	if queue := smoothed - m.RoundTrip; !m.Near && queue >= p.queueLocked() {
-		p.queue, p.queueAt = queue, now
-	}
+	remember(&p.hosts, to, host{p.hosts[to].add(m), smoothed, time.Now()})
 }
 
-// queueDelay returns how long packets currently wait behind this process's own traffic.
-func (p *paths) queueDelay() time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.queueLocked()
-}
-
-// connectTimeout returns the time for a connect that began at start. base is the timeout on an idle
+// connectTimeout returns the time for a connect. base is the timeout on an idle
 // LAN, and expiries counts the preceding timeouts. The result may grow while the connect waits.
-func (p *paths) connectTimeout(to netip.Addr, base time.Duration, expiries int, start time.Time) time.Duration {
+func (p *paths) connectTimeout(to netip.Addr, base time.Duration, expiries int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h, known := p.hosts[to]
+	h := p.hosts[to]
 	if time.Since(h.at) > fresh {
 		h.smoothed = 0
 	}
@@ -136,34 +122,9 @@ func (p *paths) connectTimeout(to netip.Addr, base time.Duration, expiries int, 
 		}
 		return base
 	}
-	if !known {
-		h.RoundTrip = p.nearestLocked()
-	}
-	roundTrip := max(h.smoothed, h.RoundTrip+p.queueLocked())
+	roundTrip := max(h.smoothed, h.RoundTrip)
 	timeout := max(base, min(base<<min(expiries, 10), maxLengthened)) + 4*roundTrip + min(40*roundTrip, maxResendTime)
-	if h.at.After(start) { // another connection is making progress, so the host is up and the link is busy
-		timeout += h.at.Sub(start)
-	}
 	return min(timeout, max(base, maxConnect))
-}
-
-// nearestLocked returns the shortest round trip to another machine, or 0 if none is known. It is the
-// best guess for a new host, because a site behind a slow link reaches every host through it.
-func (p *paths) nearestLocked() time.Duration {
-	var nearest time.Duration
-	for address, h := range p.hosts {
-		if !address.IsLoopback() && (nearest == 0 || h.RoundTrip < nearest) {
-			nearest = h.RoundTrip
-		}
-	}
-	return nearest
-}
-
-func (p *paths) queueLocked() time.Duration {
-	if time.Since(p.queueAt) > fresh+p.queue {
-		return 0
-	}
-	return p.queue
 }
 
 func (p *paths) peerLocked(to netip.AddrPort) *peer {

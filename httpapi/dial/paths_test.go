@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var hostA, hostB = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+var hostA = netip.MustParseAddr("192.0.2.1")
 
 func TestConnectTimeout(t *testing.T) {
 	t.Parallel()
@@ -25,16 +25,8 @@ func TestConnectTimeout(t *testing.T) {
 		"doubling ends":           {func(*paths) {}, 1000, maxLengthened},
 		"LAN":                     {func(p *paths) { sample(p, hostA, ms, ms) }, 5, base},
 		"LAN host may be far now": {func(p *paths) { sample(p, hostA, ms, ms) }, nearRetries - 1, maxLengthened},
-		"LAN beside a busy uplink": {func(p *paths) {
-			sample(p, hostA, ms, ms)
-			sample(p, hostB, 50*ms, 3050*ms)
-		}, 0, base},
 		"satellite":               {func(p *paths) { sample(p, hostA, 600*ms, 600*ms) }, 0, base + 2400*ms + maxResendTime},
-		"new host at such a site": {func(p *paths) { sample(p, hostB, 600*ms, 600*ms) }, 0, base + 2400*ms + maxResendTime},
-		"behind our queue to another host": {func(p *paths) {
-			sample(p, hostA, 50*ms, 50*ms)
-			sample(p, hostB, 50*ms, 3050*ms)
-		}, 0, base + 4*3050*ms + maxResendTime},
+		"behind our own queue":    {func(p *paths) { sample(p, hostA, 50*ms, 3050*ms) }, 0, base + 4*3050*ms + maxResendTime},
 		"the queue has drained": {func(p *paths) {
 			sample(p, hostA, 50*ms, 3050*ms)
 			<-time.After(time.Minute)
@@ -43,7 +35,7 @@ func TestConnectTimeout(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := new(paths)
 			c.before(p)
-			if got := p.connectTimeout(hostA, base, c.expiries, time.Now()); got != c.want {
+			if got := p.connectTimeout(hostA, base, c.expiries); got != c.want {
 				t.Errorf("%s: got %v, want %v", name, got, c.want)
 			}
 		})

@@ -14,8 +14,8 @@ const (
 	// timeouts of four round trips each.
 	relayedRoundTrips = 16
 	// relayedWrite limits one write to a distant intermediary, which forwards a TLS record only when it
-	// is complete. At 16 kbit/s this size takes 2 s. A full TLS record fits in four writes.
-	relayedWrite = 3 * (typicalSegment - recordOverhead)
+	// is complete. At 16 kbit/s this size takes 2 s. It fills three packets, and a full TLS record fits in four writes.
+	relayedWrite = 3 * (1448 - recordOverhead)
 )
 
 // Route opens a connection to address, which is host:port, in place of d.Dial. It may connect
@@ -58,7 +58,7 @@ func Through(conn net.Conn, r Relay) *Conn {
 	socket, now := socketOf(conn), time.Now()
 	c := &Conn{
 		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: machine, peer: machine.relayedPeer(r.Address),
-		openedAt: now, progressAt: now, heardAt: now,
+		progressAt: now, heardAt: now,
 	}
 	if c.state, c.observed = readSocket(socket); !c.observed {
 		c.state.least = Of(conn).Measure().RoundTrip
@@ -131,7 +131,7 @@ func (c *Conn) writeRelayed(p []byte) (sent int, err error) {
 	c.mu.Unlock()
 	for sent < len(p) && err == nil {
 		var n int
-		n, err = c.writeWithinWindow(p[sent:min(sent+size, len(p))])
+		n, err = c.writeWithinLimit(p[sent:min(sent+size, len(p))])
 		if sent += n; !c.relay.Reports {
 			c.recordBuffered(n)
 		}

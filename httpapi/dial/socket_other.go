@@ -10,5 +10,5 @@ func readSocket(net.Conn) (socketState, bool) { return socketState{}, false }
 // tuneForDistance does nothing on this system.
 func tuneForDistance(net.Conn) {}
 
-// undelivered is not used on this system, where no connection has a window.
+// undelivered is not used on this system, where no connection has an in-flight limit.
 func undelivered(net.Conn, socketState) int { return 0 }

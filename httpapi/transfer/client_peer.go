@@ -65,8 +65,7 @@ func (ps *peers) get(address string) *peer {
 func (ps *peers) transport(cfg httpapi.DialConfig) *http.Transport {
 	if secure := cfg.Access.Secure; secure != nil {
 		cfg.Access.Secure = func(ctx context.Context, address string, dialTCP httpapi.Dial) (net.Conn, error) {
-			conn, err := ps.get(address).connect(ctx, address, dialTCP, secure)
-			return limitRecords(conn), err
+			return ps.get(address).connect(ctx, address, dialTCP, secure)
 		}
 	}
 	t := httpapi.NewTransport(cfg)
@@ -100,22 +99,10 @@ func (p *peer) connect(ctx context.Context, address string, dialTCP httpapi.Dial
 	return p.compression.Wrap(conn), nil
 }
 
-// limitRecords limits the TLS records of a distant connection. A compressed connection limits its frames
-// instead. conn may be nil.
-func limitRecords(conn net.Conn) net.Conn {
-	if _, compressed := compress.Unwrap(conn); compressed || !dial.Of(conn).Measure().Distant() {
-		return conn
-	}
-	return dial.LimitRecords(conn)
-}
-
 // checkConn closes a connection that access no longer allows. It also closes a pooled connection
 // that should be compressed but is not, and reports that. The transport then takes another one.
 func (p *peer) checkConn(c httptrace.GotConnInfo, access httpapi.Access) (outdated bool) {
 	conn, compressed := compress.Unwrap(c.Conn)
-	if limited, ok := conn.(*dial.RecordConn); ok {
-		conn = limited.NetConn()
-	}
 	access.Check(conn)
 	if outdated = c.Reused && !compressed && p.compression.Wanted(); outdated {
 		_ = conn.Close()

@@ -69,6 +69,9 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 		rate = link.NewRateLimit(c.Rate)
 		open, maxConn = rate.Wrap(open), rate.MaxRequests(c.MaxConn)
 	}
+	if maxConn > 1 {
+		open = link.WithStandby(open)
+	}
 	table, _ := o.network.Table()
 	own := o.common
 	own.MaxConn, own.MaxLoaded, own.MaxAge, own.Spool, own.Logger = maxConn, c.Window, c.MaxAge, c.Name, log

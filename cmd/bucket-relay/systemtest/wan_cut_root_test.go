@@ -79,11 +79,9 @@ func (w *wanWorld) cutUpload(out *outbox, in *inbox, receiver *wan.Host, after i
 // kept part of the file. They include the request's header and the overhead of TLS. Each run cuts at a
 // random point.
 func BenchmarkCutUpload(b *testing.B) {
-	p := wan.Worst()
-	p.Loss = 0
 	for _, c := range cutPaths {
 		b.Run(c.name, func(b *testing.B) {
-			w, out, in, receiver := c.start(b, p)
+			w, out, in, receiver := c.start(b, losslessWorst())
 			received, kept := w.cutUpload(out, in, receiver, 140<<10+time.Now().UnixMicro()%(32<<10))
 			b.ReportMetric(float64(received-kept), "lost-B")
 			b.ReportMetric(0, "ns/op")

@@ -16,11 +16,16 @@ import (
 // The benchmarks in this file measure what a remote site waits for. They mostly wait themselves, so
 // several may run at once. Use -benchtime 1x.
 
+// losslessWorst returns the worst link without its random loss.
+func losslessWorst() wan.Profile {
+	p := wan.Worst()
+	p.Name, p.Loss = "lossless", 0
+	return p
+}
+
 // onSlowLinks runs f for each of the slowest links, behind a NAT. The site has delivered one file.
 func onSlowLinks(b *testing.B, f func(b *testing.B, w *wanWorld, out *outbox, in *inbox)) {
-	lossless := wan.Worst()
-	lossless.Name, lossless.Loss = "lossless", 0
-	for _, p := range []wan.Profile{wan.GPRS(), lossless, wan.Worst()} {
+	for _, p := range []wan.Profile{wan.GPRS(), losslessWorst(), wan.Worst()} {
 		b.Run(p.Name, func(b *testing.B) {
 			p.NAT, p.Seed = true, uint64(time.Now().UnixNano())
 			w := newWANWorld(b, p)
@@ -82,20 +87,22 @@ func BenchmarkAlarmBehindALargeFile(b *testing.B) {
 // BenchmarkAlarmBehindANewUpload drops an alarm while the second connection may still be opening, and another
 // one when it is open.
 func BenchmarkAlarmBehindANewUpload(b *testing.B) {
-	for _, route := range []string{"direct", "tunnel"} {
-		b.Run(route, func(b *testing.B) {
-			w := newRebindingWorld(b, wan.GPRS(), route == "tunnel")
-			out, in := w.upstream()
-			w.start()
-			w.deliver(out, in, wan.Readings(0, 1)...)
-			w.drop(out, wan.Incompressible(1, 4<<20))
-			<-time.After(8 * time.Second)
-			b.ReportMetric(w.timeDelivery(out, in, "early"), "early-s")
-			<-time.After(20 * time.Second)
-			b.ReportMetric(w.timeDelivery(out, in, "later"), "later-s")
-			b.ReportMetric(0, "ns/op")
-			w.site.kill()
-		})
+	for _, p := range []wan.Profile{wan.GPRS(), losslessWorst()} {
+		for _, route := range []string{"direct", "tunnel"} {
+			b.Run(p.Name+"-"+route, func(b *testing.B) {
+				w := newRebindingWorld(b, p, route == "tunnel")
+				out, in := w.upstream()
+				w.start()
+				w.deliver(out, in, wan.Readings(0, 1)...)
+				w.drop(out, wan.Incompressible(1, 4<<20))
+				<-time.After(8 * time.Second)
+				b.ReportMetric(w.timeDelivery(out, in, "early"), "early-s")
+				<-time.After(20 * time.Second)
+				b.ReportMetric(w.timeDelivery(out, in, "later"), "later-s")
+				b.ReportMetric(0, "ns/op")
+				w.site.kill()
+			})
+		}
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestWindowIsWhatTheLinkDeliversSoon(t *testing.T) {
+func TestInFlightLimitIsWhatTheLinkDeliversSoon(t *testing.T) {
 	t.Parallel()
 	const ms, segment = time.Millisecond, 1000
 	for name, c := range map[string]struct {
@@ -21,7 +21,7 @@ func TestWindowIsWhatTheLinkDeliversSoon(t *testing.T) {
 		"64 kbit/s":      {500 * ms, 8000, true, 12_000},
 		"1 Mbit/s":       {600 * ms, 120_000, true, 0},
 	} {
-		if got := (socketState{least: c.roundTrip, rate: c.rate, segment: segment}).window(c.queued); got != c.want {
+		if got := (socketState{least: c.roundTrip, rate: c.rate, segment: segment}).inFlightLimit(c.queued); got != c.want {
 			t.Errorf("%s: %d bytes, want %d", name, got, c.want)
 		}
 	}
@@ -34,7 +34,7 @@ func TestWritesThroughATunnelFillWholePackets(t *testing.T) {
 	state := socketState{least: 500 * time.Millisecond, rate: 8000, segment: segment}
 	c := &Conn{observed: true, stall: testStall, queued: true, state: state, relay: &Relay{}}
 	admitted, _ := c.admit(1 << 20)
-	for name, size := range map[string]int{"record": c.RecordSize() + tlsOverhead, "window": admitted, "longest write": relayedWrite} {
+	for name, size := range map[string]int{"admitted": admitted, "longest write": relayedWrite} {
 		if last := (size + tlsOverhead) % segment; last != 0 && last < segment*3/4 {
 			t.Errorf("%s: the last packet has %d bytes", name, last)
 		}
