@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
 	// checkInterval is the interval between checks of the node's directories.
 	checkInterval = 5 * time.Second
 	// movedInterval is the delay until the next check after the file system has reported that an
-	// outbox was moved. The delay doubles with each check, up to checkInterval.
+	// outbox was moved. Further checks follow with a backoff, because a new directory may appear.
 	movedInterval = 10 * time.Millisecond
 )
 
@@ -18,6 +19,8 @@ const (
 // of the data directory and retries the backlog of writes to it.
 func (n *Node) directoryLoop() {
 	var sampling volume.Task
+	var moved time.Time
+	var backoff retry.Backoff
 	interval := checkInterval
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
@@ -28,13 +31,16 @@ func (n *Node) directoryLoop() {
 		case <-n.life.Done():
 			return
 		case <-n.outboxes.Moved():
-			interval = movedInterval
+			interval, moved = movedInterval, time.Now()
+			backoff.Reset()
 		case <-timer.C:
 			n.inboxes.Check(n.life)
 			n.outboxes.Check()
 			n.saveMounts()
 			n.id.Backlog().Retry()
-			interval = min(2*interval, checkInterval)
+			if interval = checkInterval; time.Since(moved) < checkInterval {
+				interval = backoff.Next(retry.Control)
+			}
 		}
 		timer.Reset(interval)
 	}

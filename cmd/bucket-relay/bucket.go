@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
 )
 
@@ -89,7 +90,6 @@ const (
 	finalReadTime  = time.Second
 	finalTicks     = 40               // ticks in finalReadTime
 	quietTicks     = 4                // the input has ended if none arrives during this many final ticks
-	retryDelay     = time.Second      // delay before a failed line is retried
 	repeatInterval = 10 * time.Second // how long a repeated error is suppressed
 )
 
@@ -245,6 +245,7 @@ func (f *lineSplitter) endLineLocked(ctx context.Context) {
 		f.tooLong = 0
 		return
 	}
+	var backoff retry.Backoff
 	for {
 		err := f.maker.PutWait(ctx, f.line)
 		if err == nil {
@@ -252,9 +253,9 @@ func (f *lineSplitter) endLineLocked(ctx context.Context) {
 			return
 		}
 		if ctx.Err() == nil {
-			f.printError(fmt.Errorf("line %d: %w; retrying in %s", f.lines, err, retryDelay))
+			f.printError(fmt.Errorf("line %d: %w; retrying", f.lines, err))
 			select {
-			case <-time.After(retryDelay):
+			case <-time.After(backoff.Next(retry.Poll)):
 			case <-ctx.Done():
 			}
 		}

@@ -7,7 +7,7 @@
 // node catalogue with gossip.
 //
 // The configuration is raft's list of servers, each a voter or a nonvoter. The catalogue is the
-// replicated list of all members, including those that are not servers. A standby voter is a nonvoter
+// replicated list of all members, including members that are not servers. A standby voter is a nonvoter
 // that is kept ready for promotion. A node is replaced when it is
 // dead and a new node, its successor, has taken its name.
 package voters
