@@ -78,7 +78,7 @@ type seams struct {
 	second        time.Duration                       // the unit of pauses and settle times; 0: one second
 	exitTimeout   time.Duration                       // 0: exitTimeout
 	checkInterval time.Duration                       // 0: checkInterval
-	window        int                                 // 0: windowFiles
+	lookahead     int                                 // 0: lookaheadFiles
 	bounds        intake.Bounds                       // zero: intake.DefaultBounds
 }
 
@@ -176,8 +176,8 @@ func (c Config) resolve() (Config, error) {
 	if c.seams.checkInterval == 0 {
 		c.seams.checkInterval = checkInterval
 	}
-	if c.seams.window == 0 {
-		c.seams.window = windowFiles
+	if c.seams.lookahead == 0 {
+		c.seams.lookahead = lookaheadFiles
 	}
 	if c.seams.exitTimeout == 0 {
 		c.seams.exitTimeout = exitTimeout

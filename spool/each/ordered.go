@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// windowFiles is the number of names that an ordered runner keeps in memory.
-	windowFiles = 1 << 16
+	// lookaheadFiles is the number of names that an ordered runner keeps in memory.
+	lookaheadFiles = 1 << 16
 	// The pause after a listing is a multiple of its duration, so that a large inbox is not listed for
 	// every file. The first factor applies if files may be waiting for the next listing, and the second
 	// if that listing is only a precaution.
@@ -49,8 +49,8 @@ func checkNumbered(root *disk.Tree) error {
 }
 
 // newOrderedInbox reads the files in backoff. The journal must have been recovered.
-func newOrderedInbox(s *store, key string, window int) (o *orderedInbox, err error) {
-	o = &orderedInbox{store: s, seq: newSequence(window), stale: true}
+func newOrderedInbox(s *store, key string, lookahead int) (o *orderedInbox, err error) {
+	o = &orderedInbox{store: s, seq: newSequence(lookahead), stale: true}
 	if key != "" {
 		if o.pattern, err = regexp.Compile(key); err != nil {
 			return nil, err
@@ -65,7 +65,7 @@ func (o *orderedInbox) refresh(ctx context.Context) error {
 	if err := o.readEvents(ctx); err != nil {
 		return err
 	}
-	o.seq.peek() // detects an exhausted window
+	o.seq.peek() // detects an exhausted lookahead
 	if due := o.listingDue(); due.IsZero() || due.After(time.Now()) {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (o *orderedInbox) readEvents(ctx context.Context) error {
 	return err
 }
 
-// list rebuilds the window.
+// list rebuilds the lookahead.
 func (o *orderedInbox) list(ctx context.Context) (err error) {
 	// Read dead/ first. A dead letter that is retried meanwhile is then seen at least once.
 	if o.deadSeen, err = o.store.dead.Self(); err != nil {

@@ -65,11 +65,11 @@ func (w *fixture) awaitOrderStatus(want OrderStatus) {
 	})
 }
 
-// Files arrive with gaps in their numbers while others fail. The window is far smaller than the backlog.
+// Files arrive with gaps in their numbers while others fail. The lookahead is far smaller than the backlog.
 func TestEachKeyRunsInOrder(t *testing.T) {
 	t.Parallel()
 	w := newOrderedFixture(t, `case $RELAY_NAME.$RELAY_ATTEMPT in *7.1) exit 1; esac`)
-	w.cfg.Parallel, w.cfg.seams.window = 4, 8
+	w.cfg.Parallel, w.cfg.seams.lookahead = 4, 8
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -152,13 +152,13 @@ func (w *fixture) interceptListings(list func(disk.Dir) (disk.Lister, error)) {
 	}
 }
 
-func TestBlockedKeyNeitherFillsTheWindowNorCausesListings(t *testing.T) {
+func TestBlockedKeyNeitherFillsTheLookaheadNorCausesListings(t *testing.T) {
 	t.Parallel()
 	w := newOrderedFixture(t, `test $RELAY_NAME != a0 || exit 1`)
 	if runtime.GOOS != "linux" {
 		t.Skip("needs file system events")
 	}
-	w.cfg.Tries, w.cfg.seams.window, w.cfg.seams.checkInterval = 1, 8, time.Hour
+	w.cfg.Tries, w.cfg.seams.lookahead, w.cfg.seams.checkInterval = 1, 8, time.Hour
 	var listings atomic.Int32
 	w.interceptListings(func(d disk.Dir) (disk.Lister, error) { listings.Add(1); return d.List() })
 	for i := range 100 {

@@ -131,7 +131,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	ready := intake.Auto
 	if err == nil && cfg.Ordered {
 		ready = intake.Rename // only a collector creates numbered files
-		r.ordered, err = newOrderedInbox(s, cfg.Key, cfg.seams.window)
+		r.ordered, err = newOrderedInbox(s, cfg.Key, cfg.seams.lookahead)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())

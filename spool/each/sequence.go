@@ -102,17 +102,17 @@ func (l *lane) omit(f numberedFile) {
 }
 
 // sequence decides which file of a numbered inbox may run next. It does no I/O, and one goroutine
-// owns it. Its window holds a bounded number of names, and none that are blocked.
+// owns it. Its lookahead holds a bounded number of names, and none that are blocked.
 type sequence struct {
 	holds
 	running map[string]string // the name of the file that has an attempt, by key
-	limit   int               // the capacity of the window; one key may use a quarter of it
+	limit   int               // the capacity of the lookahead; one key may use a quarter of it
 
 	lanes  map[string]*lane
 	size   int      // the number of names in lanes
-	cutoff uint64   // the lowest number that did not fit into the window, or noNumber
+	cutoff uint64   // the lowest number that did not fit into the lookahead, or noNumber
 	heads  fileHeap // the first file of each lane that may run; it also has outdated entries
-	// exhausted is set when a file that may run is missing from the window.
+	// exhausted is set when a file that may run is missing from the lookahead.
 	exhausted bool
 }
 
@@ -122,7 +122,7 @@ func newSequence(limit int) *sequence {
 	return s
 }
 
-// reset empties the window.
+// reset empties the lookahead.
 func (s *sequence) reset() {
 	s.lanes, s.size, s.cutoff, s.heads, s.exhausted = map[string]*lane{}, 0, noNumber, nil, false
 }
@@ -134,20 +134,20 @@ func (s *sequence) lane(key string) *lane {
 	return s.lanes[key]
 }
 
-// isOutside reports whether a file is beyond the part of its key that the window holds.
+// isOutside reports whether a file is beyond the part of its key that the lookahead holds.
 func (s *sequence) isOutside(f numberedFile) bool {
 	l := s.lanes[f.key]
 	return f.number >= s.cutoff || f.number >= s.barrier(f.key) || l != nil && f.number >= l.omittedFrom
 }
 
-// omit counts a file that is outside the window. Only a blocked key gets a lane for that purpose.
+// omit counts a file that is outside the lookahead. Only a blocked key gets a lane for that purpose.
 func (s *sequence) omit(f numberedFile) {
 	if s.lanes[f.key] != nil || s.barrier(f.key) != noNumber {
 		s.lane(f.key).omit(f)
 	}
 }
 
-// add adds a file whose number is not lower than the number of any file in the window.
+// add adds a file whose number is not lower than the number of any file in the lookahead.
 func (s *sequence) add(f numberedFile) {
 	if s.size >= s.limit {
 		s.cutoff = min(s.cutoff, f.number)
@@ -163,7 +163,7 @@ func (s *sequence) add(f numberedFile) {
 	}
 }
 
-// merge adds files with any numbers, and evicts the highest if the window overflows.
+// merge adds files with any numbers, and evicts the highest if the lookahead overflows.
 func (s *sequence) merge(files []numberedFile) {
 	for key, l := range s.lanes {
 		files = append(files, l.files...)
@@ -178,7 +178,7 @@ func (s *sequence) merge(files []numberedFile) {
 	}
 }
 
-// accountsFor reports whether a file in the inbox is in the window or is rightly outside it. It
+// accountsFor reports whether a file in the inbox is in the lookahead or is rightly outside it. It
 // returns false for a dead letter that was retried.
 func (s *sequence) accountsFor(f numberedFile) bool {
 	if f.number == s.barrier(f.key) {

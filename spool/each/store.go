@@ -118,7 +118,7 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	if err != nil {
 		return s, withPermissionRemedy(err)
 	}
-	if s.id, err = claimID(s.each); err != nil {
+	if s.id, err = loadID(s.each); err != nil {
 		return s, err
 	}
 	for name, to := range map[string]*disk.Dir{tryDir: &s.try, laterDir: &s.later.dir, deadDir: &s.dead} {
@@ -168,10 +168,10 @@ func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 	return id, false, fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), idFile, text)
 }
 
-// claimID returns the ID of a locked journal, creating it if necessary. It raises the format
+// loadID returns the ID of a locked journal, creating it if necessary. It raises the format
 // version before any work directory exists, because bucket-relay 0.3.0 would mistake a work
 // directory for an input. That version refuses a journal with a higher format version.
-func claimID(each disk.Dir) (spool.SpoolID, error) {
+func loadID(each disk.Dir) (spool.SpoolID, error) {
 	id, current, err := readID(each)
 	if errors.Is(err, fs.ErrNotExist) {
 		id, err = spool.NewSpoolID(), nil
