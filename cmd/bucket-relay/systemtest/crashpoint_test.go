@@ -100,7 +100,7 @@ func pointOf(name string) string {
 // checkPoints fails the test unless the names cover exactly the declared crash points.
 func checkPoints(t *testing.T, names iter.Seq[string]) {
 	t.Helper()
-	declared, named := declaredPoints(t), map[string]bool{}
+	declared, named := declaredPoints(t, "crash.go"), map[string]bool{}
 	for name := range names {
 		named[pointOf(name)] = true
 		if !slices.Contains(declared, pointOf(name)) {
@@ -114,11 +114,11 @@ func checkPoints(t *testing.T, names iter.Seq[string]) {
 	}
 }
 
-// declaredPoints parses the crash points from the source of spool/disk, which packages below cmd
+// declaredPoints parses the crash points from a source file of spool/disk, which packages below cmd
 // may not import.
-func declaredPoints(t *testing.T) []string {
+func declaredPoints(t *testing.T, name string) []string {
 	t.Helper()
-	source := filepath.Join(repoRoot, "spool", "disk", "crash.go")
+	source := filepath.Join(repoRoot, "spool", "disk", name)
 	file, err := parser.ParseFile(token.NewFileSet(), source, nil, parser.SkipObjectResolution)
 	if err != nil {
 		t.Fatal(err)

@@ -65,5 +65,6 @@
 //  3. Add it to powerCutCases in powercut_steps_root_test.go, which cuts the power at each point.
 //  4. Run go test -run 'TestEveryCrashPoint/NAME' in this directory.
 //
-// The tests fail if a declared point is missing from either table or is never reached.
+// The tests fail if a declared point is missing from either table or is never reached. The points of
+// fetch are in spool/disk/crash_fetch.go, and crashpoint_fetch_test.go covers them without a table.
 package systemtest
