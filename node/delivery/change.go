@@ -85,7 +85,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			return Changed{}, fmt.Errorf("%w: %w", ErrTarget, err)
 		}
 	}
-	again := &reroute{u: u}
+	again := &reroute{u: u, ordered: u.outbox.Ordered()}
 	c, err := u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		passed := slices.Clone(items)
 		for i, it := range items {

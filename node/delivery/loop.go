@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
-	"github.com/bucket-relay/bucket-relay/node/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -99,8 +98,7 @@ func (q *queue) recheckAtLocked() (at time.Time, ok bool) {
 	if !ok || q.schedule.Health().State != schedule.Failing || !q.collector.listed || q.loaded > 0 && !q.u.period.Load().closed {
 		return at, false
 	}
-	code := q.collector.failureCode()
-	return at.Add(recheckDelay), code != link.CodePlainOnly && code != link.CodeTokenOver
+	return at.Add(recheckDelay), !q.collector.failure.Untrusted()
 }
 
 // retryRemovals removes delivered files whose removal failed earlier, if the retry is due.
@@ -190,7 +188,7 @@ func (q *queue) startRequests() {
 		if !ok {
 			return
 		}
-		if q.u.outbox.Ordered() {
+		if scheduled.InOrder {
 			q.order.sending = new(*scheduled.Files[0])
 		}
 		newRequestLocked(scheduled, q, q, period).start()

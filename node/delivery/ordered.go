@@ -55,13 +55,24 @@ type queueOrder struct {
 // ordered or has no file in memory.
 func (q *queue) firstLocked() (first file, ok bool) {
 	f := q.order.sending
-	if f == nil && q.u.outbox.Ordered() {
+	if f == nil {
 		f, _ = q.schedule.First()
 	}
 	if f == nil {
 		return file{}, false
 	}
 	return *f, true
+}
+
+// reopenInOrder opens a file that was repaired or touched. The file keeps its id, because a new id would
+// put it behind all other files.
+func (r *request) reopenInOrder(f *file) (o link.Offer, release func(), err error) {
+	u, files := r.from.u, r.from.dir.files
+	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
+		return o, nil, err
+	}
+	f.digest = nil
+	return u.reader.open(u.ctx, files, f, false)
 }
 
 // sortInOrder handles the results of an ordered queue's request. Only the first failure counts as an
@@ -99,16 +110,13 @@ func (t *triage) failedFirst(f *file, e *link.Error) (requeue bool) {
 	f.attempts++
 	dead := len(t.dead)
 	requeue = t.failed(f, e, false)
-	f.blocks = len(t.dead) > dead || slices.Contains(blockingCodes, f.code)
+	f.blocks = len(t.dead) > dead || f.code == codeUnreadable || e.NameUnsupported()
 	if len(t.dead) > dead {
 		t.dead = t.dead[:dead]
 		t.delay(f, 0)
 	}
 	return requeue
 }
-
-// blockingCodes are the failures that last until an operator acts, although they make no dead letter.
-var blockingCodes = []string{codeUnreadable, link.CodeNoExtendedNames, link.CodeLegacyName, link.CodeNoSubdirectories}
 
 // inOrder adds what an operator must know about an ordered queue to its condition c: the file in
 // front, and how to give up the order.

@@ -62,13 +62,13 @@ func (r *request) start() {
 // send opens the files and sends the readable ones. It closes them before it returns, so that
 // their resources are free when the next request starts.
 func (r *request) send() {
-	began, u := time.Now(), r.from.u
+	began := time.Now()
 	marks := r.watermarks()
 	r.results = make([]spool.Result, len(r.Files))
 	offers := make([]link.Offer, 0, len(r.Files))
 	var releases []func()
 	for i, f := range r.Files {
-		if len(offers) < i && u.outbox.Ordered() { // an earlier file could not be read
+		if len(offers) < i && r.InOrder { // an earlier file could not be read
 			r.results[i].Err = link.ErrBehind
 			continue
 		}
@@ -80,7 +80,7 @@ func (r *request) send() {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 			continue
 		}
-		o.Cluster, o.Settled, o.InOrder = string(r.from.cluster), marks, u.outbox.Ordered()
+		o.Cluster, o.Settled, o.InOrder = string(r.from.cluster), marks, r.InOrder
 		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
@@ -102,23 +102,17 @@ func (r *request) send() {
 	r.took, r.windowClosed = time.Since(began), r.interrupted()
 }
 
-// open opens a file as [reader.open] does. A file of an ordered queue that was repaired or touched keeps
-// its id, because a new id would put it behind all other files.
+// open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
-	u, files := r.from.u, r.from.dir.files
-	o, release, err = u.reader.open(u.ctx, files, f, !r.legacy && mayStream(f))
+	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f))
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
-	if errors.Is(err, outbox.ErrChanged) && u.outbox.Ordered() {
+	if errors.Is(err, outbox.ErrChanged) && r.InOrder {
 		if release != nil {
 			release()
 		}
-		if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
-			return o, nil, err
-		}
-		f.digest = nil
-		o, release, err = u.reader.open(u.ctx, files, f, false)
+		o, release, err = r.reopenInOrder(f)
 	}
 	if err == nil {
 		f.damage = nil
@@ -145,7 +139,7 @@ func mayStream(f *file) bool {
 // finish records the results and acts on the result of each file.
 func (r *request) finish() {
 	q, u := r.from, r.from.u
-	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: u.outbox.Ordered(), stopping: u.ctx.Err() != nil || r.windowClosed}
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: u.ctx.Err() != nil || r.windowClosed}
 	if r.toStandIn() {
 		r.to.mu.Lock()
 		r.recordLocked(t.now, t.stopping)
@@ -158,7 +152,7 @@ func (r *request) finish() {
 		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
 		r.recordLocked(t.now, t.stopping)
 		switch {
-		case u.outbox.Ordered():
+		case r.InOrder:
 			q.order.sending = nil
 			t.sortInOrder(r)
 		case r.windowClosed:

@@ -19,9 +19,10 @@ import (
 // In an ordered outbox, a file stays if its route leads to the same queue, because it would return behind
 // later files. A file that stays for any other reason holds back all later files.
 type reroute struct {
-	u    *Uploader
-	from *outbox.Queue
-	held bool // an earlier file of an ordered queue has stayed
+	u       *Uploader
+	from    *outbox.Queue
+	ordered bool
+	held    bool // an earlier file of an ordered queue has stayed
 
 	// The files of the current batch that are routed but not moved yet:
 	direct map[string][]outbox.Item // by their only destination
@@ -35,21 +36,20 @@ type reroute struct {
 
 // batch moves files, and returns their number and the files that stay.
 func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
-	*r = reroute{u: r.u, from: from, held: r.held, direct: map[string][]outbox.Item{}}
-	ordered := r.u.outbox.Ordered()
+	*r = reroute{u: r.u, ordered: r.ordered, from: from, held: r.held, direct: map[string][]outbox.Item{}}
 	for _, it := range items {
 		shared := r.isShared(it)
-		if !ordered && !shared {
+		if !r.ordered && !shared {
 			r.asNew = append(r.asNew, it)
 			continue
 		}
 		to := r.route(it, shared)
-		if ordered && (len(to) != 1 && len(r.direct) > 0 || len(to) <= 1 && len(r.asNew) > 0) {
+		if r.ordered && (len(to) != 1 && len(r.direct) > 0 || len(to) <= 1 && len(r.asNew) > 0) {
 			r.flush(ctx) // the two kinds of move would overtake each other
 		}
 		switch {
 		case r.held || len(to) == 0:
-			r.left, r.held = append(r.left, it), ordered
+			r.left, r.held = append(r.left, it), r.ordered
 		case r.leadsBack(to):
 			r.left = append(r.left, it)
 		case len(to) == 1:
@@ -86,7 +86,7 @@ func (r *reroute) flush(ctx context.Context) {
 // count adds the result of one move to the result of the batch.
 func (r *reroute) count(tried, moved int, left []outbox.Item, err error) {
 	r.moved, r.left, r.err = r.moved+moved, append(r.left, left...), errors.Join(r.err, err)
-	r.held = r.held || r.u.outbox.Ordered() && (moved < tried || err != nil)
+	r.held = r.held || r.ordered && (moved < tried || err != nil)
 }
 
 func (r *reroute) leadsBack(to []intake.Recipient) bool {
@@ -127,7 +127,7 @@ func (r *reroute) route(it outbox.Item, shared bool) (to []intake.Recipient) {
 		f.Stat.Size = it.Size
 		return r.admit(f).To
 	}
-	if it.Shared() && it.Fixed && !r.u.outbox.Ordered() { // the cluster had mode all when the file was claimed
+	if it.Shared() && it.Fixed && !r.ordered { // the cluster had mode all when the file was claimed
 		return nil
 	}
 	r.withRouter(func(rt *router) {

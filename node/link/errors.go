@@ -205,12 +205,16 @@ func (e *Error) Local() bool {
 // FileSpecific reports whether the error concerns only this file, so that the collector may still
 // accept others.
 func (e *Error) FileSpecific() bool {
-	switch e.Code {
-	case CodeUnderWay, CodeDigestMismatch, CodeNoSubdirectories, CodeNoExtendedNames, CodeLegacyName:
-		return true
-	}
-	return e.Outcome == Permanent || e.Outcome == Settled
+	return e.Code == CodeUnderWay || e.Code == CodeDigestMismatch || e.NameUnsupported() || e.Outcome == Permanent || e.Outcome == Settled
 }
+
+// NameUnsupported reports whether the collector cannot store the file's name until an operator acts.
+func (e *Error) NameUnsupported() bool {
+	return e.Code == CodeNoSubdirectories || e.Code == CodeNoExtendedNames || e.Code == CodeLegacyName
+}
+
+// Untrusted reports whether the sender may give the collector no files until an operator acts.
+func (e *Error) Untrusted() bool { return e.Code == CodePlainOnly || e.Code == CodeTokenOver }
 
 // Unavailable reports whether the collector is unreachable or not ready. Such a collector may
 // become available again at any time.

@@ -34,10 +34,15 @@ func (s *Schedule[F]) prepend(files ...F) {
 	line.bytes += totalSize(files)
 }
 
-// First returns the waiting file that an ordered schedule sends next. ok is false if no file waits.
+// First returns the waiting file that holds back all others. ok is false if no file waits, or if the schedule
+// is not ordered.
 func (s *Schedule[F]) First() (f F, ok bool) {
-	if f, _, ok := s.FirstDelayed(); ok || s.normal.small.len() == 0 {
-		return f, ok
+	switch {
+	case !s.ordered:
+	case len(s.delayed) > 0:
+		return s.delayed[0].file, true
+	case s.normal.small.len() > 0:
+		return s.normal.small.files[0], true
 	}
-	return s.normal.small.files[0], true
+	return f, false
 }

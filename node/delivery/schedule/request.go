@@ -9,6 +9,8 @@ type Request[F File] struct {
 	// Descriptors is the number of file descriptors that the owner must subtract from the shared
 	// budget until the request ends. Large files and trial requests are not charged.
 	Descriptors int
+	// InOrder reports that the collector must publish no file after the first that fails.
+	InOrder bool
 
 	load     inFlight // the request's share of Schedule.inFlight
 	budget   int64    // the budget when the request started
@@ -127,7 +129,7 @@ func (s *Schedule[F]) FilesInFlight() int { return s.inFlight.files }
 
 // start counts a request for files that are in no list.
 func (s *Schedule[F]) start(files []F, descriptors int) Request[F] {
-	r := Request[F]{Files: files, Descriptors: descriptors, load: s.loadOf(files), budget: s.budget.work}
+	r := Request[F]{Files: files, Descriptors: descriptors, InOrder: s.ordered, load: s.loadOf(files), budget: s.budget.work}
 	s.inFlight.add(r.load, 1)
 	return r
 }
