@@ -1,12 +1,10 @@
 package httpapi
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
@@ -48,5 +46,5 @@ func shortCause(err error) string {
 	if failed, ok := errors.AsType[*requestError](err); ok {
 		err = failed.cause
 	}
-	return strings.Replace(dial.Cause(err), context.DeadlineExceeded.Error(), "timed out", 1)
+	return dial.Cause(err)
 }

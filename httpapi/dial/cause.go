@@ -1,10 +1,12 @@
 package dial
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"syscall"
 )
@@ -18,6 +20,11 @@ func Cause(err error) string {
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Net != "" { // a TLS alert has no Net
 		return strings.Replace(err.Error(), op.Error(), operationCause(op), 1)
+	}
+	for _, expired := range []error{context.DeadlineExceeded, os.ErrDeadlineExceeded} {
+		if errors.Is(err, expired) {
+			return strings.Replace(err.Error(), expired.Error(), "timed out", 1)
+		}
 	}
 	for _, eof := range []error{io.ErrUnexpectedEOF, io.EOF} {
 		if errors.Is(err, eof) {

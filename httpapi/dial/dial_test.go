@@ -57,6 +57,7 @@ func TestCause(t *testing.T) {
 		{io.ErrUnexpectedEOF, "connection closed"},
 		{fmt.Errorf("TLS handshake: %w", io.EOF), "TLS handshake: connection closed"},
 		{fmt.Errorf("%w; start the node", refused), "connection refused; start the node"},
+		{context.DeadlineExceeded, "timed out"},
 		{&net.OpError{Op: "remote error", Err: errors.New("tls: bad certificate")}, "remote error: tls: bad certificate"},
 		{errors.New("anything else"), "anything else"},
 	} {

@@ -2,10 +2,8 @@ package link
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -154,29 +152,23 @@ func (e *Error) Cause() string {
 		return fmt.Sprintf("%s (%s)", detail, e.Code)
 	case e.Code == CodeUnreachable && e.hasAddress():
 		return fmt.Sprintf("cannot connect to %s: %s", e.Address, cmp.Or(detail, e.Code))
-	case e.timedOut():
-		return "no response in time"
 	}
 	return cmp.Or(detail, e.Code)
 }
 
 // Describe returns the failure as a sentence about the named collector, such as "collector a on
-// lyon did not respond for 5s".
+// lyon did not respond in time".
 func (e *Error) Describe(collector string) string {
-	waited, silent := strings.CutPrefix(e.Detail, "no response ")
-	action, isAction := strings.CutPrefix(e.Detail, "the collector ")
 	switch {
 	case e.Status != 0:
 	case e.Code == CodeUnreachable && e.hasAddress():
 		return fmt.Sprintf("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)
 	case e.Code == CodeUnreachable:
 		return fmt.Sprintf("%s is unreachable (%s)", collector, e.Detail)
-	case e.timedOut():
+	case e.Code == CodeStalled && e.Outcome == Unknown:
+		return collector + " stopped reading the request, or the link is down"
+	case e.Code == CodeStalled || e.Code == CodeNoAnswer:
 		return collector + " did not respond in time"
-	case silent:
-		return collector + " did not respond " + waited
-	case isAction:
-		return collector + " " + action
 	}
 	return fmt.Sprintf("delivery to %s failed: %s", collector, e.Cause())
 }
@@ -186,11 +178,6 @@ func (e *Error) hasAddress() bool {
 	host, _, _ := strings.Cut(e.Address, ":")
 	_, tunneled := fsm.TunnelNode(host)
 	return e.Address != "" && !tunneled
-}
-
-// timedOut reports whether the detail is only the standard library's text for an expired deadline.
-func (e *Error) timedOut() bool {
-	return strings.HasSuffix(e.Detail, context.DeadlineExceeded.Error()) || strings.HasSuffix(e.Detail, os.ErrDeadlineExceeded.Error())
 }
 
 // Unwrap returns the underlying error.

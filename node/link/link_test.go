@@ -52,9 +52,8 @@ func TestErrorOfAForeignErrorIsUnknown(t *testing.T) {
 func TestDescribeIsOneSentenceWithOneCause(t *testing.T) {
 	const addr = "10.0.0.7:10089"
 	for want, e := range map[string]*Error{
-		"collector a did not respond for 5s":                            {Code: CodeNoAnswer, Detail: "no response for 5s", Address: addr},
-		"collector a did not respond in time":                           {Code: CodeStalled, Detail: "context deadline exceeded", Address: addr},
-		"collector a stopped reading the request":                       {Code: CodeStalled, Detail: "the collector stopped reading the request", Address: addr},
+		"collector a did not respond in time":                           {Code: CodeNoAnswer, Detail: "no response for 5s", Address: addr},
+		"collector a stopped reading the request, or the link is down":  {Outcome: Unknown, Code: CodeStalled, Address: addr},
 		"delivery to collector a failed: connection closed":             {Code: CodeCut, Detail: "connection closed", Address: addr},
 		"delivery to collector a failed: the name exists (name-taken)":  {Status: 422, Code: "name-taken", Detail: "The name exists"},
 		"delivery to collector a failed: the response was HTTP 502":     {Status: 502, Code: "http"},
