@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
-	"github.com/bucket-relay/bucket-relay/node/link"
-	"github.com/bucket-relay/bucket-relay/node/link/httplink"
+	"github.com/bucket-relay/bucket-relay/node/httplink"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"

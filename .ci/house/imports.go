@@ -14,9 +14,10 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
-	"node":       {"httpapi", "membership", "spool", "fsm"},
+	"cmd":        {"node", "httpapi", "link", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
+	"node":       {"httpapi", "link", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
+	"link":       {"=spool", "fsm"},
 	"membership": {},
 	"spool":      {},
 	"fsm":        {},
@@ -25,6 +26,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/console":    {},
 	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "fsm"}, // simulated sites implement network.Host
 	"cmd/bucket-relay/bench":      {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
+	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "link", "httpapi", "=spool", "spool/disk", "fsm"},
 	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
 
@@ -37,12 +39,10 @@ var allowedImports = map[string][]string{
 	"node/history":           {"=spool", "=spool/disk"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
-	"node/link":              {"=spool", "fsm"},
-	"node/link/httplink":     {"node/link", "httpapi", "spool"},
-	"node/link/linktest":     {"=node/link", "httpapi", "spool"},
+	"node/httplink":          {"link", "node/linktest", "httpapi", "spool"},
+	"node/linktest":          {"link", "httpapi", "spool"},
 	"node/delivery/schedule": {},
-	"node/delivery":          {"node/sendwindow", "node/history", "=node/link", "node/routing", "spool", "fsm"},
-	"node/direct":            {"node/config", "node/link", "node/routing", "httpapi", "=spool", "spool/disk", "fsm"},
+	"node/delivery":          {"node/sendwindow", "node/history", "link", "node/routing", "spool", "fsm"},
 	"node/consensus/voters":  {"fsm"},
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},
@@ -60,7 +60,7 @@ var allowedImports = map[string][]string{
 	"node/audit":             {"node/history", "httpapi", "=spool"},
 	"node/overview":          {"node/audit", "node/network", "node/trace", "httpapi"},
 	"node/sending": {
-		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/link",
+		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "link", "node/httplink",
 		"node/network", "node/routing", "node/trace", "node/volume", "httpapi", "spool", "fsm",
 	},
 	"node/receiving": {
@@ -90,7 +90,7 @@ var allowedImports = map[string][]string{
 
 	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
-	"httpapi/transfer": {"httpapi", "=node/link", "=spool", "fsm"}, // see node/link/DESIGN.md
+	"httpapi/transfer": {"httpapi", "link", "=spool", "fsm"}, // see link/DESIGN.md
 	"httpapi/wiretest": {},
 }
 

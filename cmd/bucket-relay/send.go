@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/node/direct"
 )
 
 func newSend() *cobra.Command {
@@ -78,7 +78,7 @@ token file, and give --addr with http://, as in the last example.`,
 		if err != nil {
 			return err
 		}
-		sender, err := direct.Open(ctx, direct.Config{
+		sender, err := send.Open(ctx, send.Config{
 			Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode,
 			NoTokenRemedy: "set " + tokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.node.Addr()),
 		})
@@ -104,7 +104,7 @@ token file, and give --addr with http://, as in the last example.`,
 func plainURL(addr string) string { return "http://" + strings.TrimPrefix(addr, "http://") }
 
 // sendProgress shows the progress of a send: a progress bar, and a line for each finished file. It
-// implements direct.Progress and is safe for concurrent use.
+// implements send.Progress and is safe for concurrent use.
 type sendProgress struct {
 	*call
 	line    *console.Line
@@ -191,7 +191,7 @@ func collectorNodes(ctx context.Context, node *httpapi.Client, cluster string) m
 }
 
 // printResult prints the result for one file.
-func (s *sendProgress) printResult(d direct.Result) {
+func (s *sendProgress) printResult(d send.Result) {
 	for id := range d.Errors {
 		s.collectorName(id) // the first call queries the node, which must not block the other files
 	}
@@ -216,7 +216,7 @@ func (s *sendProgress) printResult(d direct.Result) {
 }
 
 // deliveryText lists the recipients of a file, with its size and the time taken.
-func deliveryText(d direct.Result) string {
+func deliveryText(d send.Result) string {
 	var to []string
 	for _, r := range d.Receipts {
 		who := r.Collector

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
-	"github.com/bucket-relay/bucket-relay/node/direct"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -36,7 +36,7 @@ func TestSendPrintsProgress(t *testing.T) {
 		if want := "0/2 files   50%  50.0 MiB of 100.0 MiB  10.0 MiB/s  5s left\n"; err.String() != want {
 			t.Errorf("printed %q\nwant %q", err.String(), want)
 		}
-		s.printResult(direct.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []spool.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
+		s.printResult(send.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []spool.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
 		if want := "a -> k  10.0 MiB in 2.0s\n"; out.String() != want {
 			t.Errorf("printed %q, want %q", out.String(), want)
 		}
@@ -46,7 +46,7 @@ func TestSendPrintsProgress(t *testing.T) {
 func TestSendEscapesNames(t *testing.T) {
 	var out, err bytes.Buffer
 	s := newSendProgress(&out, &err, "a")
-	s.printResult(direct.Result{File: "a\x1b[2Jb\u202e", Errors: map[string]string{"": "no"}})
+	s.printResult(send.Result{File: "a\x1b[2Jb\u202e", Errors: map[string]string{"": "no"}})
 	s.Waits("c\r", "k", errors.New("busy"), time.Second)
 	if want := "a\\x1b[2Jb\\u202e: not sent: no\nc\\r: k: busy; retrying in 1s\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
@@ -77,7 +77,7 @@ func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
 	s := newSendProgress(&out, &err, "a")
 	s.nodes = func() map[string]string { return map[string]string{"k": "lyon"} }
 	s.Waits("a", "k", errors.New("busy"), time.Second)
-	s.printResult(direct.Result{File: "a", Errors: map[string]string{"k": "busy"}})
+	s.printResult(send.Result{File: "a", Errors: map[string]string{"k": "busy"}})
 	if want := "a: k on lyon: busy; retrying in 1s\na: k on lyon: not sent: busy\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
-	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

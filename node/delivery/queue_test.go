@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
-	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // Files beyond MaxLoaded stay on disk, and all of them arrive when the collector returns.

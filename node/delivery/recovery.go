@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
-	"github.com/bucket-relay/bucket-relay/node/link"
 )
 
 // The trial request after a broken connection may carry a file that takes hours. The collector must not

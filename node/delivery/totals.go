@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/link"
 )
 
 // Totals are the counters of a queue or an uploader since the uploader was opened.

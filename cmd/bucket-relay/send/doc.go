@@ -1,7 +1,7 @@
-// Package direct sends individual files to a cluster synchronously, without a local node or outbox.
+// Package send sends individual files to a cluster synchronously, without a local node or outbox.
 //
 // A [Sender] gets the cluster's collectors from a running node, its [Source], and selects among
 // them as an uploader does. It reports the outcome for each file as a [Result], and intermediate
 // steps to a [Progress]. It keeps no state on disk: files that are undelivered when the process
 // exits are not retried.
-package direct
+package send

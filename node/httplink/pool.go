@@ -2,7 +2,7 @@ package httplink
 
 import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/node/link"
+	"github.com/bucket-relay/bucket-relay/link"
 )
 
 // Config configures a [Pool]. The zero value is usable.

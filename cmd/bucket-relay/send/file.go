@@ -1,4 +1,4 @@
-package direct
+package send
 
 import (
 	"context"

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
-	"github.com/bucket-relay/bucket-relay/node/link"
-	"github.com/bucket-relay/bucket-relay/node/link/linktest"
+	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/linktest"
 )
 
 func newTestPool(t *testing.T) *Pool {

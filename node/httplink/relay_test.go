@@ -17,8 +17,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/node/link"
-	"github.com/bucket-relay/bucket-relay/node/link/linktest"
+	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/linktest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
