@@ -17,37 +17,37 @@ type Collector struct {
 	// ID identifies the collector in the network. The default is the id that the static file lists
 	// for this cluster and address. Without a static file the default is empty, and package network
 	// derives an id.
-	ID fsm.CollectorID
+	ID fsm.CollectorID `setting:"id"`
 	// Cluster is the routing target this collector is part of.
-	Cluster fsm.ClusterName
+	Cluster fsm.ClusterName `setting:"cluster"`
 	// Address is the IP address or host name to listen on. The default is the static file's address
 	// for this id, or else 127.0.0.1.
-	Address string
+	Address string `setting:"address"`
 	// Port is 1–65535. The default is the static file's port for this id. Without a static file the
 	// default is 0, and the network assigns a port.
-	Port int
+	Port int `setting:"port"`
 	// Spool is the absolute path of the inbox, an existing directory.
-	Spool string
+	Spool string `setting:"-"`
 	// OnConflict is what happens to a file whose name is taken: "suffix"
 	// (default), "reject" or "replace".
-	OnConflict string
+	OnConflict string `setting:"on_conflict"`
 	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
-	Subdirectories bool
+	Subdirectories bool `setting:"subdirectories"`
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories and
 	// any OnConflict but the default.
-	Numbered bool
+	Numbered bool `setting:"numbered"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
-	FileMode fs.FileMode
+	FileMode fs.FileMode `setting:"file_mode"`
 	// FileGroup is the group of published files, by name or number. If it is empty, the default,
 	// the operating system chooses the group.
-	FileGroup string
+	FileGroup string `setting:"file_group"`
 	// MaxFileBytes is the size above which files are permanently rejected. The default, 0, accepts
 	// any file that fits on the disk.
-	MaxFileBytes int64
+	MaxFileBytes int64 `setting:"max_file_size"`
 	// ReserveBytes is the free space to keep on the inbox's disk. A file that would use it is
 	// rejected. The default, 0, means 1 % of the disk, at most 256 MiB.
-	ReserveBytes int64
+	ReserveBytes int64 `setting:"reserve"`
 }
 
 // defaultAddress is the listen address of a collector without a configured address.

@@ -21,53 +21,58 @@ const (
 
 // Config is the complete configuration of a node. [Load] returns a valid Config with all defaults
 // applied. Many goroutines read it concurrently, so it must not be modified afterwards.
+//
+// The tag "setting" of a field gives its name in the report of a reload, or is "-". A setting of the node
+// needs a restart unless the tag has the option "reload". The option "inline" stands for the settings of a
+// nested struct. All settings of an [Uploader] or a [Collector] are reloadable.
 type Config struct {
 	// File is the path of the configuration file as it was given, or empty if there is none.
-	File string
+	File string `setting:"-"`
 	// Name is the node's name. It must pass fsm.CheckIdent. The default is the host name, or "node"
 	// if the host name is not a valid name.
-	Name string
+	Name string `setting:"name"`
 	// DataDir is the absolute path of the directory that holds the node's identity and state. It
 	// need not exist yet. The default is $STATE_DIRECTORY, which systemd sets, or else
 	// /var/lib/bucket-relay for root and ~/.local/state/bucket-relay for other users.
-	DataDir string
+	DataDir string `setting:"data_dir"`
 	// HTTP is the host:port of the admin API. Port 0 selects a free port, and an empty host listens
 	// on every interface. The default is DefaultHTTP.
-	HTTP string
+	HTTP string `setting:"http"`
 	// Raft and Gossip have the same form as HTTP. Only a KindMember node listens on them.
-	Raft, Gossip string
+	Raft   string `setting:"raft"`
+	Gossip string `setting:"gossip"`
 	// Advertise is the IP address or DNS name, without a port, that other nodes use to reach this
 	// node. If it is empty, the listen address is used.
-	Advertise string
+	Advertise string `setting:"advertise"`
 	// HTTPNames are additional DNS names, without a port, that the admin API accepts, such as the
 	// name of a load balancer. IP addresses, localhost and Advertise are always accepted.
-	HTTPNames []string
+	HTTPNames []string `setting:"http_names"`
 	// Insecure allows unauthenticated listeners on addresses other than loopback. The default is
 	// false.
-	Insecure bool
+	Insecure bool `setting:"insecure,reload"`
 	// Security configures authentication and TLS.
-	Security Security
+	Security Security `setting:",inline"`
 	// Log configures the log and the file history.
-	Log Log
+	Log Log `setting:",inline"`
 	// Network selects the node's network.
-	Network Network
+	Network Network `setting:"network"`
 	// Uploaders are the outboxes, in the order of the file.
-	Uploaders []Uploader
+	Uploaders []Uploader `setting:"-"`
 	// Collectors are the inboxes, in the order of the file.
-	Collectors []Collector
+	Collectors []Collector `setting:"-"`
 	// Clusters lists the clusters of the clusters section, in the order of the file. The node
 	// creates each of them, without collectors, if the network lacks it. Existing clusters are not
 	// changed.
-	Clusters []fsm.Cluster
+	Clusters []fsm.Cluster `setting:"clusters"`
 	// Notify lists the webhooks that are told about problems, in the order of the file.
-	Notify []Webhook
+	Notify []Webhook `setting:"notify,reload"`
 	// Tests state where files with given names should be routed. RunTests checks them.
-	Tests []RouteTest
+	Tests []RouteTest `setting:"tests,reload"`
 	// Table is the content of the static file, with Index 1. Without a static file it is empty, and
 	// the node gets the table from its network.
-	Table fsm.Table
+	Table fsm.Table `setting:"the static file,reload"`
 	// Warnings are findings that do not prevent the node from starting, sorted by line.
-	Warnings Problems
+	Warnings Problems `setting:"-"`
 
 	source source
 }
@@ -82,14 +87,14 @@ type source struct {
 
 // Log configures the log, which goes to standard error, and the file history.
 type Log struct {
-	Format string     // "text" (default) or "json"
-	Level  slog.Level // the lowest level that is written; the default is info
+	Format string     `setting:"log_format"`       // "text" (default) or "json"
+	Level  slog.Level `setting:"log_level,reload"` // the lowest level that is written; the default is info
 	// HistoryBytes bounds the file history that 'trace' reads. 0 disables the history and deletes
 	// the existing one. Other values must be at least minHistory. The default is 64 MB.
-	HistoryBytes int64
+	HistoryBytes int64 `setting:"history_size"`
 	// HistoryKeep is how long the history keeps an event, if HistoryBytes allows it. The default, 0,
 	// means no limit. Other values must be at least minKeep.
-	HistoryKeep time.Duration
+	HistoryKeep time.Duration `setting:"history_keep"`
 }
 
 // defaultConfig returns a valid configuration without uploaders and collectors.

@@ -1,12 +1,17 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/routing"
 )
 
 // InForce returns the effective configuration after a reload. Reloadable settings come from the
@@ -14,10 +19,13 @@ import (
 // (running).
 func InForce(running, next Config) Config {
 	c := next
-	c.Name, c.DataDir, c.Advertise, c.HTTPNames = running.Name, running.DataDir, running.Advertise, running.HTTPNames
-	c.HTTP, c.Raft, c.Gossip = running.HTTP, running.Raft, running.Gossip
-	c.Log.Format, c.Log.HistoryBytes, c.Log.HistoryKeep = running.Log.Format, running.Log.HistoryBytes, running.Log.HistoryKeep
-	c.Network, c.Clusters = running.Network, running.Clusters
+	kept := settingsOf(&running)
+	for i, s := range settingsOf(&c) {
+		if !s.reloadable {
+			s.value.Set(kept[i].value)
+		}
+	}
+	// A reload can change the following settings only in some cases.
 	if !running.hasCredentials() {
 		c.Insecure = running.Insecure
 	}
@@ -47,35 +55,9 @@ func Differences(before, after Config) []string {
 	if !reflect.DeepEqual(before.Network, after.Network) {
 		before.Table = after.Table // a table change is part of the network change
 	}
-	all := changedSettings(before.values(), after.values())
-	all = append(all, spoolDifferences("outbox", before.outboxes(), after.outboxes())...)
-	return append(all, spoolDifferences("inbox", before.inboxes(), after.inboxes())...)
-}
-
-// namedValue is the name and value of a setting.
-type namedValue struct {
-	name  string
-	value any
-}
-
-func (c Config) values() []namedValue {
-	return []namedValue{
-		{"name", c.Name}, {"data_dir", c.DataDir}, {"http", c.HTTP}, {"raft", c.Raft}, {"gossip", c.Gossip},
-		{"advertise", c.Advertise}, {"http_names", c.HTTPNames}, {"insecure", c.Insecure},
-		{"plain_from", c.Security.PlainFrom}, {"https", c.Security.HTTPS.chain()},
-		{"log_format", c.Log.Format}, {"log_level", c.Log.Level}, {"history_size", c.Log.HistoryBytes}, {"history_keep", c.Log.HistoryKeep},
-		{"clusters", c.Clusters}, {"network", c.Network},
-		{"network.key_file", fmt.Sprint(c.Security.Keys)}, {"network.token_file", string(c.Security.Token)},
-		{"the static file", c.Table.Clusters}, {"notify", c.Notify}, {"tests", c.Tests},
-	}
-}
-
-// chain returns the certificate chain that the node presents, or nil.
-func (h HTTPS) chain() [][]byte {
-	if h.Certificate == nil {
-		return nil
-	}
-	return h.Certificate.Certificate
+	return slices.Concat(changedSettings(before, after),
+		spoolDifferences("outbox", before.Uploaders, after.Uploaders, func(u Uploader) string { return u.Spool }),
+		spoolDifferences("inbox", before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
 }
 
 // SameButRules reports whether two outboxes differ only in nexthop, filter and final_names. A reload
@@ -92,41 +74,60 @@ func (u Uploader) SameButRules(v Uploader) bool {
 // insecure setting.
 func (c Config) hasCredentials() bool { return c.Security.Keys != nil || c.Security.Token != "" }
 
-func changedSettings(before, after []namedValue) (keys []string) {
-	for i, v := range before {
-		if !reflect.DeepEqual(v.value, after[i].value) {
-			keys = append(keys, v.name)
+// settingField is a field with the tag "setting". See [Config].
+type settingField struct {
+	name       string
+	reloadable bool
+	value      reflect.Value
+}
+
+// settingsOf returns the settings of a struct in the order of its fields. Their values refer to the struct.
+func settingsOf[T Config | Uploader | Collector](of *T) []settingField {
+	return taggedFields(reflect.ValueOf(of).Elem())
+}
+
+func taggedFields(v reflect.Value) (all []settingField) {
+	for field, value := range v.Fields() {
+		name, option, _ := strings.Cut(field.Tag.Get("setting"), ",")
+		switch {
+		case option == "inline":
+			all = append(all, taggedFields(value)...)
+		case field.IsExported() && name != "-":
+			all = append(all, settingField{cmp.Or(name, field.Name), option == "reload", value})
 		}
 	}
-	return keys
-}
-
-// spoolSettings is an outbox or an inbox with its settings.
-type spoolSettings struct {
-	path   string
-	values []namedValue
-}
-
-func (c Config) outboxes() (all []spoolSettings) {
-	for _, u := range c.Uploaders {
-		all = append(all, spoolSettings{u.Spool, []namedValue{
-			{"name", u.Name}, {"nexthop", u.Nexthop.String()}, {"filter", patternText(u.Filter)}, {"ignore", patternText(u.Ignore)}, {"final_names", patternText(u.FinalNames)},
-			{"ready", u.Ready}, {"settle", u.Settle}, {"after", u.Archive}, {"keep", u.Keep}, {"max_age", u.MaxAge}, {"rate", u.Rate},
-			{"send_window", u.SendWindow},
-			{"subdirectories", u.Subdirectories}, {"ordered", u.Ordered}, {"watch", u.Watch}, {"cron_time", u.CronTime}, {"max_conn", u.MaxConn}, {"window", u.Window}, {"compress", u.Compress},
-		}})
-	}
 	return all
 }
 
-func (c Config) inboxes() (all []spoolSettings) {
-	for _, col := range c.Collectors {
-		all = append(all, spoolSettings{col.Spool, []namedValue{
-			{"cluster", col.Cluster}, {"id", col.ID}, {"address", col.Address}, {"port", col.Port}, {"on_conflict", col.OnConflict},
-			{"subdirectories", col.Subdirectories}, {"numbered", col.Numbered}, {"file_mode", col.FileMode}, {"file_group", col.FileGroup}, {"max_file_size", col.MaxFileBytes}, {"reserve", col.ReserveBytes},
-		}})
+// content returns the part of a setting's value that an operator can change, for reflect.DeepEqual.
+func (s settingField) content() any {
+	switch v := s.value.Interface().(type) {
+	case *regexp.Regexp:
+		return patternText(v)
+	case routing.Rules:
+		return v.String()
+	case *keyring.Ring:
+		return fmt.Sprint(v)
+	case fsm.Table:
+		return v.Clusters
+	case HTTPS:
+		if v.Certificate == nil {
+			return nil
+		}
+		return v.Certificate.Certificate
+	default:
+		return v
 	}
-	return all
+}
+
+func changedSettings[T Config | Uploader | Collector](before, after T) (names []string) {
+	now := settingsOf(&after)
+	for i, s := range settingsOf(&before) {
+		if !reflect.DeepEqual(s.content(), now[i].content()) {
+			names = append(names, s.name)
+		}
+	}
+	return names
 }
 
 // patternText returns the source text of e, or nil if e is nil.
@@ -138,21 +139,21 @@ func patternText(e *regexp.Regexp) any {
 }
 
 // spoolDifferences lists removed, changed and new outboxes or inboxes, matched by path.
-func spoolDifferences(kind string, before, after []spoolSettings) (all []string) {
-	find := func(in []spoolSettings, path string) int {
-		return slices.IndexFunc(in, func(r spoolSettings) bool { return r.path == path })
+func spoolDifferences[T Uploader | Collector](kind string, before, after []T, pathOf func(T) string) (all []string) {
+	find := func(in []T, one T) int {
+		return slices.IndexFunc(in, func(other T) bool { return pathOf(other) == pathOf(one) })
 	}
-	for _, r := range before {
-		i := find(after, r.path)
+	for _, one := range before {
+		i := find(after, one)
 		if i < 0 {
-			all = append(all, fmt.Sprintf("%s %s was removed", kind, r.path))
-		} else if keys := changedSettings(r.values, after[i].values); len(keys) > 0 {
-			all = append(all, fmt.Sprintf("%s %s: %s", kind, r.path, strings.Join(keys, ", ")))
+			all = append(all, fmt.Sprintf("%s %s was removed", kind, pathOf(one)))
+		} else if names := changedSettings(one, after[i]); len(names) > 0 {
+			all = append(all, fmt.Sprintf("%s %s: %s", kind, pathOf(one), strings.Join(names, ", ")))
 		}
 	}
-	for _, r := range after {
-		if find(before, r.path) < 0 {
-			all = append(all, fmt.Sprintf("%s %s was added", kind, r.path))
+	for _, one := range after {
+		if find(before, one) < 0 {
+			all = append(all, fmt.Sprintf("%s %s was added", kind, pathOf(one)))
 		}
 	}
 	return all

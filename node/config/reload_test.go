@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -53,3 +54,12 @@ func TestUnchangedClustersNeedNoRestart(t *testing.T) {
 
 // needsRestart lists the changed settings that a reload cannot apply.
 func needsRestart(running, next Config) []string { return Differences(InForce(running, next), next) }
+
+// Without a tag, a reload would report a setting by the name of its Go field.
+func TestEverySettingHasItsName(t *testing.T) {
+	for _, s := range slices.Concat(settingsOf(&Config{}), settingsOf(&Uploader{}), settingsOf(&Collector{})) {
+		if s.name != strings.ToLower(s.name) {
+			t.Errorf(`the field %s needs the tag setting:"NAME", or setting:"-" if it is no setting`, s.name)
+		}
+	}
+}

@@ -18,19 +18,19 @@ import (
 // client that can reach it.
 type Security struct {
 	// KeyFile is the absolute path of the file with the network keys, one per line, or empty.
-	KeyFile string
+	KeyFile string `setting:"-"`
 	// Keys holds the network keys from KeyFile. It is nil if there is no KeyFile.
-	Keys *keyring.Ring
+	Keys *keyring.Ring `setting:"network.key_file,reload"`
 	// TokenFile is the absolute path of the file with a client node's token, or empty. A client
 	// node has no network key.
-	TokenFile string
+	TokenFile string `setting:"-"`
 	// Token is the content of TokenFile, or empty. A reload may change it.
-	Token Secret
+	Token Secret `setting:"network.token_file,reload"`
 	// PlainFrom lists the addresses that may send files and registrations without encryption or a
 	// token, as bucket-relay for Node.js does. A reload may change it.
-	PlainFrom []netip.Prefix
+	PlainFrom []netip.Prefix `setting:"plain_from,reload"`
 	// HTTPS is the operator's own certificate. A reload may change it.
-	HTTPS HTTPS
+	HTTPS HTTPS `setting:"https,reload"`
 }
 
 const remedyKeyMode = "run: chmod 600 %s"

@@ -18,63 +18,63 @@ import (
 type Uploader struct {
 	// Name identifies the outbox in status output, rules and tests. It must be unique. The default
 	// is the path of the outbox.
-	Name string
+	Name string `setting:"name"`
 	// Spool is the absolute path of the outbox, an existing directory.
-	Spool string
+	Spool string `setting:"-"`
 	// Subdirectories also sends the files in subdirectories. Their names are relative paths.
-	Subdirectories bool
+	Subdirectories bool `setting:"subdirectories"`
 	// Ordered delivers the files in the order in which they were completed. It excludes priorities,
 	// MaxAge, Subdirectories and the Ready mode "done-file".
-	Ordered bool
+	Ordered bool `setting:"ordered"`
 	// CronTime is the schedule for scanning the outbox, in the format of ParseCron. It applies with
 	// or without Watch. The default is every ten seconds.
-	CronTime string
+	CronTime string `setting:"cron_time"`
 	// Watch sends files as they appear. Without it, files are sent only at CronTime, and not on a
 	// start or reload. The default is true.
-	Watch bool
+	Watch bool `setting:"watch"`
 	// MaxConn is the maximum number of requests in flight to one collector, 1–1000. The default is
 	// 30. The uploader adapts the actual number within this limit.
-	MaxConn int
+	MaxConn int `setting:"max_conn"`
 	// Filter selects the names to send, and nil selects all. Other files stay in the outbox. A
 	// reload may replace it.
-	Filter *regexp.Regexp
+	Filter *regexp.Regexp `setting:"filter"`
 	// Ignore matches the paths of files and directories that the node neither sends nor
 	// reports; nil matches none. See intake.Ignores.
-	Ignore *regexp.Regexp
+	Ignore *regexp.Regexp `setting:"ignore"`
 	// FinalNames matches the names of files that are complete although their suffix suggests an
 	// unfinished upload (see spool.IncompleteSuffix). Any other file with such a suffix waits to be
 	// renamed if it was written in place, that is, directly in the outbox. The default, nil,
 	// matches none. A reload may replace it.
-	FinalNames *regexp.Regexp
+	FinalNames *regexp.Regexp `setting:"final_names"`
 	// Nexthop holds the routing rules. A reload may replace it.
-	Nexthop routing.Rules
+	Nexthop routing.Rules `setting:"nexthop"`
 	// Archive is the absolute path of an existing directory that keeps delivered files. If it is
 	// empty, the default, delivered files are deleted.
-	Archive string
+	Archive string `setting:"after"`
 	// Keep is how long a file stays in the archive. The default, 0, means forever. Other values
 	// must be at least minKeep, and the archive must then hold no other files.
-	Keep time.Duration
+	Keep time.Duration `setting:"keep"`
 	// Ready selects how the node detects that a file is complete: "auto" (default), "done-file",
 	// "quiet" or "rename".
-	Ready string
+	Ready string `setting:"ready"`
 	// Settle is how long a closed file must be unchanged under "auto" and "quiet".
 	// More than 0, at most 1h; the default is 1s. See also SettleUnseen.
-	Settle time.Duration
-	// Window is the maximum number of claimed files, 1–1,000,000. A larger window uses more memory,
+	Settle time.Duration `setting:"settle"`
+	// Window is the maximum number of queued files in memory, 1–1,000,000. A larger number uses more memory,
 	// and a smaller one reduces throughput. The default is 4096.
-	Window int
+	Window int `setting:"window"`
 	// MaxAge is the time after which an undelivered file becomes a dead letter. The default, 0,
 	// retries forever. Other values must be at least 1s.
-	MaxAge time.Duration
+	MaxAge time.Duration `setting:"max_age"`
 	// Rate limits the total sent to all collectors, in bytes per second. The default, 0, means no
 	// limit. Other values must be at least minRate.
-	Rate int64
+	Rate int64 `setting:"rate"`
 	// SendWindow lists the periods in which files without high priority are sent, in the format of
 	// sendwindow.Parse. The default, none, means always.
-	SendWindow []string
+	SendWindow []string `setting:"send_window"`
 	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
 	// "always".
-	Compress string
+	Compress string `setting:"compress"`
 }
 
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.
