@@ -16,16 +16,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // This file implements --start for init and join.
 
-const (
-	// startTimeout limits the wait for a started node.
-	startTimeout = time.Minute
-	// startPoll is the interval between two requests for its status.
-	startPoll = 100 * time.Millisecond
-)
+// startTimeout limits the wait for a started node.
+const startTimeout = time.Minute
 
 // started describes the node that --start has started.
 type started struct {
@@ -59,6 +56,7 @@ func (m *machine) startNode(ctx context.Context, c *call, p setup.Plan, r setup.
 	if err != nil {
 		return nil, err
 	}
+	var backoff retry.Backoff
 	for {
 		status, err := localStatus(ctx, p, m.dataDir(p, r))
 		if err == nil && (status.Ready || m.offline) {
@@ -75,7 +73,7 @@ func (m *machine) startNode(ctx context.Context, c *call, p setup.Plan, r setup.
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("the node is running but not ready yet: %w", err)
-		case <-time.After(startPoll):
+		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}
 }

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
-// pollUntil calls check immediately and then ten times a second until it reports done or fails. If the
+// pollUntil calls check immediately and then repeatedly until it reports done or fails. If the
 // context ends first, pollUntil returns the context's error.
 func pollUntil(ctx context.Context, check func() (done bool, err error)) error {
-	ticker := time.NewTicker(100 * time.Millisecond)
-	defer ticker.Stop()
+	var backoff retry.Backoff
 	for {
 		done, err := check()
 		if done {
@@ -21,7 +22,7 @@ func pollUntil(ctx context.Context, check func() (done bool, err error)) error {
 		}
 		select {
 		case <-ctx.Done():
-		case <-ticker.C:
+		case <-time.After(backoff.Next(retry.Poll)):
 		}
 	}
 }
