@@ -50,3 +50,29 @@ func BenchmarkTableResponse(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkChangeForOneSite measures the body that a site which sees 1,000 collectors receives when one of
+// them changes: as a difference, and as the complete table.
+func BenchmarkChangeForOneSite(b *testing.B) {
+	for _, form := range []string{"difference", "complete"} {
+		b.Run(form, func(b *testing.B) {
+			f := newFakeNetwork(0)
+			for _, c := range httpapi.NewClusters(manyCollectors(1000), nil).Clusters {
+				for _, one := range c.Collectors {
+					f.collectors["shops/"+one.ID] = one
+				}
+			}
+			h, tag, size := f.admin(nil), "", 0
+			for b.Loop() {
+				f.put("shops", "moving", 1+int(f.index%2))
+				w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "http://localhost/v1/watch?site=s0&tag="+tag, nil)
+				r.Header.Set("Accept-Encoding", "gzip")
+				h.ServeHTTP(w, r)
+				if size = w.Body.Len(); form == "difference" {
+					tag = w.Header().Get(httpapi.HeaderTag)
+				}
+			}
+			b.ReportMetric(float64(size), "bytes")
+		})
+	}
+}
