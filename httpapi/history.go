@@ -21,7 +21,7 @@ type Delivery struct {
 	// id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.
 	Sender string `json:"sender,omitempty"`
 	// SenderVerified reports that the sender has authenticated itself, or has made this record itself.
-	// Otherwise Sender is what the sender claimed, in a network without a key or at version 0.4.0 or earlier.
+	// Otherwise Sender is what the sender stated, in a network without a key or at version 0.4.0 or earlier.
 	SenderVerified bool   `json:"sender_verified"`
 	Token          string `json:"token,omitempty"` // id of the sender's token, if the collector has made this record
 	// ClaimedHops lists the other nodes that the file has passed according to its sender, first to last.
@@ -48,7 +48,7 @@ type HistoryNode struct {
 	Missed int64 `json:"missed,omitempty"`
 	// Gap says why records of this node may be missing. It is omitted if none are.
 	Gap string `json:"gap,omitempty"`
-	// Skipped is set for a site that was not queried, to spare its link. The parameter `site` includes it.
+	// Skipped is set for a site that was not queried, to save its traffic. The parameter `site` includes it.
 	Skipped bool `json:"skipped,omitempty"`
 }
 

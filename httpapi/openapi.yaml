@@ -1202,7 +1202,7 @@ components:
         size: { type: integer, format: int64, description: 'in bytes' }
         sha256: { type: string, description: 'omitted if the collector runs bucket-relay for Node.js and reported none' }
         sender: { type: string, description: 'The name of the sending node or site, its id if the name is unknown, or the word "token" and the id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.' }
-        sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender claimed, in a network without a key or at version 0.4.0 or earlier.' }
+        sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender stated, in a network without a key or at version 0.4.0 or earlier.' }
         token: { type: string, description: 'id of the sender''s token, if the collector has made this record' }
         claimed_hops: { type: array, items: { type: string }, description: 'Lists the other nodes that the file has passed according to its sender, first to last.' }
         cluster: { type: string }
@@ -1274,7 +1274,7 @@ components:
         gaps: { type: array, items: { $ref: '#/components/schemas/HistoryGap' }, description: 'Lists the periods in which records of this node may be missing, as far as they are known.' }
         missed: { type: integer, format: int64, description: 'Counts the events that the node could not record and that may belong to the period.' }
         gap: { type: string, description: 'Says why records of this node may be missing. It is omitted if none are.' }
-        skipped: { type: boolean, description: 'Set for a site that was not queried, to spare its link. The parameter `site` includes it.' }
+        skipped: { type: boolean, description: 'Set for a site that was not queried, to save its traffic. The parameter `site` includes it.' }
     HistoryPage:
       description: 'The response to GET /v1/history/page: a part of one node''s own records. A delivery between two nodes has a record on both.'
       type: object
@@ -1574,7 +1574,7 @@ components:
       type: object
       required: [name, node_id, last_contact, backlog, dead, status]
       properties:
-        name: { type: string, description: 'Unique among the sites and members. A site that claims a name in use gets the suffix ~ and its node id. A site of an older version reports no name, and its node id is used.' }
+        name: { type: string, description: 'Unique among the sites and members. A site that asks for a name in use gets the suffix ~ and its node id. A site of an older version reports no name, and its node id is used.' }
         node_id: { type: string }
         verified: { type: boolean, description: 'Set if the name comes from the site''s token instead of its configuration.' }
         version: { type: string, description: 'empty if the site has sent no report' }
@@ -1608,7 +1608,7 @@ components:
       properties:
         name: { type: string, description: 'in lower case; omitted while the site has no name' }
         since: { type: string, format: date-time }
-        after: { type: string, format: date-time, description: 'The start of the site''s previous claim. Claims that began no later than that have ended.' }
+        after: { type: string, format: date-time, description: 'The start of the site''s previous request for a name. Requests that began no later than that have ended.' }
     SiteList:
       description: 'The response to GET /v1/sites.'
       type: object

@@ -57,7 +57,7 @@ type SiteRecord struct {
 
 	// Claim is for the name that the site asks for: the name in its token, or else in its report.
 	Claim SiteClaim `json:"claim,omitzero"`
-	// TokenClaim is for the name in the site's token. A member may omit both claims.
+	// TokenClaim is for the name in the site's token. A member may omit both fields.
 	TokenClaim SiteClaim `json:"token_claim,omitzero"`
 
 	Beats map[string]SiteBeat `json:"beats,omitempty"` // by collector id
@@ -69,7 +69,7 @@ type SiteRecord struct {
 type SiteClaim struct {
 	Name  string    `json:"name,omitempty"` // in lower case; omitted while the site has no name
 	Since time.Time `json:"since"`
-	// After is the start of the site's previous claim. Claims that began no later than that have ended.
+	// After is the start of the site's previous request for a name. Requests that began no later than that have ended.
 	After time.Time `json:"after,omitzero"`
 }
 

@@ -19,7 +19,7 @@ type SiteList struct {
 // Site is a client node, as the members know it from its last report. Times are in UTC, by the clock
 // of the responding member.
 type Site struct {
-	// Name is unique among the sites and members. A site that claims a name in use gets the suffix ~
+	// Name is unique among the sites and members. A site that asks for a name in use gets the suffix ~
 	// and its node id. A site of an older version reports no name, and its node id is used.
 	Name   string `json:"name"`
 	NodeID string `json:"node_id"`

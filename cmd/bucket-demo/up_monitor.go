@@ -17,9 +17,9 @@ const (
 	monitorInterval = 100 * time.Millisecond
 	// outputLines is the number of output lines that are shown as the cause of a failure.
 	outputLines = 5
-	// crashLoopWindow is the time after a crash in which another crash of the same process
+	// crashLoopTime is the time after a crash in which another crash of the same process
 	// is reported without its output.
-	crashLoopWindow = 30 * time.Second
+	crashLoopTime = 30 * time.Second
 )
 
 // stackDumpStart matches the first line that the Go runtime prints when a program crashes.
@@ -65,7 +65,7 @@ func (m *monitor) crashOutput(p manager.Process) string {
 	if p.Exit == "killed" {
 		return ""
 	}
-	repeated := p.Since.Sub(m.lastCrash[p.Name]) < crashLoopWindow
+	repeated := p.Since.Sub(m.lastCrash[p.Name]) < crashLoopTime
 	m.lastCrash[p.Name] = p.Since
 	if repeated {
 		return ""

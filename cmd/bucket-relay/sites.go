@@ -33,7 +33,7 @@ its outboxes, and OLDEST is the age of the oldest one. TOKEN is the time until
 its token expires. STATUS is ok, waiting (recovers by itself) or stuck (an
 operator must act). A site that has missed three heartbeats is silent.
 
-A name with a ~ belongs to a site that claims the name of another node. A site
+A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
 
 Every client node that has a collector is listed. If several machines use a
@@ -46,7 +46,7 @@ them or gives each its own token. They still send and receive files.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, claim the name of another node, or whose token expires within 14 days")
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, ask for the name of another node, or whose token expires within 14 days")
 	cmd.AddCommand(newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)

@@ -29,7 +29,7 @@ func TestStatusCheck(t *testing.T) {
 		"filtered files are not late": {ok, `{}`, "15m", 0, []string{"BUCKET-RELAY OK - n1: 3 files queued | queued=3;;;0 oldest=0s;900;;0 dead=0;;;0"}},
 		"young backlog": {waiting, queue(900, 900), "15m", 0, []string{
 			"BUCKET-RELAY OK - n1: 3 files queued; waiting: c1 is unreachable | queued=3;;;0 oldest=900s;900;;0 dead=0;;;0"}},
-		"paused or outside the window": {ok, queue(9999, 0), "15m", 0, []string{"BUCKET-RELAY OK - n1: 3 files queued | queued=3;;;0 oldest=0s;900;;0 dead=0;;;0"}},
+		"paused or outside the send window": {ok, queue(9999, 0), "15m", 0, []string{"BUCKET-RELAY OK - n1: 3 files queued | queued=3;;;0 oldest=0s;900;;0 dead=0;;;0"}},
 		"old backlog": {waiting, queue(61, 61), "1m", 1, []string{
 			"BUCKET-RELAY WARNING - n1: a file has waited for 1m1s in the queue a@c1 of the outbox out: c1 is unreachable | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0",
 			"remedy: start it"}},

@@ -253,7 +253,7 @@ func onNode(node string) string {
 	return " on " + node
 }
 
-// fromSender names the sender of a received file, and marks what the sender has only claimed.
+// fromSender names the sender of a received file, and marks what the sender has only stated.
 func fromSender(s httpapi.Step) (text string) {
 	if s.Peer != "" {
 		text = ", from " + s.Peer

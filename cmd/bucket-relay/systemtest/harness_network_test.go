@@ -252,7 +252,7 @@ func (n *node) awaitCollectors(ids ...string) {
 	}
 }
 
-// leaderAmong returns the leader, or nil if no node or several nodes claim that role.
+// leaderAmong returns the leader, or nil if no node or several nodes report that role.
 func leaderAmong(nodes ...*node) (leader *node) {
 	for _, n := range nodes {
 		if !n.running() {

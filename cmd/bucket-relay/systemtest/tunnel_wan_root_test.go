@@ -85,8 +85,8 @@ func TestIdleSiteWithTwoGatewaysStaysWithinItsBudget(t *testing.T) {
 	w.centre.mustSetCluster("other", "one") // ends the poll that began before the registration
 
 	w.link.ResetCounts()
-	began, last := time.Now(), "the first window has not ended"
-	nodetest.Within(t, waitLimit, "an idle window within the budget", func() (bool, string) {
+	began, last := time.Now(), "the first interval has not ended"
+	nodetest.Within(t, waitLimit, "an idle interval within the budget", func() (bool, string) {
 		counts, beats := w.link.Counts(), int64(time.Since(began)/heartbeat)
 		if beats < periods {
 			return false, last

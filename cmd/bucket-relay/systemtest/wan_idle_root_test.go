@@ -29,11 +29,11 @@ func TestIdleClientNodeStaysWithinItsBudget(t *testing.T) {
 
 	// End the site's first poll, which began before the collector was registered.
 	w.mustChange("cluster", "set", "other", "--mode", "one")
-	// The first windows may contain traffic of the start. Each is long enough for the collector to
+	// The first intervals may contain traffic of the start. Each is long enough for the collector to
 	// become absent if its heartbeats were lost.
 	w.link.ResetCounts()
-	began, last := time.Now(), "the first window has not ended"
-	nodetest.Within(t, waitLimit, "an idle window within the budget", func() (bool, string) {
+	began, last := time.Now(), "the first interval has not ended"
+	nodetest.Within(t, waitLimit, "an idle interval within the budget", func() (bool, string) {
 		counts, beats := w.link.Counts(), int64(time.Since(began)/heartbeat)
 		if beats < periods {
 			return false, last
@@ -107,7 +107,7 @@ func TestSiteThatStartsOfflineSaysThatNoServerHasResponded(t *testing.T) {
 // The result excludes the daily certificate. Use -benchtime 1x. A case takes up to 16 minutes and
 // only waits, so several may run at once.
 func BenchmarkIdleSite(b *testing.B) {
-	const window = 10 * time.Minute // a multiple of both heartbeats
+	const interval = 10 * time.Minute // a multiple of both heartbeats
 	for _, c := range []struct {
 		name      string
 		heartbeat time.Duration
@@ -115,13 +115,13 @@ func BenchmarkIdleSite(b *testing.B) {
 	}{{"1m-direct", time.Minute, false}, {"1m-tunnels", time.Minute, true}, {"5m-direct", 5 * time.Minute, false}, {"5m-tunnels", 5 * time.Minute, true}} {
 		b.Run(c.name, func(b *testing.B) {
 			w, out, in := startIdleSite(b, c.heartbeat, c.tunnels)
-			// The first heartbeat carries the last report of the start. The window begins between two exchanges.
+			// The first heartbeat carries the last report of the start. The interval begins between two exchanges.
 			<-time.After(c.heartbeat + 40*time.Second)
 			w.link.ResetCounts()
-			<-time.After(window)
+			<-time.After(interval)
 			counts := w.link.Counts()
 			b.Logf("%+v", counts)
-			b.ReportMetric(float64(counts.Bytes())*float64(24*time.Hour/window)/1e6, "MB/day")
+			b.ReportMetric(float64(counts.Bytes())*float64(24*time.Hour/interval)/1e6, "MB/day")
 			b.ReportMetric(float64(counts.Up.Connects), "connects")
 			b.ReportMetric(0, "ns/op")
 			w.deliver(out, in, wan.Readings(0, 1)...) // a site that has lost contact would be cheap too
