@@ -1,11 +1,11 @@
-// Package httpapi implements a node's admin API, its client, and the parts that all HTTP ports
-// share: the listener with its limits, and problem documents. Package transfer delivers files, and
-// package page serves the web page.
+// Package httpapi is the client of a node's admin API, and defines the API's wire types and errors.
 //
-// [Client] queries and controls a node. [Node] and [Network] are the interfaces that a node
-// implements to serve the API. [Clusters] is the wire format of the table, and [Problem] is the
-// format of error responses. The wire types that report a status convert to and from
-// spool.Condition with SetCondition and Condition.
+// [Client] queries and controls a node. [Clusters] is the wire format of the table, and [Problem] is the
+// format of error responses. The wire types that report a status convert to and from spool.Condition with
+// SetCondition and Condition.
+//
+// Package admin is the server of this API, and package transfer delivers files. DESIGN.md lists the other
+// subpackages.
 //
 // # Following the table
 //
@@ -22,7 +22,6 @@
 //
 // # What it does not do
 //
-// The package does not deal with directories, routing rules or raft. It declares what it needs as
-// interfaces, which package node implements. It does not locate the leader either: [Forward] marks
-// a request that a node forwards, and [Forwarded] lets the recipient detect that.
+// The package does not deal with directories, routing rules or raft. It does not locate the leader either:
+// [Forward] marks a request that a node forwards, and [Forwarded] lets the recipient detect that.
 package httpapi

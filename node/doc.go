@@ -28,5 +28,6 @@
 //	<data_dir>/lock                  excludes other processes
 //
 // This package only constructs, starts, reloads and closes the parts; DESIGN.md has their map and
-// order. It contains no HTTP handlers, file formats or rules of the replicated state.
+// order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers
+// for the admin API, and admin.go combines them.
 package node

@@ -9,8 +9,8 @@
 //   - former: another directory has taken its path. The node drains the previous directory, then
 //     closes it. <data_dir>/former-outboxes.json records it across restarts.
 //
-// The package also applies the operator's commands: pauses (<data_dir>/pauses.json), moving and
-// dropping queues, and reloads. [Outboxes.Statuses] reports the state as values, which package report
+// The package also applies reloads, and serves the admin API's routes for pauses (<data_dir>/pauses.json),
+// queue changes and resends. [Outboxes.Statuses] reports the state as values, which package report
 // converts to JSON.
 //
 // Package delivery decides what to send, and package spool/outbox keeps the files on disk.
