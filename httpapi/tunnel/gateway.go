@@ -39,7 +39,7 @@ type GatewayConfig struct {
 }
 
 // Gateway is the part of a member that holds the tunnels of sites and connects callers to collectors.
-// It implements [httpapi.Gateway]. It is safe for concurrent use.
+// It is safe for concurrent use.
 //
 // A handler returns only when its tunnel is closed. The member therefore tracks a tunnel like any other
 // request in flight, and aborts it when its token is revoked or its network key is removed.
@@ -76,10 +76,10 @@ func (g *Gateway) Close() {
 	g.others.listingsOf(nil)
 }
 
-// Tunnels implements [httpapi.Gateway].
+// Tunnels lists the sites that have a tunnel to this member. known is the version that the caller has.
 func (g *Gateway) Tunnels(known string) httpapi.Tunnels { return g.parked.list(known) }
 
-// Park implements [httpapi.Gateway].
+// Park accepts a site's tunnel. It writes the whole response, and returns when the tunnel is closed.
 func (g *Gateway) Park(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	node := q.Get("node")
@@ -113,7 +113,8 @@ func (g *Gateway) Park(w http.ResponseWriter, r *http.Request) {
 	<-p.closed
 }
 
-// Connect implements [httpapi.Gateway].
+// Connect connects the caller to a collector. It writes the whole response, and returns when the connection
+// is closed.
 func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 	to, err := g.authorize(r)
 	if err != nil {

@@ -192,7 +192,7 @@ type handshaker interface {
 	HandshakeContext(ctx context.Context) error
 }
 
-// Reach implements [httpapi.Gateway].
+// Reach tests whether this member can connect to the caller's collector at the path value "address".
 func (g *Gateway) Reach(r *http.Request) (httpapi.Reach, error) {
 	to, err := g.resolve(r.PathValue("address"))
 	c := to.collector

@@ -21,7 +21,7 @@ type Records interface {
 	Members() (httpapi.Members, error)
 }
 
-// Tokens creates, lists and revokes tokens. It implements [httpapi.Tokens].
+// Tokens creates, lists and revokes tokens.
 type Tokens struct {
 	guard   *keyring.Guard // nil in an open network
 	records Records
@@ -47,7 +47,7 @@ func (t Tokens) ring() (*keyring.Ring, error) {
 	return t.guard.Ring(), nil
 }
 
-// CA implements httpapi.Tokens.
+// CA returns the network's CA certificates as PEM. It returns ErrNotFound if there is no network key.
 func (t Tokens) CA() ([]byte, error) {
 	ring, err := t.ring()
 	if err != nil {
@@ -64,7 +64,7 @@ const (
 // MaxScopes limits the scopes of a token, which must fit into a header and a certificate.
 const MaxScopes = 100
 
-// NewToken implements httpapi.Tokens. The caller must be authenticated even on an insecure node,
+// NewToken creates a token. The caller must be authenticated even on an insecure node,
 // because the token would stay valid after the network is closed.
 func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out httpapi.Token, err error) {
 	ring, err := t.ring()
@@ -155,7 +155,7 @@ func (t Tokens) requireRecords() error {
 	return nil
 }
 
-// PutToken implements httpapi.Tokens.
+// PutToken stores the record of a token that another node created.
 func (t Tokens) PutToken(ctx context.Context, record httpapi.Token) error {
 	if err := t.requireRecords(); err != nil {
 		return err
@@ -163,7 +163,7 @@ func (t Tokens) PutToken(ctx context.Context, record httpapi.Token) error {
 	return t.records.PutToken(ctx, record)
 }
 
-// Tokens implements httpapi.Tokens.
+// Tokens lists the records, sorted by id.
 func (t Tokens) Tokens(ctx context.Context) (httpapi.TokenList, error) {
 	if err := t.requireRecords(); err != nil {
 		return httpapi.TokenList{}, err
@@ -171,7 +171,7 @@ func (t Tokens) Tokens(ctx context.Context) (httpapi.TokenList, error) {
 	return t.records.Tokens(ctx)
 }
 
-// RevokeToken implements httpapi.Tokens.
+// RevokeToken makes all nodes reject a token. It returns ErrNotFound if the token has no record.
 func (t Tokens) RevokeToken(ctx context.Context, id string) error {
 	if err := t.requireRecords(); err != nil {
 		return err

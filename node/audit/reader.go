@@ -20,7 +20,7 @@ type Reader struct {
 	NodeNames func() map[string]string
 }
 
-// Page returns a page of the node's records, as [httpapi.Historian] specifies.
+// Page returns a page of the node's records. It returns ErrInvalid for an unknown cursor.
 func (r Reader) Page(ctx context.Context, f httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
 	out := httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: r.Name, NodeID: r.NodeID}}
 	if !r.History.Keeps() {

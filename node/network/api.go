@@ -35,7 +35,7 @@ func (n *Network) asMember() (*member, error) {
 	return nil, errStarting
 }
 
-// PutCluster implements httpapi.Network.
+// PutCluster creates or updates a cluster.
 func (n *Network) PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error {
 	body := fsm.ClusterPut{Name: fsm.ClusterName(name), Mode: spec.Mode, Key: spec.Key}
 	if spec.FailoverAfter != "" {
@@ -49,14 +49,14 @@ func (n *Network) PutCluster(ctx context.Context, name string, spec httpapi.Clus
 	return err
 }
 
-// DeleteCluster implements httpapi.Network.
+// DeleteCluster removes a cluster. It returns ErrConflict if the cluster has collectors.
 func (n *Network) DeleteCluster(ctx context.Context, name string) error {
 	_, err := n.write(ctx, fsm.ClusterDelete{Name: fsm.ClusterName(name)},
 		func(ctx context.Context, c *httpapi.Client) error { return c.DeleteCluster(ctx, name) })
 	return err
 }
 
-// PutCollector implements httpapi.Network.
+// PutCollector registers a collector, and gives it a port if it has none.
 func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
 	reg.Token = n.presentedToken(ctx, reg)
 	body := fsm.CollectorPut{
@@ -171,7 +171,7 @@ func (n *Network) register(ctx context.Context, body fsm.CollectorPut,
 	return out, nil
 }
 
-// DeleteCollector implements httpapi.Network.
+// DeleteCollector removes a collector from the table.
 func (n *Network) DeleteCollector(ctx context.Context, cluster, id string) error {
 	_, err := n.write(ctx, fsm.CollectorDelete{Cluster: fsm.ClusterName(cluster), ID: fsm.CollectorID(id)},
 		func(ctx context.Context, c *httpapi.Client) error { return c.DeleteCollector(ctx, cluster, id) })
@@ -193,7 +193,7 @@ func (n *Network) freeID(_ context.Context, current config.Collector) (kept bool
 	}), nil
 }
 
-// DrainCollector implements httpapi.Network.
+// DrainCollector starts or ends the drain of a collector. A draining collector gets no new files.
 func (n *Network) DrainCollector(ctx context.Context, cluster, id string, drain bool) error {
 	state := fsm.StateActive
 	if drain {
@@ -204,7 +204,8 @@ func (n *Network) DrainCollector(ctx context.Context, cluster, id string, drain 
 	return err
 }
 
-// TransferLeadership implements httpapi.Network.
+// TransferLeadership transfers leadership to the node with the given name or id, or to the best candidate
+// if the argument "to" is empty.
 func (n *Network) TransferLeadership(ctx context.Context, to string) error {
 	m, err := n.asMember()
 	if err != nil {
@@ -221,7 +222,8 @@ func (n *Network) TransferLeadership(ctx context.Context, to string) error {
 		func(ctx context.Context, c *httpapi.Client) error { return c.TransferLeadership(ctx, to) })
 }
 
-// SaveSnapshot implements httpapi.Network. The snapshot contains every write that was acknowledged
+// SaveSnapshot writes the network's state to w. After an error, the caller must discard what was written.
+// The snapshot contains every write that was acknowledged
 // before the call. A node that is outside raft, or whose table is ahead of its raft state, relays the
 // leader's snapshot.
 func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
@@ -245,7 +247,8 @@ func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.SaveSnapshot(httpapi.Forward(ctx, datadir.NewID()), w)
 }
 
-// LoadSnapshot implements httpapi.Network.
+// LoadSnapshot replaces the network's state with the snapshot in r. It returns ErrWrongNetwork for a snapshot
+// of another network unless force is set, and ErrBadSnapshot for a damaged one.
 func (n *Network) LoadSnapshot(ctx context.Context, r io.Reader, force bool) error {
 	m, err := n.asMember()
 	if err != nil {
@@ -265,7 +268,7 @@ func (n *Network) LoadSnapshot(ctx context.Context, r io.Reader, force bool) err
 		})
 }
 
-// Confirm implements httpapi.Network. It returns when the local table contains every write that was
+// Confirm returns when the local table contains every write that was
 // acknowledged before the call. It gets the table index from the leader and waits for the local
 // table to reach it.
 func (n *Network) Confirm(ctx context.Context) error {
@@ -305,7 +308,7 @@ func (m *member) queryBootstrap(ctx context.Context, http string, q voters.Query
 	return voters.Answer(a), shorten(err)
 }
 
-// Probe implements httpapi.Network. It responds to the bootstrap probe of another node.
+// Probe responds to the bootstrap probe of another node.
 func (n *Network) Probe(_ context.Context, q httpapi.Probe) (httpapi.ProbeAnswer, error) {
 	m, err := n.asMember()
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Members implements httpapi.Network. It merges the members known from gossip, the catalogue and
+// Members merges the members known from gossip, the catalogue and
 // raft's configuration, and sorts them by name.
 func (n *Network) Members() (httpapi.Members, error) {
 	m, err := n.asMember()
@@ -111,7 +111,7 @@ func (m *member) raftRoles(by map[string]*httpapi.Member) {
 	}
 }
 
-// Health implements httpapi.Network. It returns the leader's report, or this node's own view if no
+// Health returns the leader's report, or this node's own view if no
 // leader is reachable.
 func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
 	m, err := n.asMember()
@@ -188,7 +188,7 @@ func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 	return h
 }
 
-// NetworkNumbers implements httpapi.Reporter.
+// NetworkNumbers returns the values of the network metrics. It reports false if there are none.
 func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 	m, c := n.parts()
 	if c != nil {

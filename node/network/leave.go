@@ -40,7 +40,7 @@ func (m *member) resolve(node string) (string, error) {
 		httpapi.ErrConflict, node, strings.Join(found, ", "))
 }
 
-// RemoveMember implements httpapi.Network. It removes a node that will not return. It rejects the
+// RemoveMember removes a node that will not return. It rejects the
 // removal of a live node unless that node is leaving.
 func (n *Network) RemoveMember(ctx context.Context, node string) error {
 	m, err := n.asMember()

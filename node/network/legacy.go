@@ -22,7 +22,7 @@ import (
 // same request as a start. The leader distinguishes them by connecting: the collector registers
 // before it listens. See DESIGN.md.
 
-// Register implements httpapi.Network. It handles a start or a heartbeat of a legacy collector.
+// Register handles a start or a heartbeat of a legacy collector.
 func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (out httpapi.Registered, err error) {
 	m, err := n.asMember()
 	if err != nil {
@@ -94,7 +94,7 @@ func (m *member) measured(put fsm.CollectorPut) fsm.CollectorPut {
 	return put
 }
 
-// Unregister implements httpapi.Network. It removes a legacy collector by the id that Register returned.
+// Unregister removes a legacy collector by the id that Register returned.
 func (n *Network) Unregister(ctx context.Context, id string) error {
 	m, err := n.asMember()
 	if err != nil {

@@ -57,7 +57,7 @@ type deps struct {
 // Network connects a node to its network as a member, as a client, or through a static table. It
 // holds the table and keeps the node's collectors registered.
 //
-// It implements httpapi.Network for the admin API, which starts before Open so that it can report
+// It supplies handlers to the admin API, which starts before Open so that it can report
 // the progress of the start. Safe for concurrent use.
 type Network struct {
 	deps
@@ -355,7 +355,7 @@ func (n *Network) HasLeft() bool {
 	}
 }
 
-// Leave implements httpapi.Network. A nil error means that the member, or the client's collectors,
+// Leave permanently removes this node from the network. A nil error means that the member, or the client's collectors,
 // have been removed from the network. The node then stops by itself.
 func (n *Network) Leave(ctx context.Context) error {
 	if n.cfg.Kind() == config.KindClient {

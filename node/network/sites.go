@@ -75,7 +75,7 @@ func (m *member) unrecordedReceivers(table fsm.Table) map[string]fleet.Receiver 
 	return receivers
 }
 
-// ListSites implements httpapi.Sites.
+// ListSites returns the sites without blocking. It returns ErrClientOnly on a client node.
 func (n *Network) ListSites() (httpapi.SiteList, error) {
 	m, err := n.asMember()
 	if err != nil {
@@ -84,14 +84,15 @@ func (n *Network) ListSites() (httpapi.SiteList, error) {
 	return httpapi.SiteList{Sites: m.listSites()}, nil
 }
 
-// RecordContact implements httpapi.Sites. It ignores a caller that uses the id of a node with a key pair
+// RecordContact records a poll of a site, and reports whether the site must send its report.
+// It ignores a caller that uses the id of a node with a key pair
 // without that node's certificate.
 func (n *Network) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	m, _ := n.parts()
 	return m != nil && (c.Proven || !keyring.IsClient(c.NodeID)) && m.sites.RecordContact(c)
 }
 
-// MergeSites implements httpapi.Sites.
+// MergeSites adds what another member knows.
 func (n *Network) MergeSites(records httpapi.SiteRecords) error {
 	m, err := n.asMember()
 	if err == nil {
@@ -100,7 +101,7 @@ func (n *Network) MergeSites(records httpapi.SiteRecords) error {
 	return err
 }
 
-// ForgetSite implements httpapi.Sites.
+// ForgetSite removes the site with the given node id from the list, if it is listed.
 func (n *Network) ForgetSite(nodeID string) error {
 	m, err := n.asMember()
 	if err == nil {
@@ -109,7 +110,8 @@ func (n *Network) ForgetSite(nodeID string) error {
 	return err
 }
 
-// RemoveSite implements httpapi.Sites. It removes the collectors first, so that a failed removal can be
+// RemoveSite removes a site and its collectors, by name or node id. It returns ErrConflict if the site is still
+// in contact, unless force is set. It removes the collectors first, so that a failed removal can be
 // repeated.
 func (n *Network) RemoveSite(ctx context.Context, name string, force bool) error {
 	m, err := n.asMember()

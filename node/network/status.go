@@ -29,7 +29,7 @@ func (n *Network) Replace(t fsm.Table) {
 // them last, and their pending deliveries wait.
 func (n *Network) Down() map[fsm.CollectorID]bool { return n.tables.down() }
 
-// Clusters implements httpapi.Reporter. It returns the table as soon as the table is newer than
+// Clusters returns the table as soon as the table is newer than
 // index, the set of absent collectors changes, or wait has elapsed.
 func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)

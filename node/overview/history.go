@@ -24,7 +24,7 @@ const (
 	maxSiteQueries = 32
 )
 
-// History implements [httpapi.Historian]. Safe for concurrent use.
+// History lists the deliveries of all nodes. Safe for concurrent use.
 type History struct {
 	audit.Reader
 	overview *Overview
@@ -33,7 +33,8 @@ type History struct {
 // History returns the history of all nodes. own reads this node's records.
 func (o *Overview) History(own audit.Reader) *History { return &History{own, o} }
 
-// Deliveries implements httpapi.Historian.
+// Deliveries yields the deliveries of all nodes, oldest first and each once. The second result may be called
+// after the sequence has ended, and reports the nodes that failed.
 func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode) {
 	var nodes []httpapi.HistoryNode // this node first
 	all := func(yield func(httpapi.Delivery) bool) {

@@ -46,7 +46,7 @@ type Config struct {
 	AuthorizeForward func(ctx context.Context, node string) error
 }
 
-// Overview implements [httpapi.Overview] and page.Network. Safe for concurrent use.
+// Overview queries all nodes of a network, and implements page.Network. Safe for concurrent use.
 type Overview struct{ cfg Config }
 
 // New returns an Overview.
@@ -57,7 +57,7 @@ func (o *Overview) Clusters(ctx context.Context, index uint64, wait time.Duratio
 	return o.cfg.Network.Clusters(ctx, index, wait)
 }
 
-// SpoolsOfAll implements httpapi.Overview.
+// SpoolsOfAll returns the spools of all nodes, sorted by node name.
 func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 	own := httpapi.NodeSpools{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Spools: o.cfg.Reporter.Spools().Spools}
 	all := []httpapi.NodeSpools{own}
@@ -77,7 +77,9 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 	return sortByName(withSiteSpools(all, o.cfg.Network.Sites()), func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
 }
 
-// At implements httpapi.Overview.
+// At returns a client for the node with the given id or name, or nil for this node. It returns ErrNotFound
+// for an unknown node, and ErrUnavailable for a node that cannot be queried. For a change, it returns
+// ErrClientOnly or ErrNoToken if this node must not make the change on the caller's behalf.
 func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.Client, error) {
 	if node == o.cfg.Name || node == o.cfg.NodeID {
 		return nil, nil

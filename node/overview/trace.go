@@ -12,7 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
-// Trace implements httpapi.Overview. No member records a file that goes from site to site, so only
+// Trace returns the history of the selected files. It fails only if q names a site that this node cannot
+// query. No member records a file that goes from site to site, so only
 // q.Site leads to such a file.
 func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	site, found := findSite(o.cfg.Network.Sites(), q.Site)
