@@ -76,7 +76,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node")
 	}
 	if b := s.Blocker; !b.OK() {
-		b.Reason = blockerPrefix + b.Reason
+		b.Code, b.Reason = spool.CodeEachBlocked, blockerPrefix+b.Reason
 		if sidecar.IsOverdue(s.blockedSince) && sidecar.IsOverdue(s.BacklogSince) {
 			b.Status = spool.StatusStuck
 		}
@@ -98,7 +98,8 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
 	}
 	if b := s.Order.Dead; b.Keys > 0 {
-		add("each-behind-dead", b.Files, blockedReason(b, "is a dead letter"), remedyDeadFront)
+		c := spool.Stuck(blockedReason(b, "is a dead letter"), remedyDeadFront).WithCode(spool.CodeDeadLetters)
+		all = append(all, subject.Issue("each-behind-dead", c).Affecting(b.Files, time.Time{}))
 	}
 	if b := s.Order.Retrying; b.Keys > 0 {
 		waiting := spool.Waiting(blockedReason(b, "failed and will be retried"), "`bucket-relay each` prints the cause on its standard error")
@@ -109,8 +110,9 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 			fmt.Sprintf("move them out of %s, or run `bucket-relay each` for them in another directory", path))
 	}
 	if s.Dead > 0 {
-		add("each-dead", s.Dead, "`bucket-relay each` has dead letters",
-			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` returns a file to the inbox, and `dead rm ID --yes` deletes it")
+		c := spool.Stuck("`bucket-relay each` has dead letters",
+			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` returns a file to the inbox, and `dead rm ID --yes` deletes it").WithCode(spool.CodeDeadLetters)
+		all = append(all, subject.Issue("each-dead", c).Affecting(s.Dead, time.Time{}))
 	}
 	return all
 }
