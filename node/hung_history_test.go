@@ -38,7 +38,7 @@ func TestHungDiskOfTheQueriedNodeIsAGap(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		own := audit.Reader{Name: "n1", NodeID: "n1", History: hung, NodeNames: func() map[string]string { return nil }}
+		own := audit.HistoryReader{Name: "n1", NodeID: "n1", History: hung, NodeNames: func() map[string]string { return nil }}
 		all, nodes := overview.New(overview.Config{Network: soleMember{}}).History(own).Deliveries(t.Context(), httpapi.HistoryFilter{})
 		if got := slices.Collect(all); len(got) > 0 || !strings.Contains(nodes()[0].Gap, "check the disk of its data_dir") {
 			t.Errorf("got %+v from %+v", got, nodes())

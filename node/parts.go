@@ -87,12 +87,12 @@ func (n *Node) connectReporting() {
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
 	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
 	n.notifier.Configure(n.cfg.Notify)
-	n.reporter = report.New(report.Config{
+	n.reporter = report.NewReporter(report.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr,
 	})
-	n.activity = activity.New()
+	n.activity = activity.NewRecorder()
 	n.network.ReportWith(siteSource{n.reporter.Sampler()})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},

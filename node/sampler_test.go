@@ -74,13 +74,13 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 	defer hooks.Close()
 	synctest.Test(t, func(t *testing.T) {
 		outbox := &countedOutbox{}
-		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: activity.New()}
+		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: activity.NewRecorder()}
 		n.life, n.stop = context.WithCancel(t.Context())
 		n.state = report.NewState("test", n.log)
 		n.state.SetPhase(report.Running)
 		n.notifier = notify.New(notify.Config{Node: "n1", DataDir: t.TempDir(), Logger: n.log})
 		n.notifier.Configure([]config.Webhook{{URL: config.Secret(hooks.URL + "/first")}, {URL: config.Secret(hooks.URL + "/second")}})
-		n.reporter = report.New(report.Config{
+		n.reporter = report.NewReporter(report.Config{
 			State: n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,
 		})
 		n.startSampling()

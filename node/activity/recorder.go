@@ -47,8 +47,8 @@ type reading struct {
 	traffic map[route]amount // without idle routes
 }
 
-// New returns a Recorder for a node whose counters are zero.
-func New() *Recorder {
+// NewRecorder returns a Recorder for a node whose counters are zero.
+func NewRecorder() *Recorder {
 	return &Recorder{last: time.Now(), counters: map[route]counter{}}
 }
 

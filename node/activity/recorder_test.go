@@ -32,7 +32,7 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		r := New()
+		r := NewRecorder()
 		sampler := report.NewSampler(func() report.Snapshot { // one file a second, for two hours
 			return report.Snapshot{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds())), Sites: []httpapi.Site{{Backlog: 1}, {Backlog: 2}}}
 		})
@@ -65,7 +65,7 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 
 func TestFilesAreCountedOnce(t *testing.T) {
 	t.Parallel()
-	r, now := New(), time.Now()
+	r, now := NewRecorder(), time.Now()
 	for _, step := range []struct {
 		what   string
 		spools []httpapi.Spool
@@ -88,7 +88,7 @@ func TestFilesAreCountedOnce(t *testing.T) {
 
 func TestSamplesStaySortedWhenTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	r, now := New(), time.Now()
+	r, now := NewRecorder(), time.Now()
 	for _, minutes := range []time.Duration{1, 10, 20, 5} {
 		r.record(now.Add(minutes*time.Minute), nil, 0)
 	}

@@ -1,6 +1,6 @@
 // Package audit lists the deliveries that the histories of a network's nodes record.
 //
-// A [Reader] turns one node's history into pages. [Merge] combines the records of several nodes by
+// A [HistoryReader] turns one node's history into pages. [Merge] combines the records of several nodes by
 // time. The sender and the collector both record a delivery, and Merge yields the earlier record.
 // Either node is therefore enough to prove a delivery, even if the other has lost its disk.
 //

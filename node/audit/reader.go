@@ -12,8 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Reader lists the deliveries in one node's history. It is safe for concurrent use.
-type Reader struct {
+// HistoryReader lists the deliveries in one node's history. It is safe for concurrent use.
+type HistoryReader struct {
 	Name, NodeID string       // of this node
 	History      *history.Log // may be nil
 	// NodeNames returns the names of the known nodes by id.
@@ -21,7 +21,7 @@ type Reader struct {
 }
 
 // Page returns a page of the node's records. It returns ErrInvalid for an unknown cursor.
-func (r Reader) Page(ctx context.Context, f httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
+func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
 	out := httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: r.Name, NodeID: r.NodeID}}
 	if !r.History.Keeps() {
 		out.Node.Gap = "keeps no history; check its history_size and its log"
@@ -82,7 +82,7 @@ func coverageGap(requested, begins time.Time) string {
 	return ""
 }
 
-func (r Reader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
+func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
 	d := httpapi.Delivery{
 		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
 		PossibleDuplicate: e.PossibleDuplicate,

@@ -26,12 +26,12 @@ const (
 
 // History lists the deliveries of all nodes. Safe for concurrent use.
 type History struct {
-	audit.Reader
+	audit.HistoryReader
 	overview *Overview
 }
 
 // History returns the history of all nodes. own reads this node's records.
-func (o *Overview) History(own audit.Reader) *History { return &History{own, o} }
+func (o *Overview) History(own audit.HistoryReader) *History { return &History{own, o} }
 
 // Deliveries yields the deliveries of all nodes, oldest first and each once. The second result may be called
 // after the sequence has ended, and reports the nodes that failed.

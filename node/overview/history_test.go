@@ -80,7 +80,7 @@ func TestHistoryQueriesFewSitesAndNamesTheOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := New(Config{Network: c.sites, SiteClient: func(string) (*httpapi.Client, error) { return client, nil }})
-			all, nodes := o.History(audit.Reader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }}).Deliveries(t.Context(), c.filter)
+			all, nodes := o.History(audit.HistoryReader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }}).Deliveries(t.Context(), c.filter)
 			var mentioned []string
 			for d := range all {
 				mentioned = append(mentioned, d.RecordedBy)

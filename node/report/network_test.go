@@ -23,7 +23,7 @@ func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 		"rejected registration":   {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, true) }, spool.StatusStuck},
 		"registration offline":    {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, false) }, spool.StatusWaiting},
 	} {
-		r := New(Config{IsClient: c.isClient, Inboxes: &receiving.Inboxes{}})
+		r := NewReporter(Config{IsClient: c.isClient, Inboxes: &receiving.Inboxes{}})
 		first := c.describe(r)
 		r.sampler.latest.Store(&Snapshot{Problems: advance(nil, time.Now().Add(-settleTime), []health.Issue{first})})
 		later := c.describe(r)

@@ -78,8 +78,8 @@ type Reporter struct {
 	sampler *Sampler
 }
 
-// New returns a Reporter.
-func New(cfg Config) *Reporter {
+// NewReporter returns a Reporter.
+func NewReporter(cfg Config) *Reporter {
 	r := &Reporter{cfg: cfg, node: health.Subject{Kind: health.KindNode, Name: cfg.Name}}
 	r.sampler = NewSampler(r.snapshot)
 	return r
