@@ -14,7 +14,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/access"
-	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -23,8 +22,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/overview"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
-	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
 )
@@ -46,7 +45,7 @@ type Node struct {
 	historyErr error // why the history could not be opened, or nil
 
 	// The parts, in the order of their construction.
-	state    *report.State
+	state    *status.State
 	lock     *os.File
 	id       *datadir.Keeper
 	access   *access.Control
@@ -57,8 +56,8 @@ type Node struct {
 	inboxes  *receiving.Inboxes
 	outboxes *sending.Outboxes
 	dead     *deadletter.Letters
-	reporter *report.Reporter
-	activity *activity.Recorder
+	reporter *status.Reporter
+	activity *status.Recorder
 	notifier *notify.Notifier
 	overview *overview.Overview
 	admin    *access.Server
@@ -77,7 +76,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	n := &Node{cfg: cfg, inForce: cfg, log: log, state: report.NewState(version, log), failed: make(chan error, 1)}
+	n := &Node{cfg: cfg, inForce: cfg, log: log, state: status.NewState(version, log), failed: make(chan error, 1)}
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)
 	n.reloading.Lock() // a concurrent reload waits until the node is open
@@ -122,7 +121,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	n.saveMounts()
 	n.loops.Go(n.directoryLoop)
 	n.loops.Go(n.outboxes.SweepLoop)
-	n.state.SetPhase(report.Running)
+	n.state.SetPhase(status.Running)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)
 	return n, nil
 }
@@ -131,7 +130,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 func (n *Node) startSampling() {
 	samples := n.reporter.Sampler()
 	n.loops.Go(func() { samples.Loop(n.life) })
-	n.loops.Go(func() { samples.Follow(n.life, report.NewLog(n.log).Observe) })
+	n.loops.Go(func() { samples.Follow(n.life, status.NewLog(n.log).Observe) })
 	n.loops.Go(func() { samples.Follow(n.life, n.activity.Observe) })
 	n.loops.Go(func() { n.notifier.Loop(n.life, samples) })
 }
@@ -204,7 +203,7 @@ func (n *Node) Close() error { return n.close() }
 func (n *Node) closeAll() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	n.state.SetPhase(report.Stopping)
+	n.state.SetPhase(status.Stopping)
 	n.stop()
 	n.reloading.Lock()
 	//lint:ignore SA2001 waits for a running reload; later reloads see that life has ended

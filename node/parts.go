@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/access"
-	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -21,9 +20,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/overview"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
-	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/node/volume"
@@ -87,12 +86,12 @@ func (n *Node) connectReporting() {
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
 	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
 	n.notifier.Configure(n.cfg.Notify)
-	n.reporter = report.NewReporter(report.Config{
+	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr,
 	})
-	n.activity = activity.NewRecorder()
+	n.activity = status.NewRecorder()
 	n.network.ReportWith(siteSource{n.reporter.Sampler()})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
@@ -134,7 +133,7 @@ func (n *Node) nodeNames() map[string]string {
 }
 
 // siteSource adapts the node's sampler to site.Source.
-type siteSource struct{ samples *report.Sampler }
+type siteSource struct{ samples *status.Sampler }
 
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
@@ -151,7 +150,7 @@ type host struct{ *Node }
 // OpenCollector implements network.Host. If another process has locked the inbox, that is an error
 // only while the node starts. Later the node keeps retrying instead.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
-	return h.inboxes.Open(ctx, c, former, h.state.Phase() == report.Starting)
+	return h.inboxes.Open(ctx, c, former, h.state.Phase() == status.Starting)
 }
 
 // Flowing implements network.Host.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/activity"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -22,15 +21,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
-	"github.com/bucket-relay/bucket-relay/node/report"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // countedOutbox is a sending role that counts how often its status is computed.
 type countedOutbox struct {
-	report.Outboxes
+	status.Outboxes
 	reads   atomic.Int64
 	isStuck atomic.Bool
 }
@@ -47,7 +46,7 @@ func (o *countedOutbox) Statuses() []sending.Status {
 func (*countedOutbox) Pauses() []httpapi.Pause { return nil }
 
 // healthyParts stands for the other parts of a node that a report reads.
-type healthyParts struct{ report.Network }
+type healthyParts struct{ status.Network }
 
 func (healthyParts) Status(*httpapi.Status) spool.Condition { return spool.Condition{} }
 func (healthyParts) Fault() spool.Condition                 { return spool.Condition{} }
@@ -74,13 +73,13 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 	defer hooks.Close()
 	synctest.Test(t, func(t *testing.T) {
 		outbox := &countedOutbox{}
-		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: activity.NewRecorder()}
+		n := &Node{log: slog.New(slog.NewTextHandler(&log, nil)), activity: status.NewRecorder()}
 		n.life, n.stop = context.WithCancel(t.Context())
-		n.state = report.NewState("test", n.log)
-		n.state.SetPhase(report.Running)
+		n.state = status.NewState("test", n.log)
+		n.state.SetPhase(status.Running)
 		n.notifier = notify.New(notify.Config{Node: "n1", DataDir: t.TempDir(), Logger: n.log})
 		n.notifier.Configure([]config.Webhook{{URL: config.Secret(hooks.URL + "/first")}, {URL: config.Secret(hooks.URL + "/second")}})
-		n.reporter = report.NewReporter(report.Config{
+		n.reporter = status.NewReporter(status.Config{
 			State: n.state, Network: healthyParts{}, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: outbox, Inboxes: &receiving.Inboxes{}, Webhooks: n.notifier,
 		})
 		n.startSampling()
@@ -106,7 +105,7 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		}
 		const intervals = 100
 		outbox.reads.Store(0)
-		time.Sleep(intervals * report.Interval)
+		time.Sleep(intervals * status.Interval)
 		if reads := outbox.reads.Load(); reads != intervals {
 			t.Errorf("the status was computed %d times in %d intervals", reads, intervals)
 		}

@@ -53,10 +53,9 @@ var allowedImports = map[string][]string{
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
 	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"},
 	"node/volume":            {"node/datadir", "node/health", "=spool", "spool/disk"},
-	"node/activity":          {"node/report", "httpapi"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
-	"node/notify":            {"node/config", "node/datadir", "node/health", "node/report", "httpapi", "=spool"},
+	"node/notify":            {"node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
 	"node/audit":             {"node/history", "httpapi", "=spool"},
 	"node/overview":          {"node/audit", "node/network", "node/trace", "httpapi"},
 	"node/sending": {
@@ -68,7 +67,7 @@ var allowedImports = map[string][]string{
 		"node/network", "node/trace", "node/volume", "httpapi", "spool", "fsm",
 	},
 	"node/tunneling": {"node/access", "node/config", "node/datadir", "node/keyring", "node/network", "httpapi", "=spool", "fsm"}, // only a test imports datadir
-	"node/report": {
+	"node/status": {
 		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
 		"node/sending", "node/volume", "httpapi", "spool", "fsm",
 	},

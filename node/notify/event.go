@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/status"
 )
 
 // Message is the JSON body that a webhook receives.
@@ -50,12 +50,12 @@ type observation struct {
 	// alarming is false for a problem that is brief or only waiting. It is not reported, but a problem
 	// that has been reported does not end while it is observed.
 	alarming bool
-	absent   time.Time // see report.Problem.Absent
+	absent   time.Time // see status.Problem.Absent
 }
 
 // observations returns the problems in a snapshot by id. silentAfter is how long a silent site must
 // have been without contact to be alarming.
-func observations(s *report.Snapshot, node string, silentAfter time.Duration) map[string]observation {
+func observations(s *status.Snapshot, node string, silentAfter time.Duration) map[string]observation {
 	all := map[string]observation{}
 	for cause, p := range s.Problems {
 		if p.Kind != health.KindSite { // all members give a site's problem the same id
@@ -65,7 +65,7 @@ func observations(s *report.Snapshot, node string, silentAfter time.Duration) ma
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
-		stuckCause, silentCause := report.SiteCauses(site)
+		stuckCause, silentCause := status.SiteCauses(site)
 		silent, wasSilent := s.Problems[silentCause]
 		if !wasSilent && !site.Silent {
 			continue
@@ -79,7 +79,7 @@ func observations(s *report.Snapshot, node string, silentAfter time.Duration) ma
 	return all
 }
 
-func observe(cause string, p report.Problem) observation {
+func observe(cause string, p status.Problem) observation {
 	return observation{
 		Event: Event{
 			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),

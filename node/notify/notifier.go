@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/status"
 )
 
 // Config configures a Notifier. All fields but Proxy are required.
@@ -47,7 +47,7 @@ func (n *Notifier) Configure(hooks []config.Webhook) {
 }
 
 // Loop runs the webhooks until ctx ends, and waits until they have stopped. Call it once.
-func (n *Notifier) Loop(ctx context.Context, samples *report.Sampler) {
+func (n *Notifier) Loop(ctx context.Context, samples *status.Sampler) {
 	n.store = openStore(n.cfg.DataDir, n.cfg.Logger)
 	for {
 		select {
@@ -79,7 +79,7 @@ func (n *Notifier) webhooks() []*webhook {
 }
 
 // reconfigure stops the webhooks that have changed or moved, and starts the missing ones.
-func (n *Notifier) reconfigure(ctx context.Context, samples *report.Sampler) {
+func (n *Notifier) reconfigure(ctx context.Context, samples *status.Sampler) {
 	n.mu.Lock()
 	wanted, running := slices.Clone(n.wanted), n.running
 	n.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -32,7 +32,7 @@ type fixture struct {
 	stop  func()
 
 	mu       sync.Mutex
-	snapshot report.Snapshot
+	snapshot status.Snapshot
 	status   int         // of the first webhook's responses
 	header   http.Header // of the first webhook's responses
 	attempts int         // on the first webhook
@@ -51,7 +51,7 @@ func newFixture(t *testing.T, hooks ...config.Webhook) *fixture {
 
 func (f *fixture) start() {
 	n := New(Config{Node: "n1", DataDir: f.dir, Logger: slog.New(slog.DiscardHandler)})
-	samples := report.NewSampler(func() report.Snapshot {
+	samples := status.NewSampler(func() status.Snapshot {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		s := f.snapshot
@@ -233,7 +233,7 @@ func TestRateLimitDelaysButLosesNothing(t *testing.T) {
 		for i := range 120 {
 			issues = append(issues, stuck(fmt.Sprint(i)))
 			f.set(slices.Clone(issues)...)
-			time.Sleep(report.Interval)
+			time.Sleep(status.Interval)
 		}
 		messages, events := f.after(2*time.Minute), 0
 		for _, m := range messages {
@@ -254,7 +254,7 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 		members := []*fixture{newFixture(t), newFixture(t)}
 		set := func(leader int, sites ...httpapi.Site) {
 			for i, f := range members {
-				s := report.Snapshot{Sites: sites}
+				s := status.Snapshot{Sites: sites}
 				if leader >= 0 {
 					s.Status.Leader = "leader"
 				}
@@ -281,7 +281,7 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 func TestManySilentSitesShareAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, config.Webhook{URL: "http://127.0.0.1/first", SilentAfter: 10 * time.Minute})
-		s := report.Snapshot{Status: httpapi.Status{Role: httpapi.RoleLeader}}
+		s := status.Snapshot{Status: httpapi.Status{Role: httpapi.RoleLeader}}
 		for i := range maxEvents + 1 {
 			s.Sites = append(s.Sites, site(fmt.Sprint("truck-", i), spool.StatusWaiting, true))
 		}

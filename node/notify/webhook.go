@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/report"
+	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -52,7 +52,7 @@ func (n *Notifier) newWebhook(position int, settings config.Webhook) *webhook {
 	}
 }
 
-func (w *webhook) loop(ctx context.Context, samples *report.Sampler) {
+func (w *webhook) loop(ctx context.Context, samples *status.Sampler) {
 	defer close(w.stopped)
 	for {
 		s := samples.Latest()
@@ -69,7 +69,7 @@ func (w *webhook) loop(ctx context.Context, samples *report.Sampler) {
 }
 
 // observe sends one message if a snapshot has changes and it is time for an attempt.
-func (w *webhook) observe(ctx context.Context, now time.Time, s *report.Snapshot) {
+func (w *webhook) observe(ctx context.Context, now time.Time, s *status.Snapshot) {
 	present := observations(s, w.n.cfg.Node, w.settings.SilentAfter)
 	delete(present, digest(w.n.cfg.Node+" "+w.issueOf(spool.Condition{}).Cause)) // only other webhooks can report this one
 	w.problems.observe(now, present)

@@ -7,7 +7,7 @@
 // ledger belongs to which collector. <data_dir>/inboxes.json records where each inbox was last open, so
 // that an inbox at a new path imports the record of deliveries from its former directory.
 //
-// [Inboxes.Statuses] reports the state as values, which package report converts to JSON. The status
+// [Inboxes.Statuses] reports the state as values, which package status converts to JSON. The status
 // also covers `bucket-relay each`, a separate process that works in an inbox.
 //
 // Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.

@@ -10,7 +10,7 @@
 //     closes it. <data_dir>/former-outboxes.json records it across restarts.
 //
 // The package also applies reloads, and serves the admin API's routes for pauses (<data_dir>/pauses.json),
-// queue changes and resends. [Outboxes.Statuses] reports the state as values, which package report
+// queue changes and resends. [Outboxes.Statuses] reports the state as values, which package status
 // converts to JSON.
 //
 // Package delivery decides what to send, and package spool/outbox keeps the files on disk.

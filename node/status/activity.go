@@ -1,4 +1,4 @@
-package activity
+package status
 
 import (
 	"cmp"
@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 const (
 	step         = 30 * time.Second
 	span         = time.Hour
-	rateReadings = int(time.Minute / report.Interval) // number of readings that a rate averages
+	rateReadings = int(time.Minute / Interval) // number of readings that a rate averages
 )
 
 // Recorder records a node's traffic. Safe for concurrent use.
@@ -53,7 +52,7 @@ func NewRecorder() *Recorder {
 }
 
 // Observe reads the counters in a snapshot.
-func (r *Recorder) Observe(s *report.Snapshot) {
+func (r *Recorder) Observe(s *Snapshot) {
 	sitesQueued := 0
 	for _, site := range s.Sites {
 		sitesQueued += site.Backlog

@@ -1,4 +1,4 @@
-package activity
+package status
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/report"
 )
 
 // spoolsWith returns an outbox that has delivered n files of 100 bytes, and an inbox that has
@@ -33,8 +32,8 @@ func TestRecorderKeepsOneHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		r := NewRecorder()
-		sampler := report.NewSampler(func() report.Snapshot { // one file a second, for two hours
-			return report.Snapshot{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds())), Sites: []httpapi.Site{{Backlog: 1}, {Backlog: 2}}}
+		sampler := NewSampler(func() Snapshot { // one file a second, for two hours
+			return Snapshot{Spools: spoolsWith(uint64(min(time.Since(began), 2*time.Hour).Seconds())), Sites: []httpapi.Site{{Backlog: 1}, {Backlog: 2}}}
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -76,7 +75,7 @@ func TestFilesAreCountedOnce(t *testing.T) {
 		{"the collector has returned", spoolsWith(12), 12},
 		{"the counter has restarted", spoolsWith(3), 15},
 	} {
-		now = now.Add(report.Interval)
+		now = now.Add(Interval)
 		if r.record(now, step.spools, 0); sent(r) != step.want {
 			t.Errorf("%s: %d files, want %d", step.what, sent(r), step.want)
 		}

@@ -1,4 +1,4 @@
-package activity
+package status
 
 import (
 	"net/http"
