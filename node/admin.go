@@ -18,8 +18,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/access"
-	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/query"
 )
 
 // openAdmin starts the admin API.
@@ -52,7 +52,7 @@ func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 
 // localHandlers returns the handlers for the node's own status, outboxes and inboxes.
 func (n *Node) localHandlers() []admin.Handlers {
-	own := audit.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}
+	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}
 	return []admin.Handlers{
 		n.reporter.Handlers(), n.activity.Handlers(), n.overview.Handlers(), n.overview.History(own).Handlers(),
 		n.outboxes.Handlers(), n.dead.Handlers(), {"POST /v1/reload": n.serveReload},

@@ -9,14 +9,13 @@ import (
 	"testing/synctest"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/overview"
+	"github.com/bucket-relay/bucket-relay/node/query"
 )
 
 // soleMember is a network without other nodes.
-type soleMember struct{ overview.Network }
+type soleMember struct{ query.Network }
 
 func (soleMember) Others() (others []network.Other, oneIsEnough bool) { return nil, false }
 func (soleMember) Sites() []httpapi.Site                              { return nil }
@@ -38,8 +37,8 @@ func TestHungDiskOfTheQueriedNodeIsAGap(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		own := audit.HistoryReader{Name: "n1", NodeID: "n1", History: hung, NodeNames: func() map[string]string { return nil }}
-		all, nodes := overview.New(overview.Config{Network: soleMember{}}).History(own).Deliveries(t.Context(), httpapi.HistoryFilter{})
+		own := query.HistoryReader{Name: "n1", NodeID: "n1", History: hung, NodeNames: func() map[string]string { return nil }}
+		all, nodes := query.New(query.Config{Network: soleMember{}}).History(own).Deliveries(t.Context(), httpapi.HistoryFilter{})
 		if got := slices.Collect(all); len(got) > 0 || !strings.Contains(nodes()[0].Gap, "check the disk of its data_dir") {
 			t.Errorf("got %+v from %+v", got, nodes())
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
-	"github.com/bucket-relay/bucket-relay/node/overview"
+	"github.com/bucket-relay/bucket-relay/node/query"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/status"
@@ -59,7 +59,7 @@ type Node struct {
 	reporter *status.Reporter
 	activity *status.Recorder
 	notifier *notify.Notifier
-	overview *overview.Overview
+	overview *query.Overview
 	admin    *access.Server
 
 	reading   sync.Mutex    // held for a whole reload, even on a hung disk; acquired before reloading

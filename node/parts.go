@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
-	"github.com/bucket-relay/bucket-relay/node/overview"
+	"github.com/bucket-relay/bucket-relay/node/query"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
@@ -97,7 +97,7 @@ func (n *Node) connectReporting() {
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
 	})
-	n.overview = overview.New(overview.Config{
+	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.tunnels.SiteClient, Activity: n.activity.Activity,
 	})

@@ -56,8 +56,7 @@ var allowedImports = map[string][]string{
 	"node/deadletter":        {"node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
 	"node/notify":            {"node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
-	"node/audit":             {"node/history", "httpapi", "=spool"},
-	"node/overview":          {"node/audit", "node/network", "node/trace", "httpapi"},
+	"node/query":             {"node/history", "node/network", "node/trace", "httpapi", "=spool"},
 	"node/sending": {
 		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "link", "node/httplink",
 		"node/network", "node/routing", "node/trace", "node/volume", "httpapi", "spool", "fsm",

@@ -1,4 +1,4 @@
-package overview
+package query
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -80,7 +79,7 @@ func TestHistoryQueriesFewSitesAndNamesTheOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := New(Config{Network: c.sites, SiteClient: func(string) (*httpapi.Client, error) { return client, nil }})
-			all, nodes := o.History(audit.HistoryReader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }}).Deliveries(t.Context(), c.filter)
+			all, nodes := o.History(HistoryReader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }}).Deliveries(t.Context(), c.filter)
 			var mentioned []string
 			for d := range all {
 				mentioned = append(mentioned, d.RecordedBy)

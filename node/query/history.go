@@ -1,4 +1,4 @@
-package overview
+package query
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/audit"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -26,12 +25,12 @@ const (
 
 // History lists the deliveries of all nodes. Safe for concurrent use.
 type History struct {
-	audit.HistoryReader
+	HistoryReader
 	overview *Overview
 }
 
 // History returns the history of all nodes. own reads this node's records.
-func (o *Overview) History(own audit.HistoryReader) *History { return &History{own, o} }
+func (o *Overview) History(own HistoryReader) *History { return &History{own, o} }
 
 // Deliveries yields the deliveries of all nodes, oldest first and each once. The second result may be called
 // after the sequence has ended, and reports the nodes that failed.
@@ -41,7 +40,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		others, oneIsEnough := h.overview.cfg.Network.Others()
-		var sources []audit.Source
+		var sources []Source
 		var unqueried []httpapi.HistoryNode // the nodes behind a server, or the sites that are left out
 		if oneIsEnough {
 			next, stop := iter.Pull(fromServer(ctx, others, f, &unqueried))
@@ -53,7 +52,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
 		names := h.NodeNames()
-		for d := range audit.Merge(sources) {
+		for d := range Merge(sources) {
 			for i, hop := range d.ClaimedHops {
 				d.ClaimedHops[i] = cmp.Or(names[hop], hop)
 			}
@@ -70,9 +69,9 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 
 // sources fetches the first page of this node and of the others concurrently. Each source reports to
 // its element of nodes.
-func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []audit.Source {
+func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []Source {
 	limit := min(max(historyInMemory/len(nodes), minHistoryPage), httpapi.MaxHistoryPage)
-	sources := make([]audit.Source, len(nodes))
+	sources := make([]Source, len(nodes))
 	var wg sync.WaitGroup
 	open := func(i int, name, id string, fetch func(after string) (httpapi.HistoryPage, string)) {
 		wg.Go(func() {
@@ -80,7 +79,7 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 			if failure != "" {
 				first = httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: name, NodeID: id, Gap: failure}}
 			}
-			sources[i] = audit.Pages(first, &nodes[i], fetch)
+			sources[i] = Pages(first, &nodes[i], fetch)
 		})
 	}
 	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, limit) })

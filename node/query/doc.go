@@ -1,0 +1,16 @@
+// Package query asks all nodes of a network and merges their responses, for `trace`, `history`,
+// `spools --all` and the web page.
+//
+// An [Overview] serves `trace`, `spools --all` and the web page, and finds the node for a request
+// that names another node. A member queries the other members concurrently. A client node queries
+// one of its servers, which queries the rest. A node that does not respond is listed with the reason,
+// and never fails the request.
+//
+// A [HistoryReader] turns one node's history into pages, and a [History] merges the pages of all nodes
+// by time. The sender and the collector both record a delivery, and the merge yields the earlier record.
+// Either node is therefore enough to prove a delivery, even if the other has lost its disk. Nodes
+// exchange pages and not streams. A merge may leave one node's records unread for a long time, which
+// would block a stream, and each page has an ordinary timeout.
+//
+// Packages status and trace answer for this node alone.
+package query
