@@ -40,7 +40,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		others, oneIsEnough := h.overview.cfg.Network.Others()
-		var sources []Source
+		var sources []deliverySource
 		var unqueried []httpapi.HistoryNode // the nodes behind a server, or the sites that are left out
 		if oneIsEnough {
 			next, stop := iter.Pull(fromServer(ctx, others, f, &unqueried))
@@ -52,7 +52,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
 		names := h.NodeNames()
-		for d := range Merge(sources) {
+		for d := range mergeByTime(sources) {
 			for i, hop := range d.ClaimedHops {
 				d.ClaimedHops[i] = cmp.Or(names[hop], hop)
 			}
@@ -69,9 +69,9 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 
 // sources fetches the first page of this node and of the others concurrently. Each source reports to
 // its element of nodes.
-func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []Source {
+func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []deliverySource {
 	limit := min(max(historyInMemory/len(nodes), minHistoryPage), httpapi.MaxHistoryPage)
-	sources := make([]Source, len(nodes))
+	sources := make([]deliverySource, len(nodes))
 	var wg sync.WaitGroup
 	open := func(i int, name, id string, fetch func(after string) (httpapi.HistoryPage, string)) {
 		wg.Go(func() {
@@ -79,7 +79,7 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 			if failure != "" {
 				first = httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: name, NodeID: id, Gap: failure}}
 			}
-			sources[i] = Pages(first, &nodes[i], fetch)
+			sources[i] = pagedSource(first, &nodes[i], fetch)
 		})
 	}
 	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, limit) })

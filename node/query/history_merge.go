@@ -10,12 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Source returns the next record of a node, oldest first. ok is false at the end.
-type Source func() (d httpapi.Delivery, ok bool)
+// deliverySource returns the next record of a node, oldest first. ok is false at the end.
+type deliverySource func() (d httpapi.Delivery, ok bool)
 
-// Pages returns the Source of a node whose first page is given. fetch returns a later page, or why it
-// cannot. The Source keeps *node up to date.
-func Pages(page httpapi.HistoryPage, node *httpapi.HistoryNode, fetch func(after string) (_ httpapi.HistoryPage, failure string)) Source {
+// pagedSource returns the source of a node whose first page is given. fetch returns a later page, or why it
+// cannot. The source keeps *node up to date.
+func pagedSource(page httpapi.HistoryPage, node *httpapi.HistoryNode, fetch func(after string) (_ httpapi.HistoryPage, failure string)) deliverySource {
 	*node = page.Node
 	return func() (d httpapi.Delivery, ok bool) {
 		for len(page.Deliveries) == 0 && page.Next != "" {
@@ -44,9 +44,9 @@ func addGap(node *httpapi.HistoryNode, gap string) {
 	node.Gap += gap
 }
 
-// Merge yields the records of all sources by time, and leaves out the second record of a delivery. It
+// mergeByTime yields the records of all sources by time, and leaves out the second record of a delivery. It
 // holds one record per source. A source is not called again after its end.
-func Merge(sources []Source) iter.Seq[httpapi.Delivery] {
+func mergeByTime(sources []deliverySource) iter.Seq[httpapi.Delivery] {
 	return func(yield func(httpapi.Delivery) bool) {
 		var next heads
 		for _, source := range sources {
@@ -73,7 +73,7 @@ func Merge(sources []Source) iter.Seq[httpapi.Delivery] {
 // head is the next record of a source.
 type head struct {
 	httpapi.Delivery
-	source Source
+	source deliverySource
 }
 
 // heads implements heap.Interface, with the oldest record first.

@@ -4,5 +4,5 @@
 // adds the file's current locations in outboxes, queues, inboxes and dead letters. Current locations
 // never come from the history, so a trace cannot contradict the queues and works without a history.
 //
-// Package overview merges the traces of several nodes.
+// Package query merges the traces of several nodes.
 package trace
