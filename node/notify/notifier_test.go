@@ -191,7 +191,7 @@ func TestFailingWebhookIsRetriedAndVisible(t *testing.T) {
 			t.Errorf("got %+v", issue)
 		}
 		f.with(func() {
-			if f.status = http.StatusOK; f.attempts < 12 || f.attempts > 120 {
+			if f.status = http.StatusOK; f.attempts < 12 || f.attempts > int(time.Hour/status.Interval)/3 {
 				t.Errorf("%d attempts in an hour", f.attempts)
 			}
 		})
