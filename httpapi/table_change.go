@@ -3,7 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"maps"
-	"reflect"
 	"slices"
 )
 
@@ -48,10 +47,10 @@ func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, wor
 	return change, removed <= listed
 }
 
-// hasSettingsOf reports whether two clusters differ at most in their collectors.
+// hasSettingsOf reports whether two clusters differ at most in their collectors. It runs for each cluster
+// and each waiting site, which is too often for reflection.
 func (c Cluster) hasSettingsOf(other Cluster) bool {
-	c.Collectors, other.Collectors = nil, nil
-	return reflect.DeepEqual(c, other)
+	return c.Mode == other.Mode && c.Key == other.Key && c.FailoverAfter == other.FailoverAfter && c.Partial == other.Partial
 }
 
 // changedCollectors returns the new and changed collectors of a cluster, and the ids of the lost ones.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -165,6 +166,28 @@ func TestHosts(t *testing.T) {
 		}
 		if err == nil && !isHost(host) {
 			t.Errorf("%q passes CheckHost but not isHost", host)
+		}
+	}
+}
+
+// A setting that a difference missed would never reach the sites.
+func TestDifferenceHasEverySettingOfACluster(t *testing.T) {
+	t.Parallel()
+	base := Clusters{Clusters: map[string]Cluster{"c": {}, "unchanged": {}}}
+	for field := range reflect.TypeFor[Cluster]().Fields() {
+		changed := Cluster{Collectors: []ClusterCollector{}}
+		switch value := reflect.ValueOf(&changed).Elem().FieldByIndex(field.Index); value.Kind() {
+		case reflect.Slice:
+			changed.Collectors = []ClusterCollector{{ID: "new"}}
+		case reflect.Bool:
+			value.SetBool(true)
+		default:
+			value.SetString("x")
+		}
+		next := Clusters{Clusters: map[string]Cluster{"c": changed, "unchanged": {}}}
+		change, _ := next.ChangeFrom(base, "tag")
+		if got := change.applyTo(base); len(change.Clusters) != 1 || !reflect.DeepEqual(got, next) {
+			t.Errorf("%s: got %+v from the change %+v", field.Name, got, change)
 		}
 	}
 }
