@@ -301,3 +301,10 @@ func Problemf(sentinel error, format string, args ...any) *Problem {
 	p.Detail = truncate(fmt.Sprintf(format, args...))
 	return p
 }
+
+// mayChallenge reports whether a 401 response may ask for a password. A browser sends the password on the
+// kind of connection that asked for it, so that connection must be encrypted. The page handles the end of
+// a session itself, without a dialog.
+func mayChallenge(r *http.Request) bool {
+	return IsEncrypted(r) && !strings.HasPrefix(r.Header.Get("Authorization"), SessionScheme)
+}

@@ -1,6 +1,11 @@
 package httpapi
 
-import "net/http"
+import (
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+)
 
 // Right is a permission that a request requires.
 type Right string
@@ -35,4 +40,36 @@ func (a Authorize) Check(r *http.Request, right Right, cluster string) error {
 		return nil
 	}
 	return a(r, right, cluster)
+}
+
+// Caller describes the credentials of a request that has been authorized. Fields that do not apply
+// are empty.
+type Caller struct {
+	Node     string    // id of the client node, from its certificate
+	Site     string    // the name that the token was issued for
+	Token    string    // id of the token
+	Expires  time.Time // of the token
+	Clusters []string  // the clusters that the token's scopes name
+}
+
+// IsEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP
+// proxy gives other hosts such an address. A proxy on this machine that terminates TLS says so in
+// X-Forwarded-Proto.
+func IsEncrypted(r *http.Request) bool {
+	from, err := netip.ParseAddr(RemoteIP(r))
+	return r.TLS != nil || err == nil && from.IsLoopback() && IsProxiedTLS(r)
+}
+
+// IsProxiedTLS reports whether a proxy says that it has received the request over TLS.
+func IsProxiedTLS(r *http.Request) bool {
+	return strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https")
+}
+
+// RemoteIP returns the IP address that a request came from, or "".
+func RemoteIP(r *http.Request) string {
+	from, err := netip.ParseAddrPort(r.RemoteAddr)
+	if err != nil {
+		return ""
+	}
+	return from.Addr().Unmap().String()
 }

@@ -9,16 +9,6 @@ import (
 
 const pathShareSites = "/v1/internal/sites"
 
-// Caller describes the credentials of a request that has been authorized. Fields that do not apply
-// are empty.
-type Caller struct {
-	Node     string    // id of the client node, from its certificate
-	Site     string    // the name that the token was issued for
-	Token    string    // id of the token
-	Expires  time.Time // of the token
-	Clusters []string  // the clusters that the token's scopes name
-}
-
 // SiteContact is one poll of a site.
 type SiteContact struct {
 	NodeID string

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -172,4 +173,20 @@ type EachCounts struct {
 	BacklogS float64 `json:"backlog_s,omitempty"`
 	// Unreadable explains why the node cannot count or list these files. It is usually empty.
 	Unreadable string `json:"unreadable,omitempty"`
+}
+
+// NodeSpools holds the spools of one node of a network.
+type NodeSpools struct {
+	Name   string  `json:"name"` // the node's name, or its address if the name is unknown
+	NodeID string  `json:"node_id,omitempty"`
+	Error  string  `json:"error,omitempty"` // why the spools are unknown; empty on success
+	Spools []Spool `json:"spools"`
+	// Site is set for a client node. Spools then comes from its last report, and has no targets.
+	Site *Site `json:"site,omitempty"`
+}
+
+// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. A node of version
+// 0.2.0 reports only its own spools and leaves Nodes empty.
+func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
+	return get[Spools](ctx, c, "/v1/spools?all")
 }
