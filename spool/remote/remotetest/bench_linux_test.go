@@ -15,22 +15,30 @@ import (
 	"testing"
 )
 
-// BenchmarkMove moves the same files to the same server with `each --to` and with `rclone move`, with
-// the same number of parallel files. Run it with `.ci/destinations bench`.
-func BenchmarkMove(b *testing.B) {
-	binary := filepath.Join(b.TempDir(), "bucket-relay")
+var benchServers = []struct {
+	name  string
+	start func(testing.TB, string) *Server
+}{{"S3", Versity}, {"SFTP", OpenSSH}}
+
+type load struct {
+	name            string
+	files, parallel int
+	size            int64
+}
+
+func buildRelay(b *testing.B) (binary string) {
+	binary = filepath.Join(b.TempDir(), "bucket-relay")
 	if out, err := exec.Command("go", "build", "-o", binary, "github.com/bucket-relay/bucket-relay/cmd/bucket-relay").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
-	type load struct {
-		name            string
-		files, parallel int
-		size            int64
-	}
-	for _, server := range []struct {
-		name  string
-		start func(testing.TB, string) *Server
-	}{{"S3", Versity}, {"SFTP", OpenSSH}} {
+	return binary
+}
+
+// BenchmarkMove moves the same files to the same server with `each --to` and with `rclone move`, with
+// the same number of parallel files. Run it with `.ci/destinations bench`.
+func BenchmarkMove(b *testing.B) {
+	binary := buildRelay(b)
+	for _, server := range benchServers {
 		s := server.start(b, b.TempDir())
 		for _, l := range []load{{"2000x1KiB", 2000, 8, 1 << 10}, {"1GiB", 1, 1, 1 << 30}} {
 			for _, tool := range []string{"each", "rclone"} {
@@ -42,10 +50,10 @@ func BenchmarkMove(b *testing.B) {
 						if tool == "each" {
 							runEach(b, binary, s, in, l.files, l.parallel)
 						} else {
-							runRclone(b, s, in, l.parallel)
+							runRclone(b, s, "move", "--transfers", fmt.Sprint(l.parallel), in, rclonePath(s))
 						}
 						b.StopTimer()
-						removeDelivered(b, s, l.files, l.size)
+						removeArrived(b, s.Dir, l.files, l.size)
 					}
 				})
 			}
@@ -66,9 +74,9 @@ func makeFiles(b *testing.B, files int, size int64) (dir string) {
 	return dir
 }
 
-func removeDelivered(b *testing.B, s *Server, files int, size int64) {
+func removeArrived(b *testing.B, dir string, files int, size int64) {
 	for i := range files {
-		path := filepath.Join(s.Dir, fmt.Sprint(i, ".bin"))
+		path := filepath.Join(dir, fmt.Sprint(i, ".bin"))
 		if st, err := os.Stat(path); err != nil || st.Size() != size {
 			b.Fatalf("%s did not arrive whole: %v", path, err)
 		}
@@ -76,13 +84,16 @@ func removeDelivered(b *testing.B, s *Server, files int, size int64) {
 	}
 }
 
-// runEach reaches the server without the proxy.
-func runEach(b *testing.B, binary string, s *Server, in string, files, parallel int) {
-	args := []string{"--to", s.S3.URL, "--endpoint", "http://" + s.Address}
+// relayArgs returns the URL and the flags with which the program reaches the server without the proxy.
+func relayArgs(s *Server) []string {
 	if s.S3.URL == "" {
-		args = []string{"--to", strings.Replace(s.SFTP.URL, s.Proxy.Address, s.Address, 1), "--identity", s.SFTP.Identity, "--known-hosts", s.SFTP.KnownHosts}
+		return []string{strings.Replace(s.SFTP.URL, s.Proxy.Address, s.Address, 1), "--identity", s.SFTP.Identity, "--known-hosts", s.SFTP.KnownHosts}
 	}
-	cmd := exec.CommandContext(b.Context(), binary, append([]string{"each", in, "--json", "--parallel", fmt.Sprint(parallel)}, args...)...)
+	return []string{s.S3.URL, "--endpoint", "http://" + s.Address}
+}
+
+func runEach(b *testing.B, binary string, s *Server, in string, files, parallel int) {
+	cmd := exec.CommandContext(b.Context(), binary, append([]string{"each", in, "--json", "--parallel", fmt.Sprint(parallel), "--to"}, relayArgs(s)...)...)
 	out, err := cmd.StdoutPipe()
 	must(b, err)
 	must(b, cmd.Start())
@@ -96,8 +107,15 @@ func runEach(b *testing.B, binary string, s *Server, in string, files, parallel 
 	reportUsage(b, cmd)
 }
 
-func runRclone(b *testing.B, s *Server, in string, parallel int) {
-	args := []string{":s3:orders/in", "--s3-provider", "Other", "--s3-endpoint", "http://" + s.Address, "--s3-no-check-bucket",
+func rclonePath(s *Server) string {
+	if s.S3.URL == "" {
+		return ":sftp:" + s.Dir
+	}
+	return ":s3:orders/in"
+}
+
+func runRclone(b *testing.B, s *Server, command ...string) {
+	args := []string{"--s3-provider", "Other", "--s3-endpoint", "http://" + s.Address, "--s3-no-check-bucket",
 		"--s3-access-key-id", AccessKey, "--s3-secret-access-key", SecretKey}
 	if s.S3.URL == "" {
 		host, port, err := net.SplitHostPort(s.Address)
@@ -105,11 +123,11 @@ func runRclone(b *testing.B, s *Server, in string, parallel int) {
 		me, err := user.Current()
 		must(b, err)
 		// Like each, rclone then runs no shell on the server to compute a checksum.
-		args = []string{":sftp:" + s.Dir, "--sftp-host", host, "--sftp-port", port, "--sftp-user", me.Username, "--sftp-key-file", s.SFTP.Identity,
+		args = []string{"--sftp-host", host, "--sftp-port", port, "--sftp-user", me.Username, "--sftp-key-file", s.SFTP.Identity,
 			"--sftp-disable-hashcheck", "--sftp-shell-type", "none"}
 	}
 	home := b.TempDir()
-	cmd := exec.CommandContext(b.Context(), "rclone", append([]string{"move", "--transfers", fmt.Sprint(parallel), in}, args...)...)
+	cmd := exec.CommandContext(b.Context(), "rclone", append(command, args...)...)
 	cmd.Env = []string{"HOME=" + home, "RCLONE_CONFIG=" + filepath.Join(home, "rclone.conf"), "AWS_EC2_METADATA_DISABLED=true"}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)

@@ -1,4 +1,4 @@
-// Package remotetest starts servers on loopback for the tests of the destinations of `bucket-relay each`.
+// Package remotetest starts servers on loopback for the tests of `bucket-relay each --to` and `bucket-relay fetch`.
 //
 // [FakeS3] and [FakeSFTP] need only Go. [Versity], [OpenSSH] and [ProFTPD] start the real programs, and skip the
 // test unless .ci/destinations has named them in the environment. Every [Server] keeps its files in a

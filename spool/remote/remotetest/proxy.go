@@ -14,6 +14,7 @@ type Proxy struct {
 	Down    atomic.Bool // closes each connection at its next bytes
 
 	mu    sync.Mutex
+	steps int
 	left  int // steps until the fault; 0 if none is planned
 	fault func()
 }
@@ -43,6 +44,13 @@ func (p *Proxy) BreakAt(n int, fault func()) {
 	p.left, p.fault = n, fault
 }
 
+// Steps returns the number of steps so far.
+func (p *Proxy) Steps() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.steps
+}
+
 func (p *Proxy) forward(from, to net.Conn, lastSender *atomic.Pointer[net.Conn]) {
 	defer func() { _, _ = from.Close(), to.Close() }()
 	buf := make([]byte, 64<<10)
@@ -61,7 +69,7 @@ func (p *Proxy) forward(from, to net.Conn, lastSender *atomic.Pointer[net.Conn])
 func (p *Proxy) step() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left == 0 {
+	if p.steps++; p.left == 0 {
 		return false
 	}
 	if p.left--; p.left > 0 {
