@@ -17,8 +17,12 @@ license: MIT
 contents:
   - { src: bucket-relay, dst: /usr/bin/bucket-relay, file_info: { mode: 0755 } }
   - { src: bucket-relay.service, dst: /usr/lib/systemd/system/bucket-relay.service }
+  - { src: bucket-relay-each@.service, dst: /usr/lib/systemd/system/bucket-relay-each@.service }
+  - { src: bucket-relay-fetch@.service, dst: /usr/lib/systemd/system/bucket-relay-fetch@.service }
   - { src: sysusers.conf, dst: /usr/lib/sysusers.d/bucket-relay.conf }
   - { dst: /etc/bucket-relay, type: dir }
+  - { dst: /etc/bucket-relay/each, type: dir, file_info: { mode: 0700 } }
+  - { dst: /etc/bucket-relay/fetch, type: dir, file_info: { mode: 0700 } }
   - { src: relay.yaml, dst: /etc/bucket-relay/relay.yaml, type: config|noreplace }
   - { src: bucket-relay.1, dst: /usr/share/man/man1/bucket-relay.1 }
   - { src: completion.bash, dst: /usr/share/bash-completion/completions/bucket-relay }

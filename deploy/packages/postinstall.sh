@@ -11,4 +11,5 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
   # A new installation is not configured yet, so only a running service is restarted.
   systemctl try-restart bucket-relay || echo "bucket-relay was not restarted: see 'systemctl status bucket-relay'" >&2
+  systemctl try-restart 'bucket-relay-each@*' 'bucket-relay-fetch@*' || echo "a service of each or fetch was not restarted: see 'systemctl --failed'" >&2
 fi

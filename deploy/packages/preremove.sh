@@ -1,6 +1,12 @@
 #!/bin/sh
-# Runs before a removal. An upgrade passes `upgrade` (deb) or 1 (rpm), and the service keeps running.
+# Runs before a removal. An upgrade passes `upgrade` (deb) or 1 (rpm), and the services keep running.
+# A failure must not block the removal.
 set -e
+[ -d /run/systemd/system ] || exit 0
 case $1 in
-  remove | 0) [ ! -d /run/systemd/system ] || systemctl disable --now bucket-relay || true ;; # a failure must not block the removal
+  remove | 0)
+    systemctl stop 'bucket-relay-each@*' 'bucket-relay-fetch@*' || true
+    systemctl disable bucket-relay-each@.service bucket-relay-fetch@.service || true # disables every instance
+    systemctl disable --now bucket-relay || true
+    ;;
 esac
