@@ -51,6 +51,7 @@ type Node struct {
 	access   *access.Control
 	network  *network.Network
 	tunnels  *tunneling.Tunnels
+	gateway  *tunneling.Gateway
 	history  *history.Log // nil if no history is kept
 	mounts   *volume.Mounts
 	inboxes  *receiving.Inboxes
@@ -212,7 +213,9 @@ func (n *Node) closeAll() error {
 	var errs []error
 	if n.outboxes != nil { // implies that openParts succeeded
 		n.network.StopRegistering()
-		errs = append(errs, n.outboxes.Close(ctx), n.inboxes.Close(ctx), n.tunnels.Close(ctx), n.network.Close())
+		errs = append(errs, n.outboxes.Close(ctx), n.inboxes.Close(ctx), n.tunnels.Close(ctx))
+		n.gateway.Close()
+		errs = append(errs, n.network.Close())
 	}
 	if n.mounts != nil {
 		n.saveMounts()

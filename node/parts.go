@@ -55,7 +55,14 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	n.access.Attach(n.network)
-	n.tunnels = tunneling.New(tunneling.Config{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
+	n.tunnels = tunneling.NewTunnels(tunneling.TunnelsConfig{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
+	n.gateway = tunneling.NewGateway(tunneling.GatewayConfig{
+		Kind: n.cfg.Kind(), NodeID: nodeID, Table: n.network.Table, Members: n.network.Gateways, Access: n.access, Outgoing: outgoing,
+	})
+	listen, toCollectors := n.tunnels.Listen, n.tunnels.ToCollectors()
+	if n.cfg.Kind() == config.KindMember {
+		listen, toCollectors = n.gateway.Listen, n.gateway.ToCollectors()
+	}
 	usable := func() int64 { return volume.SpaceAt(dir).UsableBytes() }
 	if n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
@@ -68,13 +75,13 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
-		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: n.tunnels.Listen,
+		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
-		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: n.tunnels.ToCollectors(),
+		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend,
 	})
 	return err
@@ -99,7 +106,7 @@ func (n *Node) connectReporting() {
 	})
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
-		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.tunnels.SiteClient, Activity: n.activity.Activity,
+		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity,
 	})
 }
 

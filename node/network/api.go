@@ -71,7 +71,7 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 		body.EveryMS = every.Milliseconds()
 	}
 	if m, _ := n.parts(); m != nil {
-		if got, absorbed := m.absorbHeartbeat(ctx, body); absorbed {
+		if got, absorbed := m.sites.AbsorbHeartbeat(ctx, body); absorbed {
 			httpapi.TellIndex(ctx, got.Index)
 			return got, nil
 		}

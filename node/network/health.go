@@ -200,7 +200,7 @@ func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 	}
 	st := m.peer.Status()
 	out := httpapi.NetworkNumbers{
-		Members: map[string]int{}, Sites: m.listSites(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
+		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
 		TableIndex: m.tables.index(), Raft: inRaft(st.Role), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
 	}
 	for _, one := range m.members().Members {

@@ -23,7 +23,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -44,7 +43,7 @@ const announceTimeout = 2 * time.Second
 // It runs these goroutines: stateLoop passes raft's state to gossip and the node. reachLoop reports
 // unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
 // absentLoop watches the heartbeats. probeLoop probes collectors that send no heartbeats.
-// offers.loop watches the ports offered to legacy collectors. sitesLoop saves and shares the sites.
+// offers.loop watches the ports offered to legacy collectors. sites.Loop saves and shares the sites.
 type member struct {
 	deps
 	peer        *consensus.Peer
@@ -52,7 +51,7 @@ type member struct {
 	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
 	follower   *follower   // polls the table while this node is outside raft
-	sites      *fleet.Book // the client nodes
+	sites      *Tracker    // the client nodes
 	offers     *portOffers // used while this node is the leader
 	contenders contenders  // recorded by every raft member, used by the leader
 	quota      quota       // used while this node is the leader
@@ -70,7 +69,6 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 	log := s.log
 	s.log = log.With("component", "network")
 	m := &member{deps: s, offers: newPortOffers()}
-	m.openSites()
 	m.follower = newFollower(s, m.tableServers, m.checkNetwork)
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer func() {
@@ -94,9 +92,11 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	view.attach(m.pool)
-	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop, m.sitesLoop} {
+	m.sites = m.newTracker()
+	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {
 		m.wg.Go(loop)
 	}
+	m.wg.Go(func() { m.sites.Loop(m.ctx) })
 	m.wg.Go(func() { m.offers.loop(m.ctx) })
 	m.log.Info("raft and gossip started", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil

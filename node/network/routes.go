@@ -1,6 +1,7 @@
 package network
 
 import (
+	"maps"
 	"net/http"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -16,7 +17,7 @@ func (n *Network) Handlers() admin.Handlers {
 	if n.isStatic() {
 		return nil
 	}
-	return admin.Handlers{
+	handlers := admin.Handlers{
 		"GET /v1/members":                   n.serveMembers,
 		"DELETE /v1/members/{node}":         n.serveRemoveMember,
 		"GET /v1/health":                    n.serveHealth,
@@ -32,12 +33,9 @@ func (n *Network) Handlers() admin.Handlers {
 
 		"GET /v1/snapshot": serveSave(n.SaveSnapshot),
 		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),
-
-		"GET /v1/sites":               n.serveSites,
-		"DELETE /v1/sites/{site}":     n.serveRemoveSite,
-		"POST /v1/sites/{site}/leave": n.serveLeaveSite,
-		"POST /v1/internal/sites":     n.serveMergeSites,
 	}
+	maps.Copy(handlers, SiteHandlers(n.tracker, n))
+	return handlers
 }
 
 func (n *Network) serveMembers(w http.ResponseWriter, r *admin.Request) error {

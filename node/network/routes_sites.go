@@ -1,54 +1,121 @@
 package network
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"net/http"
+	"slices"
+	"strings"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
 
-func (n *Network) serveSites(w http.ResponseWriter, r *admin.Request) error {
-	all, err := n.ListSites()
+// Collectors changes the table through the leader.
+type Collectors interface {
+	DeleteCollector(ctx context.Context, cluster, id string) error
+	// Confirm waits until this node's table has all acknowledged changes.
+	Confirm(ctx context.Context) error
+}
+
+// siteRoutes serves the sites in the admin API.
+type siteRoutes struct {
+	tracker func() (*Tracker, error)
+	network Collectors
+}
+
+// SiteHandlers returns the handlers of the admin API for sites. tracker returns an error unless the node is a
+// running member.
+func SiteHandlers(tracker func() (*Tracker, error), network Collectors) admin.Handlers {
+	s := siteRoutes{tracker, network}
+	return admin.Handlers{
+		"GET /v1/sites":               s.serveSites,
+		"DELETE /v1/sites/{site}":     s.serveRemoveSite,
+		"POST /v1/sites/{site}/leave": s.serveLeaveSite,
+		"POST /v1/internal/sites":     s.serveMergeSites,
+	}
+}
+
+func (s siteRoutes) serveSites(w http.ResponseWriter, r *admin.Request) error {
+	t, err := s.tracker()
 	if err != nil {
 		return err
 	}
-	if all.Sites == nil {
-		all.Sites = []httpapi.Site{}
-	}
-	return admin.WriteLarge(w, r, all)
+	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: append([]httpapi.Site{}, t.List()...)})
 }
 
-func (n *Network) serveRemoveSite(w http.ResponseWriter, r *admin.Request) error {
+func (s siteRoutes) serveRemoveSite(w http.ResponseWriter, r *admin.Request) error {
 	force, err := r.Flag("force")
 	if err != nil {
 		return err
 	}
-	if err := n.RemoveSite(r.Context(), r.PathValue("site"), force); err != nil {
+	t, err := s.tracker()
+	if err != nil {
+		return err
+	}
+	if err := t.remove(r.Context(), s.network, r.PathValue("site"), force); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "site removed", r.PathValue("site"))
 }
 
 // serveLeaveSite lets a site that leaves the network remove itself from the list.
-func (n *Network) serveLeaveSite(w http.ResponseWriter, r *admin.Request) error {
+func (s siteRoutes) serveLeaveSite(w http.ResponseWriter, r *admin.Request) error {
 	id := r.PathValue("site")
 	if r.Authorize(httpapi.RightNode, id) != nil {
 		return httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
 	}
-	if err := n.ForgetSite(id); err != nil {
+	t, err := s.tracker()
+	if err != nil {
 		return err
 	}
+	t.book.Remove(id)
 	return admin.Changed(w, r, "site left", id)
 }
 
-func (n *Network) serveMergeSites(w http.ResponseWriter, r *admin.Request) error {
+func (s siteRoutes) serveMergeSites(w http.ResponseWriter, r *admin.Request) error {
 	var records httpapi.SiteRecords
 	if _, err := r.DecodeLenient(&records); err != nil {
 		return err
 	}
-	if err := n.MergeSites(records); err != nil {
+	t, err := s.tracker()
+	if err != nil {
 		return err
 	}
+	t.book.Merge(records.Sites)
 	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// remove removes a site by its name or node id. It removes the collectors first, so that a failed removal can
+// be repeated.
+func (t *Tracker) remove(ctx context.Context, network Collectors, name string, force bool) error {
+	sites := t.List()
+	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
+	if i < 0 {
+		return fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, name)
+	}
+	site := sites[i]
+	table, _ := t.cfg.Table()
+	if _, revoked := slices.BinarySearch(table.Revoked, site.Token); !force && !site.Silent && !revoked {
+		return fmt.Errorf("%w: site %s was in contact %v ago and would return; run `bucket-relay leave` on it, revoke its token, or stop it and use --force",
+			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second))
+	}
+	for _, id := range site.Collectors {
+		c, listed := table.Collector(fsm.CollectorID(id))
+		if !listed || c.Node != site.NodeID || !c.External {
+			continue
+		}
+		if err := network.DeleteCollector(ctx, string(c.Cluster), id); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+			return fmt.Errorf("remove collector %s: %w", id, err)
+		}
+	}
+	if len(site.Collectors) > 0 {
+		_ = network.Confirm(ctx) // after an error, the site stays listed until the removals reach the local table
+	}
+	t.book.Remove(site.NodeID)
 	return nil
 }

@@ -3,7 +3,6 @@ package network
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
-	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
 const (
@@ -32,27 +28,17 @@ type sharePeer struct {
 	pause      time.Duration
 }
 
-// openSites loads the saved sites.
-func (m *member) openSites() {
-	m.sites = fleet.NewBook(m.cfg.Name, m.log)
-	if err := m.sites.Load(m.sitesFile(), m.id.Get().NetworkID); err != nil {
-		m.log.Warn("cannot read the saved list of sites; waiting for the sites and the other members", "path", m.sitesFile(), "err", err)
-	}
-}
-
-func (m *member) sitesFile() string { return filepath.Join(m.cfg.DataDir, datadir.SitesFile) }
-
-// sitesLoop saves the sites, and shares them with the members that sharePeers returns.
-func (m *member) sitesLoop() {
+// Loop saves the sites, and shares them with the members that sharePeers returns, until ctx ends.
+func (t *Tracker) Loop(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { m.sites.SaveLoop(m.ctx, m.sitesFile(), func() string { return m.id.Get().NetworkID }) })
+	wg.Go(func() { t.book.SaveLoop(ctx, t.file(), func() string { return t.cfg.Identity.Get().NetworkID }) })
 	running := map[sharePeer]context.CancelFunc{}
 	for {
-		raft, gossip := m.peer.Changed(), m.pool.Changed()
-		members := m.pool.Members()
-		m.setSitesEpoch(len(members))
-		wanted := m.sharePeers(members)
+		raft, gossip := t.cfg.Raft.Changed(), t.cfg.Gossip.Changed()
+		members := t.cfg.Gossip.Members()
+		t.setEpoch(len(members))
+		wanted := t.sharePeers(members)
 		for peer, stop := range running {
 			if !wanted[peer] {
 				stop()
@@ -61,13 +47,16 @@ func (m *member) sitesLoop() {
 		}
 		for peer := range wanted {
 			if running[peer] == nil {
-				ctx, stop := context.WithCancel(m.ctx)
+				ctx, stop := context.WithCancel(ctx)
 				running[peer] = stop
-				wg.Go(func() { m.shareWith(ctx, peer) })
+				send := func(ctx context.Context, records []httpapi.SiteRecord) error {
+					return t.cfg.Share(ctx, peer.http, records)
+				}
+				wg.Go(func() { t.book.ShareLoop(ctx, peer.pause, send) })
 			}
 		}
 		select {
-		case <-m.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-raft:
 		case <-gossip:
@@ -75,16 +64,16 @@ func (m *member) sitesLoop() {
 	}
 }
 
-// setSitesEpoch tells the book of sites which leader the network has.
-func (m *member) setSitesEpoch(members int) {
-	st, epoch, slack := m.peer.Status(), "", sharePause
+// setEpoch tells the book of sites which leader the network has.
+func (t *Tracker) setEpoch(members int) {
+	st, epoch, slack := t.cfg.Raft.Status(), "", sharePause
 	if !inRaft(st.Role) {
-		leader, _ := m.leader()
+		leader, _ := t.cfg.Leader()
 		epoch, slack = leader.NodeID, followerSharePause(members)
 	} else if st.LeaderID != "" || st.Role == consensus.RoleLeader {
 		epoch = fmt.Sprint("term ", st.Term)
 	}
-	m.sites.SetEpoch(epoch, 2*slack) // news passes through the hub
+	t.book.SetEpoch(epoch, 2*slack) // news passes through the hub
 }
 
 func followerSharePause(members int) time.Duration {
@@ -94,8 +83,8 @@ func followerSharePause(members int) time.Duration {
 // sharePeers returns the members to share the sites with. One member is the hub: it sends to all others,
 // and they send only to it. The hub is the leader. If there is no leader or it is too old, the hub is the
 // raft member with the lowest id.
-func (m *member) sharePeers(members []membership.Member) map[sharePeer]bool {
-	self := m.id.Get().NodeID
+func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
+	self := t.cfg.Identity.Get().NodeID
 	var able []membership.Member
 	hub := ""
 	for _, one := range members {
@@ -106,7 +95,7 @@ func (m *member) sharePeers(members []membership.Member) map[sharePeer]bool {
 			hub = one.NodeID
 		}
 	}
-	if leader, known := m.leader(); known && leader.Level >= fsm.LevelFleet {
+	if leader, known := t.cfg.Leader(); known && leader.Level >= fsm.LevelFleet {
 		hub = leader.NodeID
 	}
 	peers := map[sharePeer]bool{}
@@ -121,14 +110,4 @@ func (m *member) sharePeers(members []membership.Member) map[sharePeer]bool {
 		peers[peer] = true
 	}
 	return peers
-}
-
-func (m *member) shareWith(ctx context.Context, peer sharePeer) {
-	m.sites.ShareLoop(httpapi.WithResponseTime(ctx, site.ResponseTime), peer.pause, func(ctx context.Context, records []httpapi.SiteRecord) error {
-		c, err := m.clients.get(peer.http)
-		if err != nil {
-			return err
-		}
-		return c.ShareSites(ctx, records)
-	})
 }

@@ -89,7 +89,7 @@ func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
 		t.Fatal(err)
 	}
 	control.Attach(emptyNetwork{})
-	site := &Tunnels{cfg: Config{Access: control, Logger: log}, endpoints: new(tunnel.Endpoints), site: tunnel.NewSite(tunnel.SiteConfig{})}
+	site := &Tunnels{cfg: TunnelsConfig{Access: control, Logger: log}, endpoints: new(tunnel.Endpoints), site: tunnel.NewSite(tunnel.SiteConfig{})}
 	site.cfg.Node.Network.RemoteAdmin = true
 	site.Start(t.Context(), func(authorize httpapi.Authorize) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

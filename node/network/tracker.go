@@ -1,0 +1,137 @@
+package network
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// TrackerConfig configures a Tracker. All fields are required.
+type TrackerConfig struct {
+	Name, DataDir string // of the member
+	Identity      *datadir.Keeper
+	Raft          *consensus.Peer
+	Gossip        *membership.Pool
+	// Leader returns the leader, if gossip can reach it.
+	Leader func() (membership.Member, bool)
+	Table  func() (fsm.Table, <-chan struct{})
+	// Absent returns the last heartbeat of each absent collector.
+	Absent func() map[fsm.CollectorID]time.Time
+	// Share sends records to the member whose admin API is at addr.
+	Share  func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
+	Logger *slog.Logger
+}
+
+// Tracker connects the [fleet.Book] of a member to its table, raft and gossip. Safe for concurrent use.
+type Tracker struct {
+	cfg  TrackerConfig
+	book *fleet.Book
+}
+
+// NewTracker returns a Tracker with the saved sites. Call [Tracker.Loop] to save and share them.
+func NewTracker(cfg TrackerConfig) *Tracker {
+	t := &Tracker{cfg: cfg, book: fleet.NewBook(cfg.Name, cfg.Logger)}
+	if err := t.book.Load(t.file(), cfg.Identity.Get().NetworkID); err != nil {
+		cfg.Logger.Warn("cannot read the saved list of sites; waiting for the sites and the other members", "path", t.file(), "err", err)
+	}
+	return t
+}
+
+func (t *Tracker) file() string { return filepath.Join(t.cfg.DataDir, datadir.SitesFile) }
+
+// RecordContact records a site's poll, and reports whether the site must send its report. It ignores a caller
+// that uses the id of a node with a key pair without that node's certificate.
+func (t *Tracker) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
+	return (c.Proven || !keyring.IsClient(c.NodeID)) && t.book.RecordContact(c)
+}
+
+// UpdateBeats adds the heartbeats that have bypassed raft to beats; see [fleet.Book.UpdateBeats].
+func (t *Tracker) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) { t.book.UpdateBeats(beats) }
+
+// List returns the sites, sorted by name, without blocking.
+func (t *Tracker) List() []httpapi.Site {
+	around := fleet.Surroundings{}
+	around.Table, _ = t.cfg.Table()
+	if around.Receivers = t.unrecordedReceivers(around.Table); len(around.Receivers) == 0 && t.book.IsEmpty() {
+		return nil
+	}
+	for _, one := range t.cfg.Gossip.Members() {
+		around.Members = append(around.Members, one.Name, one.NodeID)
+		around.HasOlderMembers = around.HasOlderMembers || reachable(one) && one.Level < fsm.LevelFleet
+	}
+	for _, one := range t.cfg.Raft.FSM().View().Nodes { // gossip may not know a stopped member
+		around.Members = append(around.Members, one.Name, one.ID)
+	}
+	return t.book.List(around)
+}
+
+// unrecordedReceivers returns what the table says about the client nodes with a token that have a
+// collector, but no record in the book.
+func (t *Tracker) unrecordedReceivers(table fsm.Table) map[string]fleet.Receiver {
+	receivers := map[string]fleet.Receiver{}
+	absent := t.cfg.Absent()
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			if !c.External || t.book.Has(c.Node) || !keyring.IsClient(c.Node) {
+				continue
+			}
+			r := fleet.Receiver{Token: c.Token}
+			if r.Contact, r.Silent = absent[c.ID]; !r.Silent {
+				r.Contact = t.cfg.Raft.FSM().Beat(c.ID).Last
+			}
+			if r.Contact.IsZero() { // a member outside raft knows only that the collector is present
+				r.Contact = time.Now()
+			}
+			if r.Contact.After(receivers[c.Node].Contact) {
+				receivers[c.Node] = r
+			}
+		}
+	}
+	return receivers
+}
+
+// AbsorbHeartbeat records a registration that only repeats a site's entry in the table. It reports
+// whether that is enough, so that the registration needs no raft write.
+//
+// The leader does this for any registration. Other members do it only for a poll, because their table
+// may lack a change that the registration is meant to undo.
+func (t *Tracker) AbsorbHeartbeat(ctx context.Context, b fsm.CollectorPut) (httpapi.Registered, bool) {
+	role := t.cfg.Raft.Status().Role
+	if !b.External || b.Node == "" || role != consensus.RoleLeader && !httpapi.IsHeartbeat(ctx) {
+		return httpapi.Registered{}, false
+	}
+	table, _ := t.cfg.Table()
+	if inRaft(role) {
+		table = t.cfg.Raft.FSM().View().Table
+	}
+	old, listed := table.Clusters[b.Cluster].Collector(b.ID)
+	// A member outside raft has no token ids in its table, so it forwards a heartbeat with a token to the leader.
+	same := listed && old.External && old.Node == b.Node && old.Address == b.Address && old.Port == b.Port && old.Token == b.Token
+	if !same || !t.book.RecordBeat(b, t.cfg.Raft.FSM().Beat(b.ID).Last) {
+		return httpapi.Registered{}, false
+	}
+	return httpapi.Registered{ID: string(old.ID), Port: old.Port, Index: table.Index}, t.sharesHeartbeats()
+}
+
+// sharesHeartbeats reports whether all raft members learn of heartbeats without raft. An older raft member
+// would consider a collector absent unless its heartbeats are in the log.
+func (t *Tracker) sharesHeartbeats() bool {
+	if len(t.cfg.Raft.Outdated(fsm.LevelFleet)) > 0 {
+		return false
+	}
+	for _, one := range t.cfg.Gossip.Members() {
+		if reachable(one) && inRaft(one.Role) && one.Level < fsm.LevelFleet {
+			return false
+		}
+	}
+	return true
+}
