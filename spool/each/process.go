@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -59,7 +60,8 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	var blocker sidecar.Blocker
 	defer r.status.set(&blocker, sidecar.Blocker{})
 	began := time.Now()
-	for pause := time.Millisecond; ; pause = min(2*pause, r.cfg.seams.exitTimeout/5) {
+	var backoff retry.Backoff
+	for {
 		found := killMarked(r.marker(try, name))
 		lock, err := lockWork(work) // an error other than errInUse means that the command removed it
 		if lock != nil {
@@ -79,6 +81,6 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 				return false
 			}
 		}
-		time.Sleep(pause)
+		time.Sleep(min(backoff.Next(retry.Poll), r.cfg.seams.exitTimeout/5))
 	}
 }

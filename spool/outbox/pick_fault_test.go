@@ -69,7 +69,7 @@ func TestUnmovableFileDoesNotBlockOthers(t *testing.T) {
 				reason := intake.Unclaimable(c.err)
 				want(t, "reason", in[reason].Sample, "stuck")
 				if reason.Remedy == "" {
-					t.Errorf("no remedy for %q", reason)
+					t.Errorf("no remedy for %q", reason.Text)
 				}
 				for _, name := range queues {
 					mustFinishIn(t, mustQueue(t, o, name), items...)
@@ -181,7 +181,7 @@ func TestDoneFilesSurviveAFailureOfEachStep(t *testing.T) {
 func TestDescriptorExhaustionHasItsOwnRemedy(t *testing.T) {
 	reason := intake.Unreadable(&os.PathError{Op: "open", Path: "a", Err: syscall.EMFILE})
 	if got := reason.Remedy; got != intake.RemedyOpenFiles {
-		t.Errorf("%s: %s", reason, got)
+		t.Errorf("%s: %s", reason.Text, got)
 	}
 }
 
