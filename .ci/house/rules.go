@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"path"
 	"slices"
 	"strconv"
@@ -99,6 +100,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 		}
 	}
 	ast.Inspect(parsed, func(n ast.Node) bool {
+		if delay := doubledDelay(n); delay != nil && mustUseRetry(file) {
+			report(delay.Pos(), "%s grows by hand: take the delay from package retry", types.ExprString(delay))
+		}
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
 			return true

@@ -51,9 +51,12 @@ func TestCheckFindsViolations(t *testing.T) {
 			`package bench; import "os"; var f = os.Rename`, "os.Rename"},
 		"a raw rename": {"spool/outbox.go",
 			`package spool; import "golang.org/x/sys/unix"; var f = unix.Renameat2`, "unix.Renameat2"},
-		"an exit in a library":        {"node/a.go", `package node; import "os"; var f = os.Exit`, "os.Exit"},
-		"a clock in the state":        {"fsm/a.go", `package fsm; import "time"; var f = time.Now`, "time.Now"},
-		"a log.Fatal in package main": {"cmd/bucket-relay/main.go", `package main; import "log"; var f = log.Fatalf`, "log.Fatalf"},
+		"a delay that doubles in place": {"node/a.go", `package node; func f() { delay *= 2 }`, "delay grows by hand"},
+		"a doubled field":               {"spool/a.go", `package spool; func f() { s.backoff = min(max(2*s.backoff, a), b) }`, "s.backoff grows by hand"},
+		"a shifted delay":               {"node/a.go", `package node; var d = minBackoff << n`, "minBackoff grows by hand"},
+		"an exit in a library":          {"node/a.go", `package node; import "os"; var f = os.Exit`, "os.Exit"},
+		"a clock in the state":          {"fsm/a.go", `package fsm; import "time"; var f = time.Now`, "time.Now"},
+		"a log.Fatal in package main":   {"cmd/bucket-relay/main.go", `package main; import "log"; var f = log.Fatalf`, "log.Fatalf"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -79,6 +82,8 @@ func TestCheckAcceptsAllowedCode(t *testing.T) {
 		"cmd/x/main.go":                   {Data: []byte(`package main; import "os"; import _ "github.com/bucket-relay/bucket-relay/node"; var f = os.Exit`)},
 		"node/a.go":                       {Data: []byte(`package node; import "time"; import _ "github.com/bucket-relay/bucket-relay/spool"; var f = time.Sleep`)},
 		"spool/b_test.go":                 {Data: []byte(`package spool; import ("testing/synctest"; "time"); var f, g = synctest.Test, time.Sleep`)},
+		"retry/a.go":                      {Data: []byte(`package retry; func f() { delay *= 2 }`)},
+		"node/b.go":                       {Data: []byte(`package node; func f() { size *= 2; wait = 2 * interval; pause *= time.Second }`)},
 		"spool/testdata/x.go":             {Data: []byte(`not go at all`)},
 		".ci/x.go":                        {Data: []byte(`not go at all`)},
 		"cmd/bucket-relay/bench/limit.go": {Data: []byte(`package bench; import "golang.org/x/sys/unix"; var f = unix.Rename`)},
