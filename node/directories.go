@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
@@ -18,14 +18,14 @@ const (
 // directoryLoop has the inboxes and outboxes check their directories. It also samples the free space
 // of the data directory and retries the backlog of writes to it.
 func (n *Node) directoryLoop() {
-	var sampling volume.Task
+	var sampling diskguard.Task
 	var moved time.Time
 	var backoff retry.Backoff
 	interval := checkInterval
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 	for {
-		sampling.Run(volume.CheckWait, func() { n.state.SetSpace(volume.SpaceAt(n.cfg.DataDir)) }) // a hung disk keeps its last sample
+		sampling.Run(diskguard.CheckWait, func() { n.state.SetSpace(diskguard.SpaceAt(n.cfg.DataDir)) }) // a hung disk keeps its last sample
 		n.state.SetUnsaved(n.id.Backlog().Err())
 		select {
 		case <-n.life.Done():

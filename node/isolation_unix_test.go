@@ -12,8 +12,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -155,9 +155,9 @@ func TestEmptyMountPointIsNotUsed(t *testing.T) {
 // stall runs a monitored operation that appears to have begun long ago, until release is called.
 func stall(m *disk.Monitor) (release func()) {
 	running, released := make(chan struct{}), make(chan struct{})
-	done := volume.Background(func() { _ = m.Run(func() error { close(running); <-released; return nil }) })
+	done := diskguard.Background(func() { _ = m.Run(func() error { close(running); <-released; return nil }) })
 	<-running
-	m.Stalled(time.Now().Add(-volume.StallTime))
+	m.Stalled(time.Now().Add(-diskguard.StallTime))
 	return func() { close(released); <-done }
 }
 

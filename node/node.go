@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
@@ -25,7 +26,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // drainTimeout limits how long Close waits for requests in flight.
@@ -53,7 +53,7 @@ type Node struct {
 	tunnels  *tunneling.Tunnels
 	gateway  *tunneling.Gateway
 	history  *history.Log // nil if no history is kept
-	mounts   *volume.Mounts
+	mounts   *diskguard.Mounts
 	inboxes  *receiving.Inboxes
 	outboxes *sending.Outboxes
 	dead     *deadletter.Letters

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
@@ -25,7 +26,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/node/tunneling"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -63,7 +63,7 @@ func (n *Node) openParts() (err error) {
 	if n.cfg.Kind() == config.KindMember {
 		listen, toCollectors = n.gateway.Listen, n.gateway.ToCollectors()
 	}
-	usable := func() int64 { return volume.SpaceAt(dir).UsableBytes() }
+	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	if n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
 		FirstStart: n.id.Get().Generation == 1, Logger: n.log,
@@ -71,7 +71,7 @@ func (n *Node) openParts() (err error) {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.OnSuccession(n.history.Succeed)
-	if n.mounts, err = volume.OpenMounts(dir); err != nil {
+	if n.mounts, err = diskguard.OpenMounts(dir); err != nil {
 		return err
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{

@@ -11,8 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // The inbox is reconfigured, removed and added again, in a static network and on a member.
@@ -174,7 +174,7 @@ func TestInboxRejectsFilesThatNeedItsReserve(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
-	room := volume.SpaceAt(dir)
+	room := diskguard.SpaceAt(dir)
 	if room.SizeBytes == 0 {
 		t.Skip("free space is unknown on this system")
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 func TestNodeWithAStoppedInboxIsBlocked(t *testing.T) {
@@ -60,7 +60,7 @@ func TestNodeWithoutATableIsBlocked(t *testing.T) {
 func TestFreeSpaceOfEveryDiskIsReported(t *testing.T) {
 	t.Parallel()
 	n := mustOpen(t, relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]"))
-	if volume.SpaceAt(t.TempDir()).SizeBytes == 0 {
+	if diskguard.SpaceAt(t.TempDir()).SizeBytes == 0 {
 		t.Skip("free space is unknown on this system")
 	}
 	nodetest.Eventually(t, "the disk of the data directory", func() (bool, string) { return n.Status().Disk != nil, "" })

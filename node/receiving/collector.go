@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -33,8 +33,8 @@ type role struct {
 	listener  *listen.Listener // nil if the collector opens no port
 	contacted atomic.Int64     // when a sender was last authorized, in Unix seconds; 0 for never
 	monitor   disk.Monitor
-	stalled   atomic.Bool // the result of the last isStalled
-	check     volume.Task // runs checkLocked
+	stalled   atomic.Bool    // the result of the last isStalled
+	check     diskguard.Task // runs checkLocked
 
 	checking sync.Mutex                   // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -80,7 +80,7 @@ func (r *role) endpoint() transfer.Inbox {
 // thread, and its sender would wait for a timeout before it tries another collector.
 type stalledInbox struct{ *inbox.Inbox }
 
-var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, volume.ErrStalled)
+var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, diskguard.ErrStalled)
 
 func (stalledInbox) Begin(spool.Arrival) (spool.Staging, error) { return nil, errInboxStalled }
 
@@ -134,7 +134,7 @@ func (r *role) Close(ctx context.Context) error {
 
 // closeInbox closes the inbox. If its disk is hung, closing continues in the background.
 func (r *role) closeInbox() error {
-	err := volume.UnlessStalled(&r.monitor, func() error {
+	err := diskguard.UnlessStalled(&r.monitor, func() error {
 		r.checking.Lock()
 		defer r.checking.Unlock()
 		r.closed = true

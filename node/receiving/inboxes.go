@@ -22,10 +22,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -54,7 +54,7 @@ type Config struct {
 	// Tunnels returns the listener for the tunnels to a collector, or nil. If exclusive is set, the
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
-	Mounts  *volume.Mounts
+	Mounts  *diskguard.Mounts
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
 	History  *history.Log
@@ -99,9 +99,9 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
 	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
-	r.inbox.Store(inbox.Unavailable(volume.ErrOpening))
+	r.inbox.Store(inbox.Unavailable(diskguard.ErrOpening))
 	r.each.status.Store(&EachStatus{})
-	in.checkOne(r, volume.OpenWait)
+	in.checkOne(r, diskguard.OpenWait)
 	if err := r.inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
@@ -129,22 +129,22 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 }
 
 // Check checks every inbox. It opens an inbox that is not open yet, and switches to the directory
-// that is now at an inbox's path. A hung inbox delays the others once, by volume.CheckWait.
+// that is now at an inbox's path. A hung inbox delays the others once, by diskguard.CheckWait.
 func (in *Inboxes) Check(ctx context.Context) {
 	for _, r := range in.all() {
 		if ctx.Err() != nil {
 			return
 		}
-		in.checkOne(r, volume.CheckWait)
+		in.checkOne(r, diskguard.CheckWait)
 	}
 	in.SaveLedgers()
 }
 
 // Close closes all collectors concurrently. Requests in flight may finish until ctx ends. An inbox
-// whose disk hangs results in volume.ErrStalled.
+// whose disk hangs results in diskguard.ErrStalled.
 func (in *Inboxes) Close(ctx context.Context) error {
 	in.SaveLedgers()
-	return volume.CloseAll(ctx, in.all())
+	return diskguard.CloseAll(ctx, in.all())
 }
 
 // Monitor returns the disk monitor of the inbox at path, or nil. Tests use it to simulate a hung disk.

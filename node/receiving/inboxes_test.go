@@ -14,9 +14,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -31,7 +31,7 @@ func (noNetwork) ID() string { return "" }
 func mustOpen(t *testing.T, ids ...fsm.CollectorID) *Inboxes {
 	t.Helper()
 	dataDir := t.TempDir()
-	mounts, err := volume.OpenMounts(dataDir)
+	mounts, err := diskguard.OpenMounts(dataDir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -34,15 +34,15 @@ func openPaths(cfg Config, ledgers *datadir.Index[fsm.CollectorID]) (*datadir.In
 }
 
 // OwnerAt returns the collector of this node whose ledger is at path. It returns "" if there is none, or
-// if the disk does not respond within volume.CheckWait.
+// if the disk does not respond within diskguard.CheckWait.
 func (in *Inboxes) OwnerAt(path string) fsm.CollectorID {
 	var owner fsm.CollectorID
-	done := volume.Background(func() {
+	done := diskguard.Background(func() {
 		if id, err := inbox.LedgerIDAt(path); err == nil {
 			owner = in.ledgers.Get(id.String())
 		}
 	})
-	if !volume.ClosedBy(done, time.Now().Add(volume.CheckWait)) {
+	if !diskguard.ClosedBy(done, time.Now().Add(diskguard.CheckWait)) {
 		return ""
 	}
 	return owner

@@ -9,7 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -64,7 +64,7 @@ func hasPath(all []config.Collector, path string) bool {
 // RetryUnopened retries the inboxes that are not open and describes the remaining failures. A new
 // collector opens its inbox when the network has assigned its port, so the call waits for that.
 func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
-	deadline := time.Now().Add(volume.ReloadWait)
+	deadline := time.Now().Add(diskguard.ReloadWait)
 	for _, c := range want {
 		r := in.awaitRole(c.Spool, deadline)
 		if r == nil {
@@ -72,7 +72,7 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []string) {
 			continue
 		}
 		if r.stopReason() != "" {
-			in.checkOne(r, volume.CheckWait)
+			in.checkOne(r, diskguard.CheckWait)
 		}
 		if r.stopReason() == "" {
 			continue
@@ -93,7 +93,7 @@ func (in *Inboxes) awaitRole(path string, deadline time.Time) *role {
 		if i := slices.IndexFunc(roles, func(r *role) bool { return r.cfg.Spool == path }); i >= 0 {
 			return roles[i]
 		}
-		if !volume.ClosedBy(added, deadline) {
+		if !diskguard.ClosedBy(added, deadline) {
 			return nil
 		}
 	}
@@ -106,13 +106,13 @@ func (in *Inboxes) notListeningReason(path string) string {
 			return r.Reason
 		}
 	}
-	return volume.ErrOpening.Error()
+	return diskguard.ErrOpening.Error()
 }
 
 // drop closes an inbox and returns the id of its collector, or "" if it was not open. Requests in
-// flight get volume.ReloadWait to finish.
+// flight get diskguard.ReloadWait to finish.
 func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.CollectorID, err error) {
-	ctx, cancel := context.WithTimeout(ctx, volume.ReloadWait)
+	ctx, cancel := context.WithTimeout(ctx, diskguard.ReloadWait)
 	defer cancel()
 	if err := in.cfg.Network.DropCollector(ctx, c.Spool); err != nil {
 		return "", err

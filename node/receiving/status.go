@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -70,7 +70,7 @@ func (r *role) subject() health.Subject {
 // isStalled reports whether the disk of the inbox hangs, and updates the flag that rejects uploads.
 // The node's status loop causes a call every few seconds.
 func (r *role) isStalled() bool {
-	stalled := volume.IsStalled(&r.monitor)
+	stalled := diskguard.IsStalled(&r.monitor)
 	r.stalled.Store(stalled)
 	return stalled
 }
@@ -78,10 +78,10 @@ func (r *role) isStalled() bool {
 // stopReason returns why the inbox has stopped, or "". A full or unwritable inbox keeps running.
 func (r *role) stopReason() string {
 	if r.isStalled() {
-		return volume.ErrStalled.Error()
+		return diskguard.ErrStalled.Error()
 	}
 	if err := r.inbox.Load().Err(); err != nil {
-		return volume.Explain(r.cfg.Spool, err).Reason
+		return diskguard.Explain(r.cfg.Spool, err).Reason
 	}
 	return ""
 }
@@ -91,7 +91,7 @@ func (r *role) stopReason() string {
 func (r *role) issues() []health.Issue {
 	box, all := r.inbox.Load(), r.blockers()
 	if err := box.UploadErr(); err != nil {
-		all = append(all, r.subject().Issue("uploads", volume.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
+		all = append(all, r.subject().Issue("uploads", diskguard.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
 	}
 	if st, now := box.Stats(), time.Now(); st.Behind(now) {
 		all = append(all, readerIssue(r.subject(), r.cfg.Spool, st.Unread, now))
@@ -103,17 +103,17 @@ func (r *role) issues() []health.Issue {
 func (r *role) blockers() (all []health.Issue) {
 	subject, path := r.subject(), r.cfg.Spool
 	if r.isStalled() {
-		return []health.Issue{volume.StallIssue(subject, path)}
+		return []health.Issue{diskguard.StallIssue(subject, path)}
 	}
 	box := r.inbox.Load()
 	if err := box.Err(); err != nil {
-		all = append(all, volume.ErrorIssue(subject, path, err, r.started))
+		all = append(all, diskguard.ErrorIssue(subject, path, err, r.started))
 	}
 	if full := box.Stats().Full; full != "" {
 		all = append(all, subject.Issue("full", spool.Stuck(full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))
 	}
 	if err := box.AccessErr(); err != nil {
-		all = append(all, subject.Issue("access", volume.Explain(path, err)))
+		all = append(all, subject.Issue("access", diskguard.Explain(path, err)))
 	}
 	return all
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -94,7 +94,7 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 		path := cmp.Or(o.waiting[key].Path, key)
 		c := spool.Waiting(fmt.Sprintf("files are waiting in the former outbox %s", path), "if this persists, check the collectors that the other former outboxes are waiting for")
 		if err := o.waitingErr[key]; err != nil {
-			failure := volume.Explain(path, err)
+			failure := diskguard.Explain(path, err)
 			c = spool.Stuck(c.Reason+": "+failure.Reason, failure.Remedy)
 		}
 		all = append(all, health.Subject{Kind: health.KindOutbox, Name: cfg.Name}.Issue(key, c))

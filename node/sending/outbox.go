@@ -13,9 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/httplink"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -31,14 +31,14 @@ type role struct {
 	rate       *link.RateLimit // nil without a rate limit
 	log        *slog.Logger
 	monitor    *disk.Monitor
-	check      volume.Task
-	removed    time.Time                    // when its directories were first found missing; guarded by Outboxes.changing
-	moved      time.Time                    // when it became a former outbox
-	former     bool                         // another directory is at the path, and this one is being drained
-	awayReason atomic.Pointer[string]       // why the outbox is not at its path; nil while it is
-	space      atomic.Pointer[volume.Space] // free space of its disk; nil before the first sample
-	swept      atomic.Uint64                // files that were removed from the archive
-	sweepErr   atomic.Pointer[string]       // why the last sweep failed; nil if it succeeded
+	check      diskguard.Task
+	removed    time.Time                       // when its directories were first found missing; guarded by Outboxes.changing
+	moved      time.Time                       // when it became a former outbox
+	former     bool                            // another directory is at the path, and this one is being drained
+	awayReason atomic.Pointer[string]          // why the outbox is not at its path; nil while it is
+	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
+	swept      atomic.Uint64                   // files that were removed from the archive
+	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
 }
 
 // open opens an outbox and starts to empty it.
@@ -100,7 +100,7 @@ func (r *role) setAway(err error) {
 // Close stops sending and closes the outbox. Claimed files stay queued for the next start. It logs
 // an error if queued files were removed together with their queues.
 func (r *role) Close(ctx context.Context) error {
-	return volume.UnlessStalled(r.monitor, func() error { return r.close(ctx) })
+	return diskguard.UnlessStalled(r.monitor, func() error { return r.close(ctx) })
 }
 
 func (r *role) close(ctx context.Context) error {
@@ -122,7 +122,7 @@ func (r *role) path() string {
 
 // responds updates the free space of an outbox and reports whether its disk responded in time.
 func (r *role) responds() bool {
-	return r.check.Run(volume.CheckWait, func() {
+	return r.check.Run(diskguard.CheckWait, func() {
 		// This call only tests whether the disk responds. The caller calls CheckLocation again and
 		// handles its error.
 		_ = r.monitor.Run(func() error {
@@ -132,4 +132,4 @@ func (r *role) responds() bool {
 	})
 }
 
-func (r *role) sampleSpace() { r.space.Store(new(volume.SpaceAt(r.path()))) }
+func (r *role) sampleSpace() { r.space.Store(new(diskguard.SpaceAt(r.path()))) }

@@ -18,9 +18,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -53,7 +53,7 @@ type Config struct {
 	NodeNames func() map[string]string  // returns the names of the known nodes by id
 	Access    httpapi.Access            // credentials for requests to collectors
 	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
-	Mounts    *volume.Mounts
+	Mounts    *diskguard.Mounts
 	History   *history.Log
 	Logger    *slog.Logger
 }
@@ -78,7 +78,7 @@ type Outboxes struct {
 	saved   *datadir.Index[formerRecord] // former outboxes, saved for the next start
 	moved   chan struct{}                // capacity 1: an outbox may have been replaced
 	rescans *cron.Cron
-	mounts  *volume.Mounts
+	mounts  *diskguard.Mounts
 
 	changing sync.Mutex              // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
@@ -124,7 +124,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 func (o *Outboxes) Start(ctx context.Context) error {
 	o.changing.Lock()
 	defer o.changing.Unlock()
-	if err := o.openPending(volume.OpenWait); errors.Is(err, spool.ErrLocked) {
+	if err := o.openPending(diskguard.OpenWait); errors.Is(err, spool.ErrLocked) {
 		return err
 	}
 	o.rescans.Start()
@@ -132,12 +132,12 @@ func (o *Outboxes) Start(ctx context.Context) error {
 }
 
 // Close closes all outboxes concurrently. Requests in flight may finish until ctx ends. An outbox
-// whose disk hangs results in volume.ErrStalled. Before the call, RouteLoop, PauseLoop, SweepLoop,
+// whose disk hangs results in diskguard.ErrStalled. Before the call, RouteLoop, PauseLoop, SweepLoop,
 // Check and Reload must have returned.
 func (o *Outboxes) Close(ctx context.Context) error {
 	err := o.closePending(ctx)
 	<-o.rescans.Stop().Done()
-	return errors.Join(err, volume.CloseAll(ctx, o.all()))
+	return errors.Join(err, diskguard.CloseAll(ctx, o.all()))
 }
 
 // Monitor returns the disk monitor of the open outbox at path, or nil. Tests use it to simulate a

@@ -12,9 +12,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -47,7 +47,7 @@ func mustStart(t *testing.T) (*Outboxes, *role) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mounts, err := volume.OpenMounts(cfg.DataDir)
+	mounts, err := diskguard.OpenMounts(cfg.DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}

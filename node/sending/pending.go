@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -47,7 +47,7 @@ func (o *Outboxes) openPending(timeout time.Duration) error {
 	var errs []error
 	pending := o.allPending()
 	for _, path := range paths {
-		volume.ClosedBy(pending[path].attempt.done, pending[path].attempt.deadline)
+		diskguard.ClosedBy(pending[path].attempt.done, pending[path].attempt.deadline)
 		errs = append(errs, o.collect(path, pending[path]))
 	}
 	return errors.Join(errs...)
@@ -63,14 +63,14 @@ func (o *Outboxes) allPending() map[string]*pendingOutbox {
 func (o *Outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 	p := o.allPending()[c.Spool]
 	if p == nil {
-		p = &pendingOutbox{since: time.Now(), cause: volume.ErrOpening}
+		p = &pendingOutbox{since: time.Now(), cause: diskguard.ErrOpening}
 		o.locked(func() { o.pending[c.Spool] = p })
 	}
 	if p.attempt != nil {
 		return
 	}
 	a := &outboxAttempt{cfg: c, deadline: time.Now().Add(timeout)}
-	a.done = volume.Background(func() {
+	a.done = diskguard.Background(func() {
 		a.err = p.monitor.Run(func() (err error) {
 			a.role, err = o.openMounted(c)
 			return err
@@ -100,7 +100,7 @@ func (o *Outboxes) checkMounts(c config.Uploader) error {
 // collect applies the result of a finished attempt. It returns why the outbox is still pending, or nil.
 func (o *Outboxes) collect(path string, p *pendingOutbox) (cause error) {
 	a := p.attempt
-	if a != nil && !volume.ClosedBy(a.done, time.Now()) {
+	if a != nil && !diskguard.ClosedBy(a.done, time.Now()) {
 		o.locked(func() { cause = p.cause })
 		return cause
 	}
@@ -142,7 +142,7 @@ func (o *Outboxes) closePending(ctx context.Context) error {
 	var errs []error
 	for _, p := range o.allPending() {
 		if a := p.attempt; a != nil {
-			errs = append(errs, volume.UnlessStalled(&p.monitor, func() error {
+			errs = append(errs, diskguard.UnlessStalled(&p.monitor, func() error {
 				if <-a.done; a.err != nil {
 					return nil
 				}

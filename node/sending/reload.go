@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -50,7 +50,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	}
 	between()
 	o.locked(func() { o.cfg = slices.Clone(next) })
-	_ = o.openPending(volume.ReloadWait) // Statuses reports the errors
+	_ = o.openPending(diskguard.ReloadWait) // Statuses reports the errors
 	for _, c := range changed {
 		done.Retried = append(done.Retried, o.reopen(c)...)
 	}
@@ -81,7 +81,7 @@ func (o *Outboxes) drop(r *role) []string {
 	o.rescans.Remove(o.scans[r.cfg.Spool])
 	delete(o.scans, r.cfg.Spool)
 	path := r.path()
-	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
+	ctx, cancel := context.WithTimeout(o.life, diskguard.ReloadWait)
 	defer cancel()
 	if err := r.uploader.Close(ctx); err != nil {
 		r.log.Warn("cannot close the outbox cleanly", "err", err)
@@ -106,7 +106,7 @@ func (o *Outboxes) closeChanged(c config.Uploader) {
 	if r == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(o.life, volume.ReloadWait)
+	ctx, cancel := context.WithTimeout(o.life, diskguard.ReloadWait)
 	defer cancel()
 	if err := errors.Join(r.Close(ctx), o.schedule(c)); err != nil {
 		r.log.Warn("cannot close the outbox cleanly", "err", err)

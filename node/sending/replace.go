@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/volume"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -33,7 +33,7 @@ func (o *Outboxes) signal() {
 
 // Check detects outboxes whose directories were replaced, and switches to the new directories. It
 // also opens pending and former outboxes and samples free space. An outbox whose disk hangs delays
-// only the first call that finds it hung, by volume.CheckWait.
+// only the first call that finds it hung, by diskguard.CheckWait.
 func (o *Outboxes) Check() {
 	o.changing.Lock()
 	defer o.changing.Unlock()
@@ -47,7 +47,7 @@ func (o *Outboxes) Check() {
 			o.checkOne(r)
 		}
 	}
-	_ = o.openPending(volume.CheckWait) // Statuses reports the errors
+	_ = o.openPending(diskguard.CheckWait) // Statuses reports the errors
 	o.openFormers()
 	o.saveFormers()
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -34,7 +34,7 @@ type Status struct {
 	WireBytes map[string]uint64
 	Swept     uint64 // files that were removed from the archive
 	Throttled bool   // Config.Rate slows deliveries
-	Space     volume.Space
+	Space     diskguard.Space
 }
 
 // Unclaimed describes the files that stay in an outbox for one reason.
@@ -64,8 +64,8 @@ func (o *Outboxes) Blocked() string {
 		return pending[0].Issues[0].ForNode().Reason
 	}
 	for _, r := range o.all() {
-		if volume.IsStalled(r.monitor) {
-			return fmt.Sprintf("outbox %s: %v", r.name, volume.ErrStalled)
+		if diskguard.IsStalled(r.monitor) {
+			return fmt.Sprintf("outbox %s: %v", r.name, diskguard.ErrStalled)
 		}
 		if c := r.claimCondition(); !c.OK() {
 			return fmt.Sprintf("outbox %s: %s", r.name, spool.WithoutPath(c.Reason, r.name))
@@ -112,8 +112,8 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
 			fmt.Sprintf("check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))
 	}
-	if volume.IsStalled(r.monitor) {
-		s.Issues = slices.Insert(s.Issues, 0, volume.StallIssue(s.subject(), outboxDirs(r.cfg)))
+	if diskguard.IsStalled(r.monitor) {
+		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxDirs(r.cfg)))
 	}
 	if !r.former {
 		s.Issues = slices.Concat(o.pauseIssues(s.subject()), s.Issues, o.formerIssues(r.cfg))
@@ -131,9 +131,9 @@ func (o *Outboxes) pendingStatuses() (all []Status) {
 			continue
 		}
 		s := Status{Config: c, Name: c.Name, Path: c.Spool, Pending: true}
-		issue := volume.ErrorIssue(s.subject(), s.Path, p.cause, p.since)
-		if volume.IsStalled(&p.monitor) {
-			issue = volume.StallIssue(s.subject(), outboxDirs(c))
+		issue := diskguard.ErrorIssue(s.subject(), s.Path, p.cause, p.since)
+		if diskguard.IsStalled(&p.monitor) {
+			issue = diskguard.StallIssue(s.subject(), outboxDirs(c))
 		}
 		s.Stopped, s.Issues = issue.Reason, []health.Issue{issue}
 		all = append(all, s)

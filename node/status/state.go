@@ -11,8 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -37,13 +37,13 @@ type State struct {
 
 	mu       sync.Mutex // guards the fields below
 	phase    Phase
-	space    volume.Space  // of the data directory
-	unsaved  error         // why a state file in the data directory is not written yet
-	cfg      config.Config // the last applied configuration, with its logged warnings
-	loaded   time.Time     // when a configuration was last applied
-	loadErr  string        // why the last reload failed; empty if it succeeded
-	restart  []string      // changes that need a restart
-	failures []string      // outboxes and inboxes that the last reload could not open or close
+	space    diskguard.Space // of the data directory
+	unsaved  error           // why a state file in the data directory is not written yet
+	cfg      config.Config   // the last applied configuration, with its logged warnings
+	loaded   time.Time       // when a configuration was last applied
+	loadErr  string          // why the last reload failed; empty if it succeeded
+	restart  []string        // changes that need a restart
+	failures []string        // outboxes and inboxes that the last reload could not open or close
 }
 
 // NewState returns the state of a node that is starting now.
@@ -67,7 +67,7 @@ func (s *State) SetPhase(p Phase) {
 }
 
 // SetSpace records the free space of the data directory.
-func (s *State) SetSpace(space volume.Space) {
+func (s *State) SetSpace(space diskguard.Space) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.space = space

@@ -10,11 +10,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
-	"github.com/bucket-relay/bucket-relay/node/volume"
 )
 
 // outboxSpool returns an outbox's entry in GET /v1/spools. worst is its worst issue.
@@ -122,7 +122,7 @@ func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 	out := httpapi.Spool{
 		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped,
 		Queued: st.Partials, InFlight: st.InFlight, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
-		Disk: diskOf(volume.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
+		Disk: diskOf(diskguard.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
 		Inbox: &httpapi.InboxCounts{
 			Collector: string(c.ID), Cluster: string(c.Cluster), Address: s.Address, LastFile: timeOf(st.Last),
 			Published: uint64(st.Published), Renamed: uint64(st.Renamed), Duplicates: uint64(st.Duplicates),
@@ -172,7 +172,7 @@ func setListeners(st *httpapi.Status, guard *keyring.Guard) {
 }
 
 // diskOf returns nil if the space is unknown.
-func diskOf(s volume.Space) *httpapi.Disk {
+func diskOf(s diskguard.Space) *httpapi.Disk {
 	if s.SizeBytes <= 0 {
 		return nil
 	}

@@ -1,4 +1,4 @@
-// Package volume protects a node from the disks under its outboxes and inboxes. A disk may hang, be
+// Package diskguard protects a node from the disks under its outboxes and inboxes. A disk may hang, be
 // full, or not be mounted yet.
 //
 // A system call on a hung disk cannot be interrupted. Callers therefore access each outbox and inbox
@@ -7,4 +7,4 @@
 // [Explain] turns a disk error into a condition with a remedy.
 //
 // The files themselves belong to package spool.
-package volume
+package diskguard
