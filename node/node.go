@@ -18,14 +18,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/query"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
-	"github.com/bucket-relay/bucket-relay/node/tunneling"
 )
 
 // drainTimeout limits how long Close waits for requests in flight.
@@ -50,8 +51,8 @@ type Node struct {
 	id       *datadir.Keeper
 	access   *access.Control
 	network  *network.Network
-	tunnels  *tunneling.Tunnels
-	gateway  *tunneling.Gateway
+	tunnels  *site.Tunnels
+	gateway  *fleet.Gateway
 	history  *history.Log // nil if no history is kept
 	mounts   *diskguard.Mounts
 	inboxes  *receiving.Inboxes

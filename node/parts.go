@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
@@ -25,7 +26,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/node/trace"
-	"github.com/bucket-relay/bucket-relay/node/tunneling"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -55,8 +55,8 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	n.access.Attach(n.network)
-	n.tunnels = tunneling.NewTunnels(tunneling.TunnelsConfig{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
-	n.gateway = tunneling.NewGateway(tunneling.GatewayConfig{
+	n.tunnels = site.NewTunnels(site.TunnelsConfig{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
+	n.gateway = fleet.NewGateway(fleet.GatewayConfig{
 		Kind: n.cfg.Kind(), NodeID: nodeID, Table: n.network.Table, Members: n.network.Gateways, Access: n.access, Outgoing: outgoing,
 	})
 	listen, toCollectors := n.tunnels.Listen, n.tunnels.ToCollectors()

@@ -47,11 +47,11 @@ var allowedImports = map[string][]string{
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},
 	"node/consensus":         {"fsm"},
-	"node/fleet":             {"node/datadir", "httpapi", "=spool", "fsm"},
-	"node/site":              {"node/keyring", "httpapi", "=spool", "fsm"},
+	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"},
+	"node/fleet":             {"node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
+	"node/site":              {"node/access", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
 	"node/network":           {"node/config", "node/consensus", "node/datadir", "node/fleet", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
-	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"},
 	"node/diskguard":         {"node/datadir", "node/health", "=spool", "spool/disk"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
@@ -59,13 +59,12 @@ var allowedImports = map[string][]string{
 	"node/query":             {"node/history", "node/network", "node/trace", "httpapi", "=spool"},
 	"node/sending": {
 		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "link", "node/httplink",
-		"node/network", "node/routing", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
+		"node/network", "node/routing", "node/site", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/receiving": {
 		"node/access", "node/config", "node/datadir", "node/deadletter", "node/health", "node/history", "node/keyring",
 		"node/network", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
 	},
-	"node/tunneling": {"node/access", "node/config", "node/datadir", "node/keyring", "node/network", "httpapi", "=spool", "fsm"}, // only a test imports datadir
 	"node/status": {
 		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
 		"node/sending", "node/diskguard", "httpapi", "spool", "fsm",

@@ -23,6 +23,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -50,12 +51,12 @@ type member struct {
 	pool        *membership.Pool
 	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
-	follower   *follower   // polls the table while this node is outside raft
-	sites      *Tracker    // the client nodes
-	offers     *portOffers // used while this node is the leader
-	contenders contenders  // recorded by every raft member, used by the leader
-	quota      quota       // used while this node is the leader
-	gaps       gapFilter   // owned by stateLoop
+	follower   *follower      // polls the table while this node is outside raft
+	sites      *fleet.Tracker // the client nodes
+	offers     *portOffers    // used while this node is the leader
+	contenders contenders     // recorded by every raft member, used by the leader
+	quota      quota          // used while this node is the leader
+	gaps       gapFilter      // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc

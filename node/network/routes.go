@@ -6,6 +6,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
 // Handlers returns the handlers of the admin API for members, clusters, collectors, snapshots and sites. A
@@ -34,7 +35,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"GET /v1/snapshot": serveSave(n.SaveSnapshot),
 		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),
 	}
-	maps.Copy(handlers, SiteHandlers(n.tracker, n))
+	maps.Copy(handlers, fleet.Handlers(n.tracker, n))
 	return handlers
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
@@ -35,7 +36,7 @@ func (n *Network) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 }
 
 // tracker returns a member's records of sites, or why this node has none.
-func (n *Network) tracker() (*Tracker, error) {
+func (n *Network) tracker() (*fleet.Tracker, error) {
 	m, err := n.asMember()
 	if err != nil {
 		return nil, err
@@ -44,8 +45,8 @@ func (n *Network) tracker() (*Tracker, error) {
 }
 
 // newTracker returns the member's records of sites. Raft and gossip must be open.
-func (m *member) newTracker() *Tracker {
-	return NewTracker(TrackerConfig{
+func (m *member) newTracker() *fleet.Tracker {
+	return fleet.NewTracker(fleet.TrackerConfig{
 		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
 		Absent: func() map[fsm.CollectorID]time.Time {
 			absent, _ := m.tables.absentees()

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -167,9 +168,9 @@ func (o *obstacle) set(reason string, err error) {
 	case reason == "":
 		o.condition = spool.Condition{}
 	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
-		o.condition = spool.Stuck(reason, RemedyToken)
+		o.condition = spool.Stuck(reason, site.RemedyToken)
 	case errors.Is(err, proxy.ErrDenied):
-		o.condition = spool.Stuck(reason, RemedyProxy)
+		o.condition = spool.Stuck(reason, site.RemedyProxy)
 	case errors.Is(err, httpapi.ErrOutdated):
 		o.condition = spool.Stuck(reason, "upgrade those members; the collector then registers by itself")
 	default:
@@ -177,13 +178,6 @@ func (o *obstacle) set(reason string, err error) {
 	}
 	o.cause = err
 }
-
-// RemedyToken is the remedy for a client node whose token is rejected.
-const RemedyToken = "correct the cause that is reported, or replace the token and reload. For an invited site, repeat 'bucket-relay invite' on a member and run " +
-	"'bucket-relay join --renew' here. Otherwise put a token from 'bucket-relay token new' in network.token_file, with every scope that this node needs"
-
-// RemedyProxy is the remedy for a client node whose proxy denies its connections.
-const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
 
 func (o *obstacle) get() spool.Condition {
 	o.mu.Lock()

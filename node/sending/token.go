@@ -6,7 +6,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
-	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -29,7 +29,7 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 		switch cluster := fsm.ClusterName(all[i].why.Cluster); {
 		case all[i].why.Kind != intake.UnknownCluster:
 		case t.rejection != "":
-			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, network.RemedyToken
+			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, site.RemedyToken
 		case t.lacksScope(cluster):
 			c.Status, c.Reason = spool.StatusStuck, scopeReason(cluster)
 			c.Remedy = scopeRemedy(cluster) + "; if the cluster's name is wrong, correct the rules instead"
@@ -47,9 +47,9 @@ func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || failing && q.Code == link.CodeForbidden):
 		c.Reason, c.Remedy = scopeReason(q.Cluster), scopeRemedy(q.Cluster)+"; the queued files are kept"
 	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
-		c.Remedy = network.RemedyToken
+		c.Remedy = site.RemedyToken
 	case t.rejection != "" && (failing || isPool && c.Status == spool.StatusWaiting):
-		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, network.RemedyToken
+		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, site.RemedyToken
 	default:
 		return c
 	}

@@ -40,7 +40,7 @@ type Access interface {
 	Guard() *keyring.Guard
 }
 
-// Tunnels reports how senders reach the node. See tunneling.Tunnels.
+// Tunnels reports how senders reach the node. See site.Tunnels.
 type Tunnels interface {
 	Statuses() []httpapi.TunnelStatus
 	Condition() spool.Condition

@@ -1,4 +1,4 @@
-package network
+package fleet
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -31,15 +30,15 @@ type TrackerConfig struct {
 	Logger *slog.Logger
 }
 
-// Tracker connects the [fleet.Book] of a member to its table, raft and gossip. Safe for concurrent use.
+// Tracker connects the [Book] of a member to its table, raft and gossip. Safe for concurrent use.
 type Tracker struct {
 	cfg  TrackerConfig
-	book *fleet.Book
+	book *Book
 }
 
 // NewTracker returns a Tracker with the saved sites. Call [Tracker.Loop] to save and share them.
 func NewTracker(cfg TrackerConfig) *Tracker {
-	t := &Tracker{cfg: cfg, book: fleet.NewBook(cfg.Name, cfg.Logger)}
+	t := &Tracker{cfg: cfg, book: NewBook(cfg.Name, cfg.Logger)}
 	if err := t.book.Load(t.file(), cfg.Identity.Get().NetworkID); err != nil {
 		cfg.Logger.Warn("cannot read the saved list of sites; waiting for the sites and the other members", "path", t.file(), "err", err)
 	}
@@ -54,12 +53,12 @@ func (t *Tracker) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	return (c.Proven || !keyring.IsClient(c.NodeID)) && t.book.RecordContact(c)
 }
 
-// UpdateBeats adds the heartbeats that have bypassed raft to beats; see [fleet.Book.UpdateBeats].
+// UpdateBeats adds the heartbeats that have bypassed raft to beats; see [Book.UpdateBeats].
 func (t *Tracker) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) { t.book.UpdateBeats(beats) }
 
 // List returns the sites, sorted by name, without blocking.
 func (t *Tracker) List() []httpapi.Site {
-	around := fleet.Surroundings{}
+	around := Surroundings{}
 	around.Table, _ = t.cfg.Table()
 	if around.Receivers = t.unrecordedReceivers(around.Table); len(around.Receivers) == 0 && t.book.IsEmpty() {
 		return nil
@@ -76,15 +75,15 @@ func (t *Tracker) List() []httpapi.Site {
 
 // unrecordedReceivers returns what the table says about the client nodes with a token that have a
 // collector, but no record in the book.
-func (t *Tracker) unrecordedReceivers(table fsm.Table) map[string]fleet.Receiver {
-	receivers := map[string]fleet.Receiver{}
+func (t *Tracker) unrecordedReceivers(table fsm.Table) map[string]Receiver {
+	receivers := map[string]Receiver{}
 	absent := t.cfg.Absent()
 	for _, cluster := range table.Clusters {
 		for _, c := range cluster.Collectors {
 			if !c.External || t.book.Has(c.Node) || !keyring.IsClient(c.Node) {
 				continue
 			}
-			r := fleet.Receiver{Token: c.Token}
+			r := Receiver{Token: c.Token}
 			if r.Contact, r.Silent = absent[c.ID]; !r.Silent {
 				r.Contact = t.cfg.Raft.FSM().Beat(c.ID).Last
 			}

@@ -1,4 +1,4 @@
-package tunneling
+package fleet
 
 import (
 	"errors"

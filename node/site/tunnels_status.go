@@ -1,4 +1,4 @@
-package tunneling
+package site
 
 import (
 	"errors"
@@ -10,9 +10,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
-	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
+
+// RemedyToken is the remedy for a client node whose token is rejected.
+const RemedyToken = "correct the cause that is reported, or replace the token and reload. For an invited site, repeat 'bucket-relay invite' on a member and run " +
+	"'bucket-relay join --renew' here. Otherwise put a token from 'bucket-relay token new' in network.token_file, with every scope that this node needs"
+
+// RemedyProxy is the remedy for a client node whose proxy denies its connections.
+const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
 
 // Statuses returns the state of a site's tunnel to each server, or nil on other nodes.
 func (t *Tunnels) Statuses() (all []httpapi.TunnelStatus) {
@@ -57,9 +63,9 @@ func remedyFor(err error) string {
 	case errors.Is(err, tunnel.ErrOldServer):
 		return "upgrade the members; the tunnels then open by themselves"
 	case errors.Is(err, proxy.ErrDenied):
-		return network.RemedyProxy
+		return RemedyProxy
 	case errors.Is(err, httpapi.ErrNoToken):
-		return network.RemedyToken
+		return RemedyToken
 	}
 	return ""
 }

@@ -1,4 +1,4 @@
-package tunneling
+package site
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package network
+package fleet
 
 import (
 	"context"
@@ -27,9 +27,9 @@ type siteRoutes struct {
 	network Collectors
 }
 
-// SiteHandlers returns the handlers of the admin API for sites. tracker returns an error unless the node is a
+// Handlers returns the handlers of the admin API for sites. tracker returns an error unless the node is a
 // running member.
-func SiteHandlers(tracker func() (*Tracker, error), network Collectors) admin.Handlers {
+func Handlers(tracker func() (*Tracker, error), network Collectors) admin.Handlers {
 	s := siteRoutes{tracker, network}
 	return admin.Handlers{
 		"GET /v1/sites":               s.serveSites,

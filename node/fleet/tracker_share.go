@@ -1,8 +1,9 @@
-package network
+package fleet
 
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -110,4 +111,13 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 		peers[peer] = true
 	}
 	return peers
+}
+
+func reachable(m membership.Member) bool {
+	return m.State == membership.StateAlive || m.State == membership.StateSuspect
+}
+
+// inRaft reports whether a member with the given role replicates raft's log.
+func inRaft[R ~string](role R) bool {
+	return slices.Contains([]httpapi.Role{httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter}, httpapi.Role(role))
 }
