@@ -100,8 +100,8 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 
 		time.Sleep(time.Second)
 		outbox.isStuck.Store(true)
-		if st := n.reporter.Status(); st.Status != httpapi.StatusStuck {
-			t.Errorf("a request between two samples got the status %q", st.Status)
+		if st := n.reporter.Status(); st.Status != httpapi.StatusStuck || st.Source != "outbox" {
+			t.Errorf("a request between two samples got %+v", st.Standing)
 		}
 		const intervals = 100
 		outbox.reads.Store(0)
