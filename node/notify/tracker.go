@@ -42,7 +42,8 @@ type problem struct {
 	restored bool      // the cause has not been seen since the node started
 }
 
-// tracker holds what one webhook has been told and must be told, by event id. It has no clock and does no I/O.
+// tracker holds the reported and unreported problems of one webhook, by event id. It has no clock and does
+// no I/O.
 type tracker map[string]*problem
 
 // newTracker returns a tracker with the problems that an earlier run reported.

@@ -71,7 +71,7 @@ func advance(before map[string]Problem, now time.Time, issues ...[]health.Issue)
 	return after
 }
 
-// byCause merges the issues that share a cause, as those of several queues for one collector do.
+// byCause merges the issues that share a cause, such as the issues of several queues for one collector.
 func byCause(issues []health.Issue) map[string]health.Issue {
 	merged := map[string]health.Issue{}
 	for _, issue := range issues {
