@@ -4,6 +4,8 @@ package fetch
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -175,6 +177,46 @@ func TestPowerCutDuringRecovery(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The first fault hits a fetcher that is creating its directories. After an error the same process continues.
+func TestPowerCutLongAfterAFault(t *testing.T) {
+	for _, fault := range []error{disktest.ErrPowerCut, syscall.EIO} {
+		for at, isReached := 1, true; isReached && !t.Failed(); at++ {
+			inWorld(t, func(w *world) {
+				w.put("a", "1")
+				w.disk.FailAt(at, fault)
+				w.cfg.Next = func(t time.Time) time.Time { return t.Add(time.Minute) }
+				ctx, cancel := context.WithTimeout(w.t.Context(), 90*time.Second)
+				defer cancel()
+				_, err := Run(ctx, w.cfg)
+				isReached = len(w.disk.Ops()) >= at
+				if w.disk.Revive(); err != nil || fault == disktest.ErrPowerCut {
+					w.mustOnce()
+				}
+				w.wantOutbox("a", "1")
+				w.disk.Restore(nil, w.cfg.Out)
+				w.mustOnce()
+				if w.wantOutbox("a", "1"); w.t.Failed() {
+					w.t.Logf("after %v at step %d", fault, at)
+				}
+			})
+		}
+	}
+}
+
+func TestTornLineDoesNotDamageTheNextRecord(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.mustOnce()
+		text, err := os.ReadFile(w.statePath(ledgerName))
+		w.must(errors.Join(err, os.WriteFile(w.statePath(ledgerName), append(text, "0123"...), 0o640)))
+		w.put("a", "1")
+		w.mustOnce()
+		w.mustOnce()
+		if w.wantOutbox("a", "1"); len(w.errors) > 0 {
+			t.Errorf("got %v, want no warning", w.errors)
+		}
+	})
 }
 
 func TestLargeDownloadResumes(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Undelivered returns those of the given names under which an outbox still has a file: unclaimed, in a queue, or as
+// Undelivered returns the given names under which an outbox still has a file: unclaimed, in a queue, or as
 // a dead letter. It changes nothing, and may run in another process than the node. A directory that no node has used has
 // only unclaimed files.
 //
