@@ -81,6 +81,16 @@ func (w Waiting) Condition() spool.Condition {
 	return newCondition(w.Status, w.Reason, w.Remedy, w.Since)
 }
 
+// SetCondition sets Status, Reason, Remedy and Since.
+func (f *Fetcher) SetCondition(c spool.Condition) {
+	f.Status, f.Reason, f.Remedy, f.Since = conditionFields(c)
+}
+
+// Condition returns the fetcher's condition.
+func (f Fetcher) Condition() spool.Condition {
+	return newCondition(f.Status, f.Reason, f.Remedy, f.Since)
+}
+
 // SetCondition sets Reason and Remedy. A Step has no status, and its At is not changed.
 func (s *Step) SetCondition(c spool.Condition) { s.Reason, s.Remedy = c.Reason, c.Remedy }
 

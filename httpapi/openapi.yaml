@@ -1234,6 +1234,21 @@ components:
         backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked or must retry an upload, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
+    Fetcher:
+      description: 'The state of one ''bucket-relay fetch'', as of a few seconds ago.'
+      type: object
+      required: [source, running, status]
+      properties:
+        source: { type: string, description: 'the URL of the remote directory' }
+        running: { type: boolean, description: 'false between runs with --once' }
+        last_round: { type: string, format: date-time, description: 'The end of the last round that nothing has blocked, in UTC.' }
+        cause: { type: string, description: 'Set while no file can be fetched. It is stopped, local, or a failure of the server such as credentials, missing or unreachable. The cause full refers to the outbox''s disk.' }
+        failed: { type: integer, description: 'remote files that could not be fetched or removed' }
+        not_ready: { type: integer, description: 'remote files that keep changing or lack their done file' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
     Health:
       description: 'The response to GET /v1/health.'
       type: object
@@ -1697,6 +1712,7 @@ components:
         waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
         notes: { type: array, items: { type: string }, description: 'active fallbacks, such as working without leases' }
+        fetchers: { type: array, items: { $ref: '#/components/schemas/Fetcher' }, description: 'outbox: the processes of ''bucket-relay fetch'' that fill it' }
         disk: { $ref: '#/components/schemas/Disk' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
@@ -1746,7 +1762,7 @@ components:
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, unregistered and webhook. Version 0.4.0 and older omit it.' }
+        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, fetch, unregistered and webhook. Version 0.4.0 and older omit it.' }
         source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox or queue. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
@@ -1756,7 +1772,7 @@ components:
         at: { type: string, format: date-time, description: 'The time of the event, by the node''s clock. If `now` is set, it is when the current state began, if known.' }
         now: { type: boolean, description: 'this step is the file''s current location' }
         node: { type: string, description: 'name of the reporting node' }
-        step: { type: string, description: 'One of taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken, unread and tried.' }
+        step: { type: string, description: 'One of fetched, taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken, unread and tried.' }
         name: { type: string }
         published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
         id: { type: string }
@@ -1766,6 +1782,7 @@ components:
         queue: { type: string, description: 'name of the queue' }
         to: { type: string, description: 'the queue that the file was moved to' }
         peer: { type: string, description: 'name or id of the destination or source node' }
+        from: { type: string, description: 'the URL of a fetched file' }
         attempts: { type: integer, description: 'attempts so far' }
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }

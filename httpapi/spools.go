@@ -42,6 +42,7 @@ type Spool struct {
 	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
 	Notes    []string  `json:"notes,omitempty"`    // active fallbacks, such as working without leases
+	Fetchers []Fetcher `json:"fetchers,omitempty"` // outbox: the processes of 'bucket-relay fetch' that fill it
 	Disk     *Disk     `json:"disk,omitempty"`
 
 	// The worst condition in the spool. Older nodes omit these fields.
@@ -110,6 +111,24 @@ type Waiting struct {
 	Status string     `json:"status,omitempty" schema:"Condition"`
 	Remedy string     `json:"remedy,omitempty"` // what an operator can do
 	Since  *time.Time `json:"since,omitempty"`  // the earliest time at which one of the files last changed, in UTC
+}
+
+// Fetcher is the state of one 'bucket-relay fetch', as of a few seconds ago.
+type Fetcher struct {
+	Source  string `json:"source"`  // the URL of the remote directory
+	Running bool   `json:"running"` // false between runs with --once
+	// LastRound is the end of the last round that nothing has blocked, in UTC.
+	LastRound *time.Time `json:"last_round,omitempty"`
+	// Cause is set while no file can be fetched. It is stopped, local, or a failure of the server such as
+	// credentials, missing or unreachable. The cause full refers to the outbox's disk.
+	Cause    string `json:"cause,omitempty"`
+	Failed   int    `json:"failed,omitempty"`    // remote files that could not be fetched or removed
+	NotReady int    `json:"not_ready,omitempty"` // remote files that keep changing or lack their done file
+
+	Status string     `json:"status" schema:"Condition"`
+	Reason string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the problem began, in UTC, if known
 }
 
 // OutboxCounts are an outbox's totals since its node started.

@@ -11,6 +11,7 @@ import (
 
 // The steps of a trace, which describe a file's history and current location.
 const (
+	StepFetched   = "fetched"   // `bucket-relay fetch` published it in an outbox
 	StepTaken     = "taken"     // an outbox claimed it and queued it for its collectors
 	StepDelivered = "delivered" // a collector returned a receipt
 	StepReceived  = "received"  // it was published in an inbox
@@ -32,7 +33,7 @@ type Step struct {
 	At   *time.Time `json:"at,omitempty"`
 	Now  bool       `json:"now,omitempty"` // this step is the file's current location
 	Node string     `json:"node"`          // name of the reporting node
-	// Step is one of taken, delivered, received, moved, set-aside, retried, removed, vanished,
+	// Step is one of fetched, taken, delivered, received, moved, set-aside, retried, removed, vanished,
 	// waiting, not-taken, unread and tried.
 	Step string `json:"step"`
 
@@ -46,6 +47,7 @@ type Step struct {
 	Queue    string `json:"queue,omitempty"`    // name of the queue
 	To       string `json:"to,omitempty"`       // the queue that the file was moved to
 	Peer     string `json:"peer,omitempty"`     // name or id of the destination or source node
+	From     string `json:"from,omitempty"`     // the URL of a fetched file
 	Attempts int    `json:"attempts,omitempty"` // attempts so far
 	// PeerVerified reports that the source of a received file has authenticated itself. ClaimedHops lists the
 	// other nodes that the file has passed according to that source.

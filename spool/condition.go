@@ -37,6 +37,7 @@ const (
 	CodeUnclaimed    Code = "unclaimed"    // files stay in the outbox
 	CodeDeadLetters  Code = "dead-letters" // there are dead letters, or files wait behind one
 	CodeEachBlocked  Code = "each-blocked" // `bucket-relay each` cannot process files
+	CodeFetch        Code = "fetch"        // `bucket-relay fetch` has stopped, is blocked, or fails for some files
 	CodeUnregistered Code = "unregistered" // a collector is not in the table
 	CodeWebhook      Code = "webhook"      // notifications do not reach a webhook
 )

@@ -3,12 +3,19 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
@@ -41,4 +48,47 @@ func TestFetchOnce(t *testing.T) {
 	s.Put(t, "bad\x1b[2J\nname", "4")
 	step(exitFilesFailed, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
 		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
+}
+
+// One process runs the node and a fetcher, from the first delivery until the fetcher is retired.
+func TestNodeReportsItsFetchers(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("waits for the node's periodic check")
+	}
+	s, out := remotetest.FakeSFTP(t, t.TempDir()), t.TempDir()
+	s.Put(t, "a.json", "{}")
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() {
+		run(ctx, fetchFromSFTP(s, out, "--every", "1s", "--delete"), streams{nil, io.Discard, io.Discard})
+	})
+	address, inbox := startOrdersNode(t, fmt.Sprintf("uploaders: [ { name: acme, spool: %s, ready: rename, nexthop: [ { match: '', cluster: orders } ] } ]", out))
+	nodetest.Eventually(t, "the removal", func() (bool, string) { return len(s.Files(t)) == 0, fmt.Sprint(s.Files(t)) })
+	if _, err := os.Stat(filepath.Join(inbox, "a.json")); err != nil {
+		t.Errorf("the remote file was removed before its delivery: %v", err)
+	}
+	awaitOutput(t, "a.json was fetched into outbox acme from "+s.SFTP.URL+"/a.json", "trace", "a.json", "--addr", address)
+	awaitOutput(t, "fetch ok; "+s.SFTP.URL, "spools", "--addr", address)
+
+	if err := os.Remove(s.Root); err != nil {
+		t.Fatal(err)
+	}
+	awaitOutput(t, "`bucket-relay fetch` of "+s.SFTP.URL+" is blocked: ", "status", "--check", "--addr", address)
+	response, err := http.Get("http://" + address + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	metrics, err := io.ReadAll(response.Body)
+	if want := `relay_outbox_fetch_blocked{cause="missing",outbox="acme",source="` + s.SFTP.URL + `"} 1`; errors.Join(err, response.Body.Close()) != nil || !strings.Contains(string(metrics), want) {
+		t.Errorf("the metrics lack %s: %v\n%s", want, err, metrics)
+	}
+
+	stop()
+	wg.Wait()
+	awaitOutput(t, "run `bucket-relay fetch "+s.SFTP.URL+" --out ", "spools", "--addr", address)
+	awaitOutput(t, "retired", "fetch", s.SFTP.URL, "--out", out, "--retire")
+	awaitOutput(t, "BUCKET-RELAY OK", "status", "--check", "--addr", address)
 }

@@ -23,8 +23,8 @@ func newSpools() *cobra.Command {
 		Long: `Show a node's spools, that is, its outboxes and inboxes. For each spool, the
 table has the number of queued files, files in flight and dead letters, and the
 age of the oldest file. An outbox has an extra line for each collector that its
-rules can select or that has undelivered files, and for each cluster with files
-that wait for any of its collectors.
+rules can select or that has undelivered files, for each cluster with files that
+wait for any of its collectors, and for each 'bucket-relay fetch' that fills it.
 
 A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
 with a reason and a remedy. To find a single file, use 'bucket-relay trace'.
@@ -152,6 +152,9 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 	}
 	t.Add(fmt.Sprintf("%s %s", s.Kind, s.Name), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued+s.InFlight, s.OldestS), state)
 	addRemedy(t, s.Remedy)
+	for _, f := range s.Fetchers {
+		addFetcher(t, f, s)
+	}
 	for _, target := range s.Targets {
 		addTarget(t, target, s.Remedy)
 	}
@@ -208,6 +211,23 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string) {
 	if c.Remedy != shownRemedy {
 		addRemedy(t, c.Remedy)
 	}
+}
+
+// addFetcher adds the row of a fetcher. It does not repeat a problem that the outbox's row shows.
+func addFetcher(t *console.Table, f httpapi.Fetcher, outbox httpapi.Spool) {
+	c := f.Condition()
+	if c.Reason == outbox.Reason {
+		c.Reason, c.Remedy = "", ""
+	}
+	state := conditionText(c)
+	if c.Reason == "" {
+		state += "; " + f.Source
+	}
+	if f.LastRound != nil {
+		state += ", last round " + console.Age(max(0, time.Since(*f.LastRound))) + " ago"
+	}
+	t.Add("  fetch", "", "", "", "", state)
+	addRemedy(t, c.Remedy)
 }
 
 func withSample(w httpapi.Waiting) string {

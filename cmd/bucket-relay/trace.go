@@ -192,6 +192,8 @@ func describeStep(s httpapi.Step) string {
 		recipient = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
 	}
 	switch s.Step {
+	case httpapi.StepFetched:
+		return "was fetched into outbox " + s.Spool + " from " + s.From
 	case httpapi.StepTaken:
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:

@@ -65,6 +65,11 @@ var (
 	metricSwept    = counter("outbox_swept_files_total", "Old files that were removed from the archive of an outbox.", "outbox")
 	metricTimes    = histogram("outbox_delivery_seconds", "Time from picking up a file in the outbox to getting the collector's receipt.", "outbox")
 
+	metricFetchBlocked  = gauge("outbox_fetch_blocked", "Always 1. There is a series while 'bucket-relay fetch' can fetch no file. The label cause is stopped, local, full, or a failure of the server such as credentials, untrusted, missing or unreachable. `bucket-relay spools` shows the remedy.", "outbox", "source", "cause")
+	metricFetchFailed   = gauge("outbox_fetch_failed_files", "Remote files that 'bucket-relay fetch' could not fetch or remove.", "outbox", "source")
+	metricFetchNotReady = gauge("outbox_fetch_not_ready_files", "Remote files that keep changing or lack their done file.", "outbox", "source")
+	metricFetchRound    = gauge("outbox_fetch_last_round_timestamp_seconds", "When 'bucket-relay fetch' last finished a round that nothing had blocked.", "outbox", "source")
+
 	metricTargetQueued = gauge("target_queued_files", "Files queued for a collector.", "outbox", "collector")
 	metricTargetFlight = gauge("target_in_flight_files", "Files that are being sent to a collector.", "outbox", "collector")
 	metricTargetOldest = gauge("target_oldest_seconds", "Age of the oldest file queued for a collector.", "outbox", "collector")

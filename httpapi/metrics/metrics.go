@@ -141,6 +141,14 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		s.emit(metricSwept, float64(c.Swept), sp.Name)
 		s.deliveryTimes(c.Times, sp.Name)
 	}
+	for _, f := range sp.Fetchers {
+		s.emit(metricFetchFailed, float64(f.Failed), sp.Name, f.Source)
+		s.emit(metricFetchNotReady, float64(f.NotReady), sp.Name, f.Source)
+		s.timestamp(metricFetchRound, f.LastRound, sp.Name, f.Source)
+		if f.Cause != "" {
+			s.emit(metricFetchBlocked, 1, sp.Name, f.Source, f.Cause)
+		}
+	}
 	for _, t := range sp.Targets {
 		s.emit(metricTargetQueued, float64(t.Queued), sp.Name, t.Collector)
 		s.emit(metricTargetFlight, float64(t.InFlight), sp.Name, t.Collector)

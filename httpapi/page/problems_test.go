@@ -76,6 +76,13 @@ func TestProblems(t *testing.T) {
 			},
 			[]string{"stuck: Files for images_a are stuck", "stuck: Outbox camera on n1 is stuck"},
 		},
+		"a stopped fetcher behind a stuck queue": {
+			func(s *fakeNetwork) {
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+				s.nodes[0].Spools[0].Fetchers = []httpapi.Fetcher{{Status: httpapi.StatusOK}, {Status: httpapi.StatusStuck, Reason: "it is not running"}}
+			},
+			[]string{"stuck: Files for images_a are stuck", "stuck: Outbox camera on n1 is stuck"},
+		},
 		"a blocked consumer": {
 			func(s *fakeNetwork) {
 				s.nodes[2].Spools[1].Each = &httpapi.EachCounts{Blocked: "the bucket does not exist", Remedy: "create it"}

@@ -91,8 +91,8 @@ func escapeControls(text string) string {
 	return b.String()
 }
 
-// shellWord quotes a path for a command in a remedy, if a shell would otherwise interpret it.
-func shellWord(path string) string {
+// ShellWord quotes a path for a command in a remedy, if a shell would otherwise interpret it.
+func ShellWord(path string) string {
 	isSpecial := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@,", r)
 	}

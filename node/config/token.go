@@ -31,7 +31,7 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
 	if err == nil && !hasPrivateMode(path, info) {
-		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, shellWord(path)), "%s: %s is accessible to other users of this machine", key, path)
+		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, ShellWord(path)), "%s: %s is accessible to other users of this machine", key, path)
 		return nil, ps
 	}
 	if err == nil {

@@ -37,6 +37,7 @@ type role struct {
 	former     bool                            // another directory is at the path, and this one is being drained
 	awayReason atomic.Pointer[string]          // why the outbox is not at its path; nil while it is
 	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
+	fetchers   atomic.Pointer[fetcherSample]   // nil before the first sample
 	swept      atomic.Uint64                   // files that were removed from the archive
 	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
 }
@@ -81,6 +82,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, rate: rate, log: log, monitor: monitor}
 	o.recordMounts(r)
 	r.sampleSpace()
+	r.sampleFetchers()
 	return r, nil
 }
 
@@ -120,13 +122,14 @@ func (r *role) path() string {
 	return r.cfg.Spool
 }
 
-// responds updates the free space of an outbox and reports whether its disk responded in time.
+// responds updates the free space and the fetchers of an outbox, and reports whether its disk responded in time.
 func (r *role) responds() bool {
 	return r.check.Run(diskguard.CheckWait, func() {
 		// This call only tests whether the disk responds. The caller calls CheckLocation again and
 		// handles its error.
 		_ = r.monitor.Run(func() error {
 			r.sampleSpace()
+			r.sampleFetchers()
 			return r.outbox.CheckLocation()
 		})
 	})

@@ -30,6 +30,7 @@ type Status struct {
 	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
 	Queues   []delivery.QueueStatus
 	Totals   delivery.Totals
+	Fetchers []FetcherStatus
 	// WireBytes is the traffic with each collector, by the name of its queue.
 	WireBytes map[string]uint64
 	Swept     uint64 // files that were removed from the archive
@@ -108,6 +109,11 @@ func (o *Outboxes) statusOf(r *role) Status {
 	}
 
 	s.Issues = s.issues(claims)
+	if sample := r.fetchers.Load(); sample != nil && !r.former {
+		var issues []health.Issue
+		s.Fetchers, issues = sample.describe(s.subject(), s.Path)
+		s.Issues = append(s.Issues, issues...)
+	}
 	if reason := r.sweepErr.Load(); reason != nil {
 		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
 			fmt.Sprintf("check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))

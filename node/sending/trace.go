@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Locate implements trace.Locator. It searches every outbox, its queues and its dead letters.
+// Locate implements trace.Locator. It searches every outbox, its queues and its dead letters, and asks its fetchers.
 func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	var errs []error
 	for _, r := range o.all() {
@@ -20,7 +20,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 		errs = append(errs, err, r.locateQueued(ctx, search), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
-		}))
+		}), r.locateFetched(ctx, search))
 	}
 	return errors.Join(errs...)
 }

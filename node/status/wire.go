@@ -23,7 +23,7 @@ func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
 		Targets: targetsOf(s), Pools: poolsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
-		Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
+		Fetchers: fetchersOf(s.Fetchers), Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
 	}
 	setIssue(&out, worst)
 	if s.Pending {
@@ -114,6 +114,21 @@ func waitingOf(all []sending.Unclaimed) (waiting []httpapi.Waiting) {
 		waiting = append(waiting, w)
 	}
 	return waiting
+}
+
+func fetchersOf(all []sending.FetcherStatus) (fetchers []httpapi.Fetcher) {
+	for _, f := range all {
+		out := httpapi.Fetcher{Source: f.Source, Running: f.IsRunning, LastRound: timeOf(f.LastRound), Failed: f.Failed.Count, NotReady: f.NotReady.Count}
+		if f.Blocked.Reason != "" {
+			out.Cause = cmp.Or(string(f.Blocked.Cause), "local")
+		}
+		if f.IsMissing() {
+			out.Cause = "stopped"
+		}
+		out.SetCondition(f.Condition)
+		fetchers = append(fetchers, out)
+	}
+	return fetchers
 }
 
 // inboxSpool returns an inbox's entry in GET /v1/spools. worst is its worst issue.

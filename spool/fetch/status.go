@@ -159,6 +159,11 @@ type Fetcher struct {
 	IsRunning bool
 }
 
+// IsMissing reports whether the fetcher should be running, or should have run by now.
+func (f Fetcher) IsMissing() bool {
+	return !f.IsRunning && (f.IsService || !f.Due.IsZero() && time.Now().After(f.Due))
+}
+
 // Fetchers returns the fetchers of an outbox that are not retired, sorted by source. It changes nothing and
 // needs only read access. After an error it still returns the fetchers that it could read.
 func Fetchers(outbox string) (all []Fetcher, err error) {

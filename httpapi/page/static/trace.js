@@ -11,6 +11,7 @@ const MAX_FAILED_NODES = 10;
 const box = document.querySelector('#trace');
 
 const stepTexts = {
+  fetched: (s) => `was fetched into outbox ${s.spool} from ${s.from}`,
   taken: (s) => `was picked up from outbox ${s.spool}`,
   delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}`),
   received: (s) => `was published in the inbox of ${recipient(s)}`,

@@ -1,0 +1,129 @@
+package sending
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// FetcherStatus is the state of one `bucket-relay fetch`, a separate process that fills an outbox.
+type FetcherStatus struct {
+	fetch.Fetcher
+	Condition spool.Condition // of its worst issue
+}
+
+// fetcherSample is what the node has last read about the fetchers of an outbox.
+type fetcherSample struct {
+	fetchers []fetch.Fetcher
+	err      error
+}
+
+// sampleFetchers reads the state of the outbox's fetchers.
+func (r *role) sampleFetchers() {
+	var s fetcherSample
+	s.fetchers, s.err = fetch.Fetchers(r.path())
+	if errors.Is(s.err, fs.ErrNotExist) || r.awayReason.Load() != nil { // another issue reports the outbox itself
+		s.err = nil
+	}
+	r.fetchers.Store(&s)
+}
+
+// describe returns the status and the issues of the fetchers of the outbox at path. No issue stops the outbox.
+func (s *fetcherSample) describe(subject health.Subject, path string) (statuses []FetcherStatus, issues []health.Issue) {
+	for _, f := range s.fetchers {
+		own := fetcherIssues(subject, path, f)
+		statuses, issues = append(statuses, FetcherStatus{f, health.Worst(own).Condition}), append(issues, own...)
+	}
+	if s.err != nil {
+		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck("cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),
+			fmt.Sprintf("run `bucket-relay fetch` as the same user as the node, and let that user own %s", filepath.Join(path, ".fetch")))))
+	}
+	return statuses, issues
+}
+
+// fetcherIssues returns the issues of one fetcher, the most important first.
+func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []health.Issue) {
+	add := func(kind string, files int, c spool.Condition) {
+		c.Reason = fmt.Sprintf("`bucket-relay fetch` of %s %s", f.Source, c.Reason)
+		all = append(all, subject.Issue("fetch-"+kind+" "+f.Source, c.WithCode(spool.CodeFetch)).Affecting(files, time.Time{}))
+	}
+	retire := fmt.Sprintf("; if it is no longer needed, run `bucket-relay fetch %s --out %s --retire`", config.ShellWord(f.Source), config.ShellWord(path))
+	switch {
+	case f.IsRunning:
+		retire = ""
+	case f.IsService:
+		add("stopped", 0, spool.Stuck("is not running", "start it again"+retire))
+		return all // its last problems may be long past
+	case f.IsMissing():
+		add("stopped", 0, spool.Condition{Status: spool.StatusStuck, Reason: "has missed two runs", Remedy: "check the job that starts it" + retire, Since: f.Due})
+		return all
+	}
+	if b := f.Blocked; b.Reason != "" {
+		add("blocked-"+string(b.Cause), 0, problemCondition(b, "is blocked: "+b.Reason, retire))
+	}
+	if failed := f.Failed; failed.Count > 0 {
+		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), retire))
+	}
+	if late := f.NotReady; sidecar.IsOverdue(late.Since) { // a slow upload is normal
+		add("not-ready", late.Count, spool.Condition{
+			Status: spool.StatusWaiting, Reason: fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), Remedy: late.Remedy + retire, Since: late.Since,
+		})
+	}
+	return all
+}
+
+// problemCondition is waiting while a problem could still end by itself, and otherwise stuck.
+func problemCondition(p fetch.Problem, reason, moreRemedy string) spool.Condition {
+	c := spool.Condition{Status: spool.StatusStuck, Reason: reason, Remedy: p.Remedy + moreRemedy, Since: p.Since}
+	if (p.Cause.IsTransient() || p.Cause == remote.Damaged || p.Cause == remote.Conflict) && !sidecar.IsOverdue(p.Since) {
+		c.Status = spool.StatusWaiting
+	}
+	return c
+}
+
+func examples(files fetch.Files) string {
+	if files.Count > 1 {
+		return fmt.Sprintf("%q and %d more", files.Example, files.Count-1)
+	}
+	return strconv.Quote(files.Example)
+}
+
+// maxFetchedSteps limits the steps that a trace reports from the fetchers of one outbox. The latest are kept.
+const maxFetchedSteps = 100
+
+// locateFetched adds a step for each matching file that a fetcher has published in the outbox.
+func (r *role) locateFetched(ctx context.Context, search *trace.Search) error {
+	var found []fetch.Origin
+	trim := func() {
+		slices.SortStableFunc(found, func(a, b fetch.Origin) int { return a.At.Compare(b.At) })
+		found = slices.Delete(found, 0, max(0, len(found)-maxFetchedSteps))
+	}
+	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) }
+	err := fetch.FindOrigins(ctx, r.path(), matches, func(o fetch.Origin) error {
+		if found = append(found, o); len(found) > 2*maxFetchedSteps {
+			trim()
+		}
+		return ctx.Err()
+	})
+	trim()
+	for _, o := range found {
+		from := strings.TrimSuffix(o.Source, "/") + "/" + o.Name
+		search.Add(httpapi.Step{Step: httpapi.StepFetched, At: trace.Time(o.At), Name: o.As, Size: &o.Size, Spool: r.name, From: from})
+	}
+	return err
+}

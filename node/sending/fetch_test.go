@@ -1,0 +1,47 @@
+package sending
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+func TestFetcherIssues(t *testing.T) {
+	now := time.Now()
+	old := now.Add(-sidecar.StuckAfter)
+	problem := func(cause remote.Cause, since time.Time) fetch.Problem {
+		return fetch.Problem{Cause: cause, Reason: "why", Remedy: "how", Since: since}
+	}
+	for name, c := range map[string]struct {
+		status    fetch.Status
+		isRunning bool
+		want      spool.Status
+		reason    string
+	}{
+		"healthy":          {fetch.Status{IsService: true}, true, spool.StatusOK, ""},
+		"stopped":          {fetch.Status{IsService: true, Blocked: problem(remote.Unreachable, now)}, false, spool.StatusStuck, "is not running"},
+		"a single run":     {fetch.Status{}, false, spool.StatusOK, ""},
+		"between two runs": {fetch.Status{Due: now.Add(time.Hour)}, false, spool.StatusOK, ""},
+		"a long run":       {fetch.Status{Due: old}, true, spool.StatusOK, ""},
+		"missed runs":      {fetch.Status{Due: old}, false, spool.StatusStuck, "has missed two runs"},
+		"a failed run":     {fetch.Status{Blocked: problem(remote.Credentials, now)}, false, spool.StatusStuck, "is blocked: why"},
+		"a short outage":   {fetch.Status{Blocked: problem(remote.Unreachable, now)}, true, spool.StatusWaiting, "is blocked: why"},
+		"a long outage":    {fetch.Status{Blocked: problem(remote.Unreachable, old)}, true, spool.StatusStuck, "is blocked: why"},
+		"failed files":     {fetch.Status{Failed: fetch.Files{Count: 2, Example: "a\n", Problem: problem(remote.Denied, now)}}, true, spool.StatusStuck, `fails for "a\n" and 1 more: why`},
+		"a slow upload":    {fetch.Status{NotReady: fetch.Files{Count: 1, Example: "a", Problem: problem("", now)}}, true, spool.StatusOK, ""},
+		"no done file":     {fetch.Status{NotReady: fetch.Files{Count: 1, Example: "a", Problem: problem("", old)}}, true, spool.StatusWaiting, `waits for "a": why`},
+	} {
+		c.status.Source = "s3://orders/new files/"
+		got := health.Worst(fetcherIssues(health.Subject{}, "/srv/out", fetch.Fetcher{Status: c.status, IsRunning: c.isRunning}))
+		offersRetiring := strings.HasSuffix(got.Remedy, "`bucket-relay fetch 's3://orders/new files/' --out /srv/out --retire`")
+		if got.Status != c.want || !strings.HasSuffix(got.Reason, c.reason) || offersRetiring != (!c.isRunning && !got.OK()) {
+			t.Errorf("%s: got %+v, want %s: %s", name, got.Condition, c.want, c.reason)
+		}
+	}
+}
