@@ -1,12 +1,13 @@
-// Package fleet tracks the client nodes of a network, which the manual calls sites, without raft.
+// Package fleet holds a member's records of the client nodes, which the manual calls sites, and its gateway
+// to them. Package site is its counterpart on a client node.
 //
-// On a site, a [Reporter] decides which polls carry a report. On a member, a [Book] records the
-// contacts, the reports and the heartbeats of the sites' collectors, and lists the sites with their
-// names and conditions. [Book.ShareLoop] sends the changes to other members, so that each of them knows
-// all sites. [Book.SaveLoop] keeps the records in <data_dir>/sites.json:
+// A [Book] records the contacts, the reports and the heartbeats of the sites' collectors without raft, and
+// lists the sites with their names and conditions. A [Tracker] feeds the book, sends its changes to the other
+// members, and keeps the records in <data_dir>/sites.json:
 //
 //	{"version":1,"network_id":"…","sites":[{"node_id":"…","contact":"…","claim":{…},"report":{…}}]}
 //
-// The package does not authenticate sites and does not change the table. Package network connects it to
-// the polls, to gossip and to raft.
+// A [Gateway] holds the tunnels of sites; package httpapi/tunnel has the protocol.
+//
+// The package does not authenticate sites. It changes the table only to remove the collectors of a site.
 package fleet

@@ -10,8 +10,8 @@
 // whenever the table lacks the collector. The ids, the ports and the last table are stored in the
 // data directory.
 //
-// follow.go polls other nodes for the table. On a client node, watcher.go and heartbeat.go keep the
-// polls small and let them carry the heartbeats, and backoff.go paces the retries.
+// follow.go polls other nodes for the table. A client node reaches its servers through package site,
+// and a member records the sites in package fleet.
 //
 // For a member, member.go opens raft and gossip, member_loops.go propagates their state, leader.go
 // forwards writes to the leader, and api.go and health.go serve the admin API.
