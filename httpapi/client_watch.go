@@ -21,12 +21,12 @@ const (
 
 	// HeaderIndex carries the table's index in a response.
 	HeaderIndex = "Relay-Index"
-	// HeaderTag carries a digest of the table in a response. Its presence also tells a client that the
+	// HeaderTag carries a digest of the table in a response. Its presence also shows a client that the
 	// node serves POST /v1/watch.
 	HeaderTag = "Relay-Tag"
 	// HeaderReport, in a response to a site's poll, asks the site to repeat the poll with its report.
 	HeaderReport = "Relay-Report"
-	// SiteTagPrefix starts the tag of a site's view. It tells the site that the member accepts reports.
+	// SiteTagPrefix starts the tag of a site's view. It shows the site that the member accepts reports.
 	SiteTagPrefix = "2."
 )
 

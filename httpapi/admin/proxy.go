@@ -46,7 +46,7 @@ func (s *server) proxyByNode(serve Handler) Handler {
 
 // hideOutput removes the output of commands from a DeadList unless the caller has RightOperate.
 // It filters the finished response, because the list may come from another node through ?node. That
-// node sees only the rights of the proxying member, not those of the caller, and so includes the
+// node sees only the rights of the proxying member, not the caller's rights, and so includes the
 // output.
 func hideOutput(serve Handler) Handler {
 	return func(w http.ResponseWriter, r *Request) error {

@@ -115,7 +115,7 @@ var pages = []Route{
 	{"DELETE /page/session", httpapi.RightNone, 0},
 }
 
-// Routes returns the routes of the API, without those of the web page.
+// Routes returns the routes of the API, without the routes of the web page.
 func Routes() []Route { return slices.Clone(api) }
 
 // Pattern returns the method and the path, which identify the route in [Handlers].
