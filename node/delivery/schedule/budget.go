@@ -9,9 +9,6 @@ import (
 const (
 	// flightTime is how long a request should take, in addition to the round trip.
 	flightTime = 2 * time.Second
-	// nearFlightTime replaces flightTime on a LAN. A slow request there usually means a busy disk,
-	// which smaller batches would slow down further.
-	nearFlightTime = 10 * time.Second
 
 	initialBudget = 16 << 10 // two seconds at 64 kbit/s
 	minBudget     = 4 << 10  // two seconds at 16 kbit/s
@@ -25,13 +22,6 @@ const (
 	requestOverhead = 500 // likewise, per request
 )
 
-// Path describes the network path to the collector. The zero value means that nothing is known, and
-// the path then counts as distant.
-type Path struct {
-	RoundTrip time.Duration // excluding queueing delay
-	Near      bool          // the collector is on this machine or on the local network
-}
-
 // workOf returns the approximate size of a request before compression.
 func workOf(files int, bytes int64) int64 {
 	return bytes + int64(files)*fileOverhead + requestOverhead
@@ -44,6 +34,9 @@ type budget struct {
 	work     int64
 	ceiling  int64     // upper bound of work
 	measured time.Time // end of the last successful request
+	// least is the time that even the smallest requests have needed. If a busy disk makes it exceed
+	// flightTime, a small budget would only slow the collector down further.
+	least time.Duration
 }
 
 // newBudget returns the budget for an unknown link. rate is Config.Rate.
@@ -63,14 +56,14 @@ func (b *budget) set(work float64) { b.work = int64(min(max(work, minBudget), fl
 //
 // A quick request can only raise the budget, because there may have been little to send. A slow one
 // lowers it by half at most, because it may have included a new connection or a retransmission.
-func (b *budget) record(now time.Time, p Path, load int64, took time.Duration) {
-	target := flightTime + p.RoundTrip
-	if p.Near {
-		target = nearFlightTime
-	}
+func (b *budget) record(now time.Time, load int64, took, roundTrip time.Duration) {
 	// The link sent nothing while the request waited for its response. A remainder below a quarter of the
 	// request is too imprecise.
-	sending := max(took-p.RoundTrip, took/4, time.Microsecond)
+	sending := max(took-roundTrip, took/4, time.Microsecond)
+	if b.work <= minBudget || sending < b.least {
+		b.least = sending
+	}
+	target := max(flightTime+roundTrip, 2*b.least)
 	work, fitting := float64(b.work), float64(load)*target.Seconds()/sending.Seconds()
 	if sending <= target {
 		b.set(max(work, fitting))
@@ -82,15 +75,11 @@ func (b *budget) record(now time.Time, p Path, load int64, took time.Duration) {
 
 // fail lowers the budget after a failed request, so that even a link that breaks often completes
 // some requests. Concurrent requests, which began under the same budget, lower it only once.
-func (b *budget) fail(p Path, began int64) {
-	if !p.Near {
-		b.set(float64(min(b.work, began/2)))
-	}
-}
+func (b *budget) fail(began int64) { b.set(float64(min(b.work, began/2))) }
 
 // expire forgets an old measurement. No request may be in flight.
-func (b *budget) expire(now time.Time, p Path) {
-	if !p.Near && now.Sub(b.measured) > budgetLifetime {
+func (b *budget) expire(now time.Time) {
+	if now.Sub(b.measured) > budgetLifetime {
 		b.set(float64(min(b.work, initialBudget)))
 	}
 }

@@ -9,36 +9,45 @@ import (
 
 func TestBudget(t *testing.T) {
 	const work = 100_000
-	near, distant := Path{Near: true}, Path{RoundTrip: time.Second}
+	record := func(load int64, took time.Duration) func(*budget) {
+		return func(b *budget) { b.record(epoch, load, took, time.Second) }
+	}
 	for _, c := range []struct {
 		name   string
-		path   Path
-		change func(*budget, Path)
+		change func(*budget)
 		want   int64
 	}{
-		{"grows with a quick request", distant, func(b *budget, p Path) { b.record(epoch, p, work, 2*time.Second) }, 3 * work},
-		{"distrusts a very short sending time", distant, func(b *budget, p Path) { b.record(epoch, p, work, time.Second) }, 12 * work},
-		{"ignores a quick request with little to send", distant, func(b *budget, p Path) { b.record(epoch, p, work/10, 2*time.Second) }, work},
-		{"shrinks with a slow request", distant, func(b *budget, p Path) { b.record(epoch, p, work, 5*time.Second) }, work * 3 / 4},
-		{"shrinks by half at most", distant, func(b *budget, p Path) { b.record(epoch, p, work, time.Minute) }, work / 2},
-		{"tolerates a slow disk on a LAN", near, func(b *budget, p Path) { b.record(epoch, p, work, 10*time.Second) }, work},
-		{"halves once for concurrent failures", distant, func(b *budget, p Path) { b.fail(p, work); b.fail(p, work) }, work / 2},
-		{"ignores a failure on a LAN", near, func(b *budget, p Path) { b.fail(p, work) }, work},
-		{"survives a short pause", distant, func(b *budget, p Path) { b.expire(epoch.Add(budgetLifetime), p) }, work},
-		{"expires", distant, func(b *budget, p Path) { b.expire(epoch.Add(time.Hour), p) }, initialBudget},
-		{"does not expire on a LAN", near, func(b *budget, p Path) { b.expire(epoch.Add(time.Hour), p) }, work},
+		{"grows with a quick request", record(work, 2*time.Second), 3 * work},
+		{"distrusts a very short sending time", record(work, time.Second), 12 * work},
+		{"ignores a quick request with little to send", record(work/10, 2*time.Second), work},
+		{"shrinks with a slow request", record(work, 5*time.Second), work * 3 / 4},
+		{"shrinks by half at most", record(work, time.Minute), work / 2},
+		{"halves once for concurrent failures", func(b *budget) { b.fail(work); b.fail(work) }, work / 2},
+		{"survives a short pause", func(b *budget) { b.expire(epoch.Add(budgetLifetime)) }, work},
+		{"expires", func(b *budget) { b.expire(epoch.Add(time.Hour)) }, initialBudget},
 	} {
 		b := budget{work: work, ceiling: maxBudget, measured: epoch}
-		if c.change(&b, c.path); b.work != c.want {
+		if c.change(&b); b.work != c.want {
 			t.Errorf("%s: %d, want %d", c.name, b.work, c.want)
 		}
+	}
+}
+
+// Every request takes five seconds, whatever its size.
+func TestBudgetRecoversAtABusyDisk(t *testing.T) {
+	b := newBudget(0)
+	for range 15 {
+		b.record(epoch, b.work, 5*time.Second, ms)
+	}
+	if b.work < batchBytes {
+		t.Errorf("a budget of %d bytes, want at least a full batch", b.work)
 	}
 }
 
 func TestRateBoundsTheBudget(t *testing.T) {
 	x := &fixture{Schedule: New[*testFile](Config{MaxRequests: 3, Rate: 1000, Rand: rand.New(rand.NewPCG(1, 2))}), free: unlimited}
 	x.SetBatching(BatchingSupported)
-	x.budget.record(epoch, Path{}, 1000, ms)
+	x.budget.record(epoch, 1000, ms, 0)
 	x.add(2, 20_000)
 	x.add(100, 400)
 	if got := describe(x.dispatch(epoch)); got != "3 L" {

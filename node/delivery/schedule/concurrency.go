@@ -10,8 +10,9 @@ const (
 	// budgetPerRequest is the budget that justifies a connection. Opening a connection costs
 	// about 6 KiB, and each connection is compressed separately.
 	budgetPerRequest = 64 << 10
-	// budgetPerExtraRequest replaces it beyond baseRequests.
-	budgetPerExtraRequest = 192 << 10
+	// budgetPerDistantExtra replaces it beyond baseRequests for a distant collector. Many connections that
+	// are still opening would make the link look faster than it is.
+	budgetPerDistantExtra = 192 << 10
 
 	// slowConnection is the rate, in bytes per second, below which a request on a LAN is taken to wait for its
 	// connection and not for the disk. Each file counts as fileWork bytes more, for its syncs and renames.
@@ -28,16 +29,18 @@ type concurrency struct {
 }
 
 // limit returns how many requests may be in flight under the given budget.
-func (c *concurrency) limit(budget int64) int {
-	base := min(budget, baseRequests*budgetPerRequest)
-	justified := max(1, int(base/budgetPerRequest+(budget-base)/budgetPerExtraRequest))
-	return min(baseRequests+c.extra, justified, c.most)
+func (c *concurrency) limit(p Path, budget int64) int {
+	justified := budget / budgetPerRequest
+	if justified > baseRequests && !p.Near {
+		justified = baseRequests + (budget-baseRequests*budgetPerRequest)/budgetPerDistantExtra
+	}
+	return min(baseRequests+c.extra, max(1, int(justified)), c.most)
 }
 
 // record moves the limit by at most one after a successful request. backlog reports that enough files
 // wait for another full request.
 func (c *concurrency) record(r Result, p Path, budget int64, backlog bool) {
-	n := c.limit(budget)
+	n := c.limit(p, budget)
 	switch {
 	case !backlog || p.Near && !isSlow(r):
 		n--

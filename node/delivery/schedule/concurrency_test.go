@@ -48,7 +48,7 @@ func TestConcurrencyFollowsThePath(t *testing.T) {
 		for range 30 {
 			con.record(slow, c.path, maxBudget, c.backlog)
 		}
-		if got := con.limit(maxBudget); got != c.want {
+		if got := con.limit(c.path, maxBudget); got != c.want {
 			t.Errorf("%s: %d requests, want %d", c.name, got, c.want)
 		}
 	}

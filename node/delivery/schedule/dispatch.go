@@ -15,7 +15,7 @@ const maxOvertakes = 4
 // may be negative.
 func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok bool) {
 	if s.inFlight.requests() == 0 {
-		s.budget.expire(now, s.path)
+		s.budget.expire(now)
 		s.applyBudget()
 	}
 	var files []F
@@ -44,7 +44,7 @@ func (s *Schedule[F]) Limit() int {
 	if s.batching == BatchingUnsupported {
 		return s.maxRequests
 	}
-	return s.concurrency.limit(s.budget.work)
+	return s.concurrency.limit(s.path, s.budget.work)
 }
 
 // takeTrial returns one file for a failing collector, if a trial request is due. It prefers a file
@@ -157,6 +157,6 @@ func (s *Schedule[F]) mayStartLarge(c *class[F]) bool {
 	case c == &s.urgent && s.inFlight.urgentLarge == 0:
 		return s.inFlight.large < s.maxRequests-1
 	}
-	limit := s.concurrency.limit(s.budget.work)
+	limit := s.concurrency.limit(s.path, s.budget.work)
 	return s.batching != BatchingUnknown && s.inFlight.large < limit*3/4 && s.inFlight.requests() < limit
 }

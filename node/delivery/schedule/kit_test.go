@@ -46,6 +46,7 @@ func newFixture(maxRequests int) *fixture {
 	s.SetPath(Path{Near: true})
 	s.concurrency.extra = maxRequests
 	s.budget.set(maxBudget)
+	s.budget.measured = epoch
 	s.applyBudget()
 	return &fixture{Schedule: s, free: unlimited}
 }

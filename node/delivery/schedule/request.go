@@ -100,13 +100,13 @@ func (s *Schedule[F]) Borrow(files []F, freeDescriptors int) (r Request[F], ok b
 func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 	switch {
 	case result.Files > 0:
-		s.budget.record(now, s.path, s.sharedLoad(r, result), result.Took)
+		s.budget.record(now, s.sharedLoad(r, result), result.Took, s.path.RoundTrip)
 		if !r.borrowed {
 			s.concurrency.record(result, s.path, s.budget.work, s.hasBacklog())
 			s.updatePace(result, s.inFlight.requests())
 		}
 	case result.Failed:
-		s.budget.fail(s.path, r.budget)
+		s.budget.fail(r.budget)
 		s.concurrency.reset()
 	}
 	s.inFlight.add(r.load, -1)

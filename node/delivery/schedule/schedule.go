@@ -46,6 +46,13 @@ const (
 	BatchingSupported
 )
 
+// Path describes the network path to the collector. The zero value means that nothing is known, and
+// the path then counts as distant.
+type Path struct {
+	RoundTrip time.Duration // excluding queueing delay
+	Near      bool          // the collector is on this machine or on the local network
+}
+
 // Config configures a Schedule.
 type Config struct {
 	// MaxRequests is the maximum number of requests in flight. It must be at least 1.
