@@ -92,7 +92,7 @@ func TestUrgentFileOvertakesAfterAFailover(t *testing.T) {
 }
 
 // A small file shares the rate equally with the large file, so each of its copies may take twice its
-// own time. The test allows two more seconds.
+// own time. It also waits for one burst of each upload, which takes up to a second.
 func TestSmallFileWaitsBrieflyAtALowRate(t *testing.T) {
 	for _, c := range []struct{ rate, large, small, collectors int }{
 		{1000, 1 << 20, 100, 1},
@@ -114,7 +114,7 @@ func TestSmallFileWaitsBrieflyAtALowRate(t *testing.T) {
 				b.startWith(limit.Wrap(b.net.open))
 				b.dropSized("large-1", c.large)
 				b.dropSized("large-2", c.large)
-				allowed := 2*time.Second + time.Duration(2*c.small*c.collectors)*time.Second/time.Duration(c.rate)
+				allowed := time.Duration(1+c.collectors)*time.Second + time.Duration(2*c.small*c.collectors)*time.Second/time.Duration(c.rate)
 				for i := range 3 { // the first file meets collectors that have not responded yet
 					b.advance(1300 * time.Millisecond)
 					b.dropSized(fmt.Sprint("small-", i), c.small)
