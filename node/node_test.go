@@ -65,13 +65,14 @@ func TestReloadAppliesNewRulesAndEndsLongPolls(t *testing.T) {
 		s := fmt.Sprintf("%+v", n.Spools())
 		return strings.Contains(s, "no rule matches"), s
 	})
+	c := clientOf(t, n)
 	waited, was := make(chan uint64, 1), n.Table().Index
 	go func() {
-		c, err := n.network.Clusters(context.Background(), was, time.Minute)
+		table, err := c.Clusters(context.Background(), was, time.Minute)
 		if err != nil {
 			t.Error(err)
 		}
-		waited <- c.Index
+		waited <- table.Index
 	}()
 	next := withRules(t, dir, "[ { match: '', cluster: c } ]")
 	next.Name = "renamed"

@@ -54,13 +54,12 @@ func (r *Request) AuthorizeOwner(id, node string, external bool) error {
 	return httpapi.Problemf(httpapi.ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run `bucket-relay collectors rm %[1]s`", id, node)
 }
 
-// Visible filters the table to the clusters that the caller may see. restricted reports whether the
-// caller is restricted. Visible fails if the caller's token became invalid during a long poll. If
-// it returned an empty table instead, the caller would conclude that there are no collectors, and
-// its files would have no destination.
-func (r *Request) Visible(table httpapi.Clusters) (filtered httpapi.Clusters, restricted bool, err error) {
+// Visible filters the table to the clusters that the caller may see. It fails if the caller's token became
+// invalid during a long poll. If it returned an empty table instead, the caller would conclude that there
+// are no collectors, and its files would have no destination.
+func (r *Request) Visible(table httpapi.Clusters) (httpapi.Clusters, error) {
 	if r.Authorize(httpapi.RightFollow, httpapi.EveryCluster) == nil {
-		return table, false, nil
+		return table, nil
 	}
 	all := table.Clusters
 	table.Clusters = map[string]httpapi.Cluster{}
@@ -69,10 +68,10 @@ func (r *Request) Visible(table httpapi.Clusters) (filtered httpapi.Clusters, re
 		case err == nil:
 			table.Clusters[name] = cluster
 		case !errors.Is(err, httpapi.ErrForbidden):
-			return httpapi.Clusters{}, true, err
+			return httpapi.Clusters{}, err
 		}
 	}
-	return table, true, nil
+	return table, nil
 }
 
 // Query parses the query of a request. It rejects malformed and repeated parameters, because

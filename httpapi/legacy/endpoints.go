@@ -26,8 +26,8 @@ const (
 
 // Network is the part of a node's network that the legacy endpoints use.
 type Network interface {
-	// Clusters returns the table. It does not block if wait is 0.
-	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	// Clusters returns the table.
+	Clusters() httpapi.Clusters
 	// Register handles a registration or heartbeat of a collector.
 	Register(ctx context.Context, reg httpapi.LegacyRegistration) (httpapi.Registered, error)
 	// Unregister removes a collector by its id.
@@ -93,10 +93,7 @@ func (e endpoints) unregister(w http.ResponseWriter, r *admin.Request) error {
 
 // clusters serves GET /clusters.
 func (e endpoints) clusters(w http.ResponseWriter, r *admin.Request) error {
-	table, err := e.network.Clusters(r.Context(), 0, 0)
-	if err == nil {
-		table, _, err = r.Visible(table)
-	}
+	table, err := r.Visible(e.network.Clusters())
 	if err != nil {
 		return err
 	}

@@ -23,13 +23,13 @@ import (
 
 // fakeNetwork is a Network with one function for each method.
 type fakeNetwork struct {
-	clusters   func(context.Context, uint64, time.Duration) (httpapi.Clusters, error)
+	clusters   func() httpapi.Clusters
 	register   func(context.Context, httpapi.LegacyRegistration) (httpapi.Registered, error)
 	unregister func(context.Context, string) error
 }
 
-func (f *fakeNetwork) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
-	return f.clusters(ctx, index, wait)
+func (f *fakeNetwork) Clusters() httpapi.Clusters {
+	return f.clusters()
 }
 
 func (f *fakeNetwork) Register(ctx context.Context, reg httpapi.LegacyRegistration) (httpapi.Registered, error) {
@@ -42,11 +42,11 @@ func newAdmin(n *fakeNetwork) http.Handler {
 	return admin.New(admin.Config{Reject: Reject}, Handlers(n, false))
 }
 
-func twoClusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func twoClusters() httpapi.Clusters {
 	return httpapi.Clusters{Clusters: map[string]httpapi.Cluster{
 		"a": {Collectors: []httpapi.ClusterCollector{{ID: "mine", Address: "h", Port: 1}}},
 		"b": {Collectors: []httpapi.ClusterCollector{{ID: "hidden", Address: "h", Port: 2}}},
-	}}, nil
+	}}
 }
 
 // After a token has expired, an empty table would leave the caller's files without a destination.
@@ -68,11 +68,11 @@ func TestThreatTokenSeesOnlyItsClusters(t *testing.T) {
 // TestLegacyWireForm pins the JSON that the Node.js programs read.
 func TestLegacyWireForm(t *testing.T) {
 	t.Parallel()
-	clusters := func(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+	clusters := func() httpapi.Clusters {
 		return httpapi.NewClusters(fsm.Table{Index: 9, Clusters: map[fsm.ClusterName]fsm.Cluster{"C": {Name: "C", Collectors: []fsm.Collector{
 			{ID: "a", Cluster: "C", Address: "10.0.0.1", Port: 10100},
 			{ID: "b", Cluster: "C", Address: "10.0.0.2", Port: 10100, State: fsm.StateDraining},
-		}}}}, nil), nil
+		}}}}, nil)
 	}
 	n := &fakeNetwork{
 		clusters: clusters,
@@ -108,16 +108,16 @@ func TestLegacyTableOmitsAbsentCollectors(t *testing.T) {
 		"E": {Name: "E"},
 	}}
 	since := map[fsm.CollectorID]time.Time{"b": time.Unix(5, 0).UTC(), "d": time.Unix(6, 0).UTC()}
-	clusters := func(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+	clusters := func() httpapi.Clusters {
 		out := httpapi.NewClusters(table, nil)
 		out.MarkAbsent(since, 1)
-		return out, nil
+		return out
 	}
 	h := newAdmin(&fakeNetwork{clusters: clusters})
 	if got := apitest.MustRead(t, apitest.Request(h, "GET", "/clusters", "localhost", nil)); got != `{"C":{"a":{"address":"10.0.0.1","port":1}}}`+"\n" {
 		t.Errorf("legacy table: got %s", got)
 	}
-	listed, _ := clusters(t.Context(), 0, 0)
+	listed := clusters()
 	raw, _ := json.Marshal(listed) // an error fails the decoding below
 	text := string(raw)
 	var got httpapi.Clusters

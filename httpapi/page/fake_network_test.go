@@ -62,7 +62,7 @@ func (s *fakeNetwork) queriedSites() []string {
 	return slices.Clone(s.queried)
 }
 
-func (s *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func (s *fakeNetwork) Clusters(context.Context) (httpapi.Clusters, error) {
 	return s.table, nil
 }
 

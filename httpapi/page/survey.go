@@ -16,7 +16,7 @@ type Network interface {
 	// and may take a few seconds.
 	Survey(ctx context.Context) []NodeReport
 	// Clusters returns the table. The page calls it after Survey.
-	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	Clusters(ctx context.Context) (httpapi.Clusters, error)
 	// Sites returns the sites' last reports, without querying them.
 	Sites() []httpapi.Site
 	// QuerySite returns the current state of the site with the given name.
@@ -98,7 +98,7 @@ type seenReport struct {
 // takeSurvey queries the network. previous is the last survey, or an empty one.
 func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey, error) {
 	nodes := network.Survey(ctx)
-	table, err := network.Clusters(ctx, 0, 0)
+	table, err := network.Clusters(ctx)
 	if err != nil {
 		return nil, err
 	}

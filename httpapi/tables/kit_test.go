@@ -50,7 +50,7 @@ func (f *fakeNetwork) Table() (fsm.Table, <-chan struct{}) {
 	return fsm.Table{}, f.changed
 }
 
-func (f *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func (f *fakeNetwork) Clusters() httpapi.Clusters {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := httpapi.Clusters{Index: f.index, Absents: f.absents, Revoked: f.revoked, Clusters: map[string]httpapi.Cluster{}}
@@ -58,7 +58,7 @@ func (f *fakeNetwork) Clusters(context.Context, uint64, time.Duration) (httpapi.
 		name, _, _ := strings.Cut(path, "/")
 		out.Clusters[name] = httpapi.Cluster{Mode: fsm.ModeAll, Collectors: append(out.Clusters[name].Collectors, f.collectors[path])}
 	}
-	return out, nil
+	return out
 }
 
 func (f *fakeNetwork) Confirm(context.Context) error { return f.confirm() }

@@ -80,7 +80,7 @@ func waitQuery(q url.Values) (uint64, time.Duration, error) {
 // refresh brings the current view up to date, apart from hints of at most maxAge. It also looks for the
 // view that a site has.
 func (p *poll) refresh(maxAge time.Duration) error {
-	recent, err := p.server.snapshots.current(p.r.Context(), p.server.cfg.Network, maxAge)
+	recent, err := p.server.snapshots.current(p.server.cfg.Network, maxAge)
 	if err != nil {
 		return err
 	}

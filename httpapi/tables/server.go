@@ -16,8 +16,8 @@ type Network interface {
 	// Table returns a channel that is closed when the result of Clusters has a new index or other absent
 	// collectors.
 	Table() (fsm.Table, <-chan struct{})
-	// Clusters returns the table. It does not block if wait is 0.
-	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	// Clusters returns the table.
+	Clusters() httpapi.Clusters
 	// Confirm is a read barrier. After it returns nil, the table includes every change that was
 	// acknowledged before the call.
 	Confirm(ctx context.Context) error
@@ -146,10 +146,7 @@ func (p *poll) endWatch(w http.ResponseWriter, wantsReport bool) error {
 }
 
 func (s *Server) cluster(w http.ResponseWriter, r *admin.Request) error {
-	table, err := s.cfg.Network.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
+	table := s.cfg.Network.Clusters()
 	name := r.PathValue("name")
 	c, ok := table.Clusters[name]
 	if !ok {

@@ -143,7 +143,7 @@ func TestConsistentReadsAreConfirmed(t *testing.T) {
 func TestLargeTablesAreCompressed(t *testing.T) {
 	t.Parallel()
 	f := newFakeNetwork(200)
-	large, _ := f.Clusters(t.Context(), 0, 0)
+	large := f.Clusters()
 	h := f.admin(nil)
 	plain := apitest.MustRead(t, apitest.Request(h, "GET", "/v1/clusters", "localhost", nil))
 	for accept, gzipped := range map[string]bool{

@@ -199,8 +199,8 @@ func TestPollsShareTheSnapshotOfAnUnchangedTable(t *testing.T) {
 	t.Parallel()
 	f, _ := newFleet(t)
 	var s snapshots
-	first, firstErr := s.current(t.Context(), f, 0)
-	second, err := s.current(t.Context(), f, 0)
+	first, firstErr := s.current(f, 0)
+	second, err := s.current(f, 0)
 	if err := errors.Join(firstErr, err); err != nil || first[0] != second[0] {
 		t.Errorf("the table was copied again: %v", err)
 	}

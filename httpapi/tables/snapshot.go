@@ -1,7 +1,6 @@
 package tables
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"maps"
@@ -114,17 +113,14 @@ type snapshots struct {
 
 // current returns the recent snapshots, of which the first is up to date, apart from hints of at most
 // maxAge. The caller must not modify the result.
-func (s *snapshots) current(ctx context.Context, from Network, maxAge time.Duration) ([]*snapshot, error) {
+func (s *snapshots) current(from Network, maxAge time.Duration) ([]*snapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, changed := from.Table()
 	if len(s.recent) > 0 && s.recent[0].changed == changed && time.Since(s.checked) < maxAge {
 		return s.recent, nil
 	}
-	table, err := from.Clusters(ctx, 0, 0) // does not wait
-	if err != nil {
-		return nil, err
-	}
+	table := from.Clusters()
 	next, err := newSnapshot(table, changed)
 	if err != nil {
 		return nil, err

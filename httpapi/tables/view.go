@@ -27,7 +27,7 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 		return sc, err
 	}
 	if site == "" {
-		visible, _, err := r.Visible(table)
+		visible, err := r.Visible(table)
 		for name := range visible.Clusters {
 			sc.complete[name] = true
 		}

@@ -111,10 +111,7 @@ func (n *Network) checkCurrentOwner(r *admin.Request, cluster, id string) error 
 	if err := n.Confirm(r.Context()); err != nil {
 		return err
 	}
-	table, err := n.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
+	table := n.Clusters()
 	for _, c := range table.Clusters[cluster].Collectors {
 		if c.ID == id {
 			return r.AuthorizeOwner(id, c.Node, c.External)
@@ -132,10 +129,7 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 	if c.Collectors == nil {
 		return nil
 	}
-	table, err := n.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
+	table := n.Clusters()
 	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y httpapi.ClusterCollector) bool {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
 		return x == y
@@ -155,10 +149,7 @@ func (n *Network) checkCollectorReadOnly(r *admin.Request, b httpapi.CollectorCh
 	if b.State == "" {
 		return nil
 	}
-	table, err := n.Clusters(r.Context(), 0, 0)
-	if err != nil {
-		return err
-	}
+	table := n.Clusters()
 	current := fsm.StateActive // the state of a new collector
 	for _, c := range table.Clusters[r.PathValue("name")].Collectors {
 		if c.ID == id {

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -30,16 +29,8 @@ func (n *Network) Replace(t fsm.Table) {
 // them last, and their pending deliveries wait.
 func (n *Network) Down() map[fsm.CollectorID]bool { return n.tables.down() }
 
-// Clusters returns the table as soon as the table is newer than
-// index, the set of absent collectors changes, or wait has elapsed.
-func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	_, before := n.tables.absentees()
-	n.tables.await(ctx, func(t fsm.Table) bool {
-		_, now := n.tables.absentees()
-		return t.Index > index || now != before
-	})
+// Clusters returns the table in its wire format, with the liveness of the collectors.
+func (n *Network) Clusters() httpapi.Clusters {
 	table, _ := n.tables.get()
 	out := httpapi.NewClusters(table, n.alive())
 	out.MarkAbsent(n.tables.absentees())
@@ -48,7 +39,7 @@ func (n *Network) Clusters(ctx context.Context, index uint64, wait time.Duration
 		current := m.leaderName() != ""
 		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
 	}
-	return out, nil
+	return out
 }
 
 // alive returns a function that reports whether a collector's node is reachable. It returns nil

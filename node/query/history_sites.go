@@ -26,7 +26,7 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 	}
 	named, omitted := h.namedSites(collecting, f.Sites)
 	if len(collecting) > maxUnnamedSites && f.Cluster != "" {
-		collecting = h.collectorsOf(ctx, f.Cluster, collecting)
+		collecting = h.collectorsOf(f.Cluster, collecting)
 	}
 	queriesAll := len(collecting) <= maxUnnamedSites || slices.Contains(f.Sites, httpapi.AllSites)
 	for _, site := range collecting {
@@ -65,10 +65,9 @@ func (h *History) namedSites(collecting []network.Other, names []string) (named 
 
 // collectorsOf returns the sites that collect for a cluster. It returns all sites if the table lacks the
 // cluster, because the history outlives a removed cluster.
-func (h *History) collectorsOf(ctx context.Context, name string, sites []network.Other) []network.Other {
-	table, err := h.overview.Clusters(ctx, 0, 0)
-	cluster, listed := table.Clusters[name]
-	if err != nil || !listed {
+func (h *History) collectorsOf(name string, sites []network.Other) []network.Other {
+	cluster, listed := h.overview.cfg.Network.Clusters().Clusters[name]
+	if !listed {
 		return sites
 	}
 	collects := make(map[string]bool, len(cluster.Collectors))

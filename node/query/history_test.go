@@ -1,7 +1,6 @@
 package query
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -9,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -34,14 +32,14 @@ func (n collectingFleet) Sites() []httpapi.Site {
 	return sites
 }
 
-func (n collectingFleet) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func (n collectingFleet) Clusters() httpapi.Clusters {
 	clusters, all := map[string]httpapi.Cluster{"centre": {}}, httpapi.Cluster{}
 	for _, s := range n.Sites()[1:] {
 		one := httpapi.ClusterCollector{Node: s.NodeID}
 		clusters[s.Name], all.Collectors = httpapi.Cluster{Collectors: []httpapi.ClusterCollector{one}}, append(all.Collectors, one)
 	}
 	clusters["all"] = all
-	return httpapi.Clusters{Clusters: clusters}, nil
+	return httpapi.Clusters{Clusters: clusters}
 }
 
 func TestHistoryQueriesFewSitesAndNamesTheOthers(t *testing.T) {

@@ -15,7 +15,7 @@ type Network interface {
 	// Others returns the other nodes. oneIsEnough is true on a client node, which knows only its
 	// servers: any one of them can query all nodes on its behalf.
 	Others() (others []network.Other, oneIsEnough bool)
-	Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error)
+	Clusters() httpapi.Clusters
 	Sites() []httpapi.Site
 }
 
@@ -53,8 +53,8 @@ type Overview struct{ cfg Config }
 func New(cfg Config) *Overview { return &Overview{cfg} }
 
 // Clusters implements page.Network.
-func (o *Overview) Clusters(ctx context.Context, index uint64, wait time.Duration) (httpapi.Clusters, error) {
-	return o.cfg.Network.Clusters(ctx, index, wait)
+func (o *Overview) Clusters(context.Context) (httpapi.Clusters, error) {
+	return o.cfg.Network.Clusters(), nil
 }
 
 // SpoolsOfAll returns the spools of all nodes, sorted by node name.

@@ -142,7 +142,7 @@ func query(ctx context.Context, c *httpapi.Client) (result queryResult) {
 }
 
 // Clusters implements [nodepage.Network].
-func (r *Relay) Clusters(context.Context, uint64, time.Duration) (httpapi.Clusters, error) {
+func (r *Relay) Clusters(context.Context) (httpapi.Clusters, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.table, nil
