@@ -14,7 +14,7 @@ const (
 func (s *Schedule[F]) SetMaxLoaded(files int) { s.maxLoaded = max(minLoaded, files) }
 
 // ToLoad returns how many files the owner should read from disk, given the number that it has in
-// memory. It returns 0 until there is enough room to make a read worthwhile. Delayed files
+// memory. It returns 0 until enough files have left to make a read worthwhile. Delayed files
 // do not count, up to a limit, so that they do not block the files behind them.
 func (s *Schedule[F]) ToLoad(loaded int) int {
 	used := loaded - min(len(s.delayed), delayedFactor*s.maxLoaded)
@@ -24,7 +24,7 @@ func (s *Schedule[F]) ToLoad(loaded int) int {
 	return s.maxLoaded - used
 }
 
-// UrgentToLoad is like ToLoad for urgent files, which are read even if there is no room. They get
+// UrgentToLoad is like ToLoad for urgent files, which are read even beyond maxLoaded. They get
 // a quarter of the limit, so that normal files are still read during a backlog of urgent ones.
 func (s *Schedule[F]) UrgentToLoad(loaded int) int {
 	if loaded >= (delayedFactor+2)*s.maxLoaded {
