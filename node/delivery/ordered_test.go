@@ -225,7 +225,7 @@ func TestFileForAnUnknownClusterHoldsBackAnOrderedOutbox(t *testing.T) {
 		b.advance(time.Minute)
 		b.wantArrived("a", "1")
 		if reason, _ := b.ob.WaitReason("y3"); !strings.Contains(reason.Text, "x2 (cluster x is unknown)") {
-			t.Errorf("y3 has the reason %q", reason)
+			t.Errorf("y3 has the reason %v", reason)
 		}
 		b.routes(byPrefix("x", "c"), c, x)
 		b.advance(time.Minute)
