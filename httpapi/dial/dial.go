@@ -53,7 +53,7 @@ func (d Dialer) dial(ctx context.Context, lookup lookupFunc, address string) (ne
 	keepAlive := nearKeepAlive
 	if !c.near {
 		keepAlive = farKeepAlive
-		tuneForDistance(conn)
+		requestBBR(conn)
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(keepAlive) // some systems support only a part of it

@@ -66,7 +66,7 @@ func Through(conn net.Conn, r Relay) *Conn {
 	}
 	r.Beyond = max(r.Beyond, r.Total-c.state.least)
 	if c.near = isNear(c.to, c.state.least); !c.near {
-		tuneForDistance(socket)
+		requestBBR(socket)
 	}
 	c.paths.recordRelayed(c.peer, c.measurementLocked())
 	return c

@@ -8,10 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUnsent limits the bytes that wait in a socket buffer behind those in flight. A sender then
-// knows fairly precisely how much it has sent, and an aborted request leaves few files in doubt.
-const maxUnsent = 128 << 10
-
 // readSocket returns the state of a TCP connection. ok is false if the connection is closed or the
 // kernel reports too little, as Linux before 4.6 and some emulators do.
 func readSocket(conn net.Conn) (s socketState, ok bool) {
@@ -48,13 +44,10 @@ func undelivered(conn net.Conn, s socketState) (bytes int) {
 	return bytes
 }
 
-// tuneForDistance requests BBR, which tolerates random loss and keeps the link's queue short, and
-// limits the unsent backlog. The connection works without either, so errors are ignored.
-func tuneForDistance(conn net.Conn) {
-	control(conn, func(fd int) {
-		_ = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr")
-		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
-	})
+// requestBBR asks for the congestion control BBR, which tolerates random loss and keeps the link's queue
+// short. The connection works without it, so an error is ignored.
+func requestBBR(conn net.Conn) {
+	control(conn, func(fd int) { _ = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr") })
 }
 
 // control calls f with the descriptor of conn, if conn is an open TCP connection.

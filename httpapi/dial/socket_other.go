@@ -7,8 +7,8 @@ import "net"
 // readSocket reports that the state of a connection is not available on this system.
 func readSocket(net.Conn) (socketState, bool) { return socketState{}, false }
 
-// tuneForDistance does nothing on this system.
-func tuneForDistance(net.Conn) {}
+// requestBBR does nothing on this system.
+func requestBBR(net.Conn) {}
 
 // undelivered is not used on this system, where no connection has an in-flight limit.
 func undelivered(net.Conn, socketState) int { return 0 }
