@@ -65,7 +65,7 @@ func (t *Tracker) Loop(ctx context.Context) {
 	}
 }
 
-// setEpoch tells the book of sites which leader the network has.
+// setEpoch records the current leader in the book.
 func (t *Tracker) setEpoch(members int) {
 	st, epoch, slack := t.cfg.Raft.Status(), "", sharePause
 	if !inRaft(st.Role) {
