@@ -31,7 +31,7 @@ type Config struct {
 	// Out is the existing directory in which files are published, usually an outbox.
 	Out string
 	// Next returns the start of the round that follows a round which began at the given time. Run requires it.
-	// For Once it is optional, and tells the node when to expect the next run.
+	// For Once it is optional, and determines when the node expects the next run.
 	Next func(time.Time) time.Time
 	// Settle is how long a file must be unchanged between two listings. With 0, one listing is enough.
 	Settle time.Duration
@@ -117,7 +117,7 @@ func (c Config) resolve() (_ Config, err error) {
 // removes reports whether remote files are deleted or moved.
 func (c Config) removes() bool { return c.Delete || c.MoveTo != "" }
 
-// moveToInSource returns the path of MoveTo below the source's directory, or "" if it lies elsewhere.
+// moveToInSource returns the path of MoveTo below the source's directory, or "" if it is elsewhere.
 // Listings must leave that directory out, or each moved file would be fetched again.
 func (c Config) moveToInSource() (string, error) {
 	if c.MoveTo == "" {

@@ -105,7 +105,7 @@ func (all *failures) endRound() {
 	all.blocks, all.blamed = 0, 0
 }
 
-// describe returns the number of failed files, with the one that has failed for the longest time.
+// describe returns the number of failed files, with the file that has failed for the longest time.
 func (all *failures) describe() Files {
 	var first *failedFile
 	for _, f := range all.files {

@@ -136,7 +136,7 @@ func (l *ledger) commit() (err error) {
 	return nil
 }
 
-// markWriting tells the next process that the page cache may hold lines which are not durable. The marker needs
+// markWriting warns the next process that the page cache may hold lines which are not durable. The marker needs
 // no sync, because a power cut also empties the page cache.
 func (l *ledger) markWriting() error {
 	f, err := l.dir.Create(writingName, 0o640)

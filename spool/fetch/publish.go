@@ -22,7 +22,7 @@ type dueFile struct {
 	publishedAt time.Time // just before the move, so that it precedes the node's claim
 }
 
-// publish performs the steps F2 to F5 for a batch. After an error, only recover can tell which files are due.
+// publish performs the steps F2 to F5 for a batch. After an error, only recover can determine which files are due.
 func (f *fetcher) publish(files []dueFile) error {
 	if len(files) == 0 {
 		return nil

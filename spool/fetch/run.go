@@ -24,7 +24,7 @@ type fetcher struct {
 	status   Status  // as it was last written
 
 	listings uint32   // counts the listings that have begun
-	listing  *listing // the last one that has succeeded
+	listing  *listing // the last successful listing
 	failures failures
 	notReady []remote.Version // of the current round
 	outdated []remote.Version // listed in the current round, but changed or gone when they were requested

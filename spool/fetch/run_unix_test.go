@@ -54,6 +54,19 @@ func TestStatusFollowsTheFetcher(t *testing.T) {
 	})
 }
 
+func TestBlockerEndsDuringALongRound(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", large(100*chunkBytes))
+		w.onList = func() error { return map[bool]error{true: errCut}[w.listings == 1] }
+		w.onRead = func(string, int64) error { sidecar.Sleep(w.t.Context(), 10*time.Second); return nil }
+		w.start()
+		w.pass(2 * statusInterval)
+		if got := w.mustFetcher(); got.Blocked != (Problem{}) || len(w.errors) != 1 || len(w.results) > 0 {
+			t.Errorf("got %+v after %v, want no blocker during the download", got, w.errors)
+		}
+	})
+}
+
 func TestRunsFromCronShareTheirStatus(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.onList = func() error { return errCut }

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
-// Status is what a fetcher tells the node. Every client of the node may read it, so it contains no secret.
+// Status is what a fetcher reports to the node. Every client of the node may read it, so it contains no secret.
 type Status struct {
 	Source string `json:"source"` // see remote.Source.Location
 	// IsService is set if the process should run permanently. Otherwise Due is when a further run is
@@ -89,14 +89,28 @@ func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 		s.Blocked = problemOf(blocked, cmp.Or(s.Blocked.Since, now))
 		isNew, f.lastBlocked = f.lastBlocked != disk.RootCauseText(blocked), disk.RootCauseText(blocked)
 	}
-	if failed := f.failures.describe(); failed.Count > 0 || blocked == nil {
-		if failed.Count > 0 && sidecar.Truncate(failed.Example, spool.MaxPathBytes) == s.Failed.Example {
-			failed.Since = s.Failed.Since
-		}
-		s.Failed = failed
+	if len(f.failures.files) > 0 || blocked == nil {
+		f.updateFailed()
 	}
 	f.writeStatus()
 	return isNew
+}
+
+// updateStatusDuringRound ends the report of an earlier blocker. The round that follows an outage can take hours.
+func (f *fetcher) updateStatusDuringRound() {
+	f.status.Blocked, f.lastBlocked = Problem{}, ""
+	if len(f.failures.files) > 0 {
+		f.updateFailed()
+	}
+	f.writeStatus()
+}
+
+func (f *fetcher) updateFailed() {
+	failed := f.failures.describe()
+	if failed.Count > 0 && sidecar.Truncate(failed.Example, spool.MaxPathBytes) == f.status.Failed.Example {
+		failed.Since = f.status.Failed.Since // an earlier process may have seen it fail
+	}
+	f.status.Failed = failed
 }
 
 // describeNotReady describes the files that are not ready. The example stays the same for as long as it waits.
@@ -133,7 +147,7 @@ func (f *fetcher) closeStatus() {
 	}
 }
 
-// Retire tells the node that a source is no longer fetched, and removes its partial downloads. The record
+// Retire removes the status and the partial downloads of a source that is no longer fetched. The record
 // of versions remains, so that a later start repeats no file. location is the result of remote.Source.Location.
 //
 // Retire returns fs.ErrNotExist if the outbox has no such fetcher, and spool.ErrLocked if it is running.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
@@ -96,6 +97,8 @@ func (f *fetcher) startDownloads(ctx context.Context, versions []remote.Version,
 // one batch. It may leave downloads in the channel, but has waited for all that it took.
 func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 	var batch []dueFile
+	tick := time.NewTicker(statusInterval)
+	defer tick.Stop()
 	flush := func() error {
 		files := batch
 		batch = nil
@@ -108,7 +111,7 @@ func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 				return err
 			}
 		}
-		<-d.done
+		f.await(d, tick.C)
 		f.advanced = f.advanced || d.advanced
 		switch failure := f.failures.blame(d.Version, d.err, d.advanced); {
 		case d.err == nil:
@@ -127,6 +130,21 @@ func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 		}
 	}
 	return flush()
+}
+
+// statusInterval is the interval at which a long round updates the status.
+const statusInterval = time.Minute
+
+// await waits for a download, and updates the status at each tick.
+func (f *fetcher) await(d *download, tick <-chan time.Time) {
+	for {
+		select {
+		case <-d.done:
+			return
+		case <-tick:
+			f.updateStatusDuringRound()
+		}
+	}
 }
 
 func isClosed(c <-chan struct{}) bool {

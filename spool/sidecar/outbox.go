@@ -16,7 +16,7 @@ import (
 //
 // A sidecar publishes a file exactly once in three steps. It makes the staged file durable, then durably
 // records that the file is due, and then calls Publish. After a crash, a due file that is still staged has not
-// been published, and one that is missing has been. The outbox itself proves nothing, because the node may
+// been published, and a missing file has been. The outbox itself proves nothing, because the node may
 // claim a file at once.
 type Outbox struct {
 	Root   *disk.Tree // the outbox
