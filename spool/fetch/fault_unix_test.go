@@ -109,6 +109,14 @@ func (s *story) tell(fail func(n int) error, restart func()) (steps int) {
 	return steps
 }
 
+// stride is the distance between the steps at which a test injects a fault.
+func stride() int {
+	if testing.Short() {
+		return 7
+	}
+	return 1
+}
+
 func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 	powerCut := func(w *world, _ int) { w.disk.Restore(nil, w.cfg.Out) }
 	revive := func(w *world, _ int) { w.disk.Revive() }
@@ -130,7 +138,7 @@ func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%s, eager node %t", name, eager), func(t *testing.T) {
 				t.Parallel()
-				for at, steps := 1, 1; at <= steps && !t.Failed(); at++ {
+				for at, steps := 1, 1; at <= steps && !t.Failed(); at += stride() {
 					inWorld(t, func(w *world) {
 						steps = newStory(w, eager).tell(func(n int) error {
 							return map[bool]error{true: c.fault}[n == at]
@@ -149,7 +157,7 @@ func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 func TestPowerCutDuringRecovery(t *testing.T) {
 	for _, fault := range []error{disktest.ErrPowerCut, syscall.EIO} {
 		for first, isReached := 1, true; isReached && !t.Failed(); first++ {
-			for second, isCut := 1, true; isCut && isReached && !t.Failed(); second++ {
+			for second, isCut := 1, true; isCut && isReached && !t.Failed(); second += stride() {
 				inWorld(t, func(w *world) {
 					w.cfg.Subdirectories = true
 					w.mustOnce()
@@ -182,7 +190,7 @@ func TestPowerCutDuringRecovery(t *testing.T) {
 // The first fault hits a fetcher that is creating its directories. After an error the same process continues.
 func TestPowerCutLongAfterAFault(t *testing.T) {
 	for _, fault := range []error{disktest.ErrPowerCut, syscall.EIO} {
-		for at, isReached := 1, true; isReached && !t.Failed(); at++ {
+		for at, isReached := 1, true; isReached && !t.Failed(); at += stride() {
 			inWorld(t, func(w *world) {
 				w.put("a", "1")
 				w.disk.FailAt(at, fault)

@@ -23,7 +23,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
-	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // partner is a source in memory. Its clock advances by a second with each change.
@@ -82,7 +81,10 @@ func (p *partner) versionLocked(name string) remote.Version {
 }
 
 func (p *partner) List(_ context.Context, enter func(string) bool, page func([]remote.Entry) error) (err error) {
-	if p.listings++; p.onList != nil {
+	p.mu.Lock()
+	p.listings++
+	p.mu.Unlock()
+	if p.onList != nil {
 		if err = p.onList(); err != nil && !errors.Is(err, remote.ErrPartial) {
 			return err
 		}
@@ -193,7 +195,7 @@ func newWorld(t *testing.T) *world {
 	w.cfg = Config{
 		Source: w.partner, Out: disktest.MemDir(t), Parallel: 3, Settle: DefaultSettle, OpenDir: w.disk.Open, checkpointBytes: largeShare * chunkBytes,
 		Report:  func(r Result) { w.results = append(w.results, r) },
-		OnError: func(err error) { w.errors = append(w.errors, err) },
+		OnError: func(err error) { w.mu.Lock(); defer w.mu.Unlock(); w.errors = append(w.errors, err) },
 	}
 	return w
 }
@@ -229,9 +231,12 @@ func (w *world) start() (stop func()) {
 	return stop
 }
 
-// pass advances the simulated clock.
+// pass advances the simulated clock. The lock orders the test's earlier accesses before the fetcher's next listing.
 func (w *world) pass(d time.Duration) {
-	sidecar.Sleep(w.t.Context(), d)
+	w.mu.Lock()
+	timer := time.After(d)
+	w.mu.Unlock()
+	<-timer
 	synctest.Wait()
 }
 

@@ -118,7 +118,7 @@ func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 	switch {
 	case !f.selector.selects(e.Name):
 	case e.Kind != remote.Regular:
-		f.fail(e.Version, &remote.Failure{Cause: e.Problem.Cause, Reason: e.Problem.Reason, Remedy: e.Problem.Remedy + excludeRemedy})
+		f.fail(e.Version, e.Problem)
 	case r != nil && r.covers(e.Version):
 		r.versionListed = l.number
 	case spool.IncompleteSuffix(e.Name) != "":

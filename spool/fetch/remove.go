@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -33,7 +32,7 @@ func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err e
 	if err != nil {
 		return nil, len(names), &remote.Failure{
 			Reason: "no file is removed from the server, because it is unknown which files have left the outbox: " + err.Error(),
-			Remedy: "run `fetch` as the node's user, or let its user read " + filepath.Join(f.cfg.Out, ".relay"),
+			Remedy: "run `fetch` as the node's user, or add its user to the group of " + filepath.Join(f.cfg.Out, ".relay"),
 		}
 	}
 	records = slices.DeleteFunc(records, func(r *record) bool { return undelivered[r.as] })
@@ -132,19 +131,23 @@ func (f *fetcher) recordRemoval(r *record, result removal) error {
 const (
 	// maxLinger is how long Once keeps removing files while they leave the outbox. A later run removes the others.
 	maxLinger = 10 * time.Second
-	// lingerStep is how long Once waits for the next file to leave.
+	// lingerStep is the interval of its checks. It stops when no file has left in two of them, because a node needs
+	// a second for a file in a new subdirectory.
 	lingerStep = time.Second
 )
 
 // linger gives the node a moment to deliver the files that Once has just published.
 func (f *fetcher) linger(ctx context.Context) error {
-	for began, before := time.Now(), math.MaxInt; 0 < f.summary.Kept && f.summary.Kept < before && time.Since(began) < maxLinger; {
-		before = f.summary.Kept
+	for began, idle := time.Now(), 0; f.summary.Kept > 0 && idle < 2 && time.Since(began) < maxLinger; idle++ {
+		before := f.summary.Kept
 		if sidecar.Sleep(ctx, lingerStep); ctx.Err() != nil {
 			return nil
 		}
 		if err := f.removeDelivered(ctx); err != nil {
 			return err
+		}
+		if f.summary.Kept < before {
+			idle = -1
 		}
 	}
 	return nil

@@ -51,7 +51,7 @@ func TestOnceWaitsBrieflyForTheNode(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.cfg.Delete = true
 		w.put("a", "1")
-		time.AfterFunc(w.cfg.Settle+lingerStep/2, func() { w.deliver() })
+		time.AfterFunc(w.cfg.Settle+lingerStep*3/2, func() { w.deliver() })
 		w.mustOnce()
 		w.wantRemote()
 	})

@@ -57,7 +57,7 @@ func openStore(cfg Config) (_ *store, err error) {
 
 func outboxError(path string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: run this command as the node's user, or give this user access with 'bucket-relay grant'", err)
+		err = fmt.Errorf("%w: run this command as the node's user, or as a user who may write to the outbox and to all of %s in it", err, fetchDir)
 	}
 	return spool.ErrorAt("outbox", path, err)
 }

@@ -257,7 +257,7 @@ func (s *Source) failure(err error) error {
 	case e.status == http.StatusPreconditionFailed, e.status == http.StatusRequestedRangeNotSatisfiable:
 		return remote.ErrChanged
 	case e.code == "InvalidObjectState", e.code == "ObjectNotInActiveTierError":
-		f.Cause, f.Remedy = remote.Rejected, "the object is archived: restore it, or exclude it with --match"
+		f.Cause, f.Remedy = remote.Rejected, "the object is archived: restore it, or leave it out with --exclude"
 	case e.status == http.StatusForbidden && e.op == headObject: // a response to HEAD has no code
 		f.Remedy = remedyRead
 	case f.Cause == remote.Rejected, f.Cause == remote.Conflict:

@@ -59,7 +59,7 @@ func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 	return nil
 }
 
-const remedyRegular = "ask the partner for a regular file, or exclude the name with --match"
+const remedyRegular = "ask the partner for a regular file, or leave it out with --exclude"
 
 func (l *listing) descend(name string) error {
 	problem := &remote.Failure{
