@@ -12,7 +12,7 @@ const (
 	budgetPerRequest = 64 << 10
 	// budgetPerDistantExtra replaces it beyond baseRequests for a distant collector. Many connections that
 	// are still opening would make the link look faster than it is.
-	budgetPerDistantExtra = 192 << 10
+	budgetPerDistantExtra = 128 << 10
 
 	// slowConnection is the rate, in bytes per second, below which a request on a LAN is taken to wait for its
 	// connection and not for the disk. Each file counts as fileWork bytes more, for its syncs and renames.
