@@ -8,11 +8,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
+
+// exitPoll is the interval at which killed processes are checked. They usually exit at once, and their
+// attempt occupies a worker until then.
+const exitPoll = 5 * time.Millisecond
 
 // errInUse is returned while a process of an attempt holds the lock on the work directory.
 var errInUse = errors.New("the work directory is in use")
@@ -60,8 +63,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 	var blocker sidecar.Blocker
 	defer r.status.set(&blocker, sidecar.Blocker{})
 	began := time.Now()
-	var backoff retry.Backoff
-	for {
+	for poll := exitPoll; ; time.Sleep(poll) {
 		found := killMarked(r.marker(try, name))
 		lock, err := lockWork(work) // an error other than errInUse means that the command removed it
 		if lock != nil {
@@ -71,6 +73,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 			return true
 		}
 		if time.Since(began) > r.cfg.seams.exitTimeout {
+			poll = r.cfg.seams.exitTimeout / 5 // each check reads the list of all processes
 			if blocker == (sidecar.Blocker{}) {
 				r.status.set(&blocker, sidecar.Blocker{Condition: spool.Stuck("a process of an earlier attempt is still running and could not be killed",
 					"end that process; find it with: fuser -v "+work)})
@@ -81,6 +84,5 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 				return false
 			}
 		}
-		time.Sleep(min(backoff.Next(retry.Poll), r.cfg.seams.exitTimeout/5))
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -135,4 +137,28 @@ func TestPossibleDuplicateIsPassedToTheCommand(t *testing.T) {
 	}
 	w.runUntil("plain again", "plain done", "tagged again", "tagged done")
 	wantFiles(t, "outbox", tree(t, w.out), "plain=[]", "tagged=[1]")
+}
+
+func TestAttemptEndsSoonAfterItsLastProcess(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "work"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	parent, err := disk.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = parent.Close() }()
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := lockWork(filepath.Join(dir, "work"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(time.Millisecond, func() { _ = lock.Close() }) // as the exit of its process does
+		r := &runner{ctx: t.Context(), store: &store{}, status: &status{}}
+		r.cfg.seams.exitTimeout = exitTimeout
+		if began := time.Now(); !r.endProcesses(parent, 1, "work") || time.Since(began) > 10*time.Millisecond {
+			t.Errorf("the attempt ended after %v of simulated time", time.Since(began))
+		}
+	})
 }
