@@ -144,7 +144,7 @@ func (f *Finder) backoff(file *File, why Reason) (Reason, time.Duration) {
 	if file.checks >= maxChecks {
 		return why, 0
 	}
-	return why, min(retry.Work.Delay(file.checks+1, nil), maxCheckPause)
+	return why, min(retry.Control.Delay(file.checks, nil), maxCheckPause)
 }
 
 // IsOpenForWriting reports whether some process has a file open for writing.
