@@ -74,10 +74,11 @@ func (r *Reporter) Resend() { r.serial = "" }
 func (r *Reporter) Attach(w *httpapi.Watch) {
 	now := time.Now()
 	young := now.Sub(r.connected)
-	if young < settleTime { // the last sample may be older than the connection
-		r.source.Refresh()
-	}
 	next, _ := r.source.Sampled()
+	if young < settleTime && next.Status != httpapi.StatusOK { // the connection may have ended the problem
+		r.source.Refresh()
+		next, _ = r.source.Sampled()
+	}
 	if r.serial == "" || !sameReport(r.last, next, now.Sub(r.lastAt)) && r.bytes.AllowN(now, min(sizeOf(next), burstBytes)) {
 		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
 		w.Report = &next

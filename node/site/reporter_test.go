@@ -193,3 +193,27 @@ func TestOnlyStuckAndRecoveredEndAPollEarly(t *testing.T) {
 		}
 	})
 }
+
+// reconnected is a Source whose last sample is from an outage that has ended.
+type reconnected struct{ refreshes int }
+
+func (s *reconnected) Sampled() (httpapi.SiteReport, <-chan struct{}) {
+	if s.refreshes == 0 {
+		return httpapi.SiteReport{SiteState: httpapi.SiteState{Status: httpapi.StatusWaiting}}, nil
+	}
+	return httpapi.SiteReport{SiteState: httpapi.SiteState{Status: httpapi.StatusOK}}, nil
+}
+
+func (s *reconnected) Refresh() { s.refreshes++ }
+
+func TestNewConnectionTakesExtraSamplesOnlyUntilTheSiteIsOK(t *testing.T) {
+	source := &reconnected{}
+	r := NewReporter(time.Minute, source)
+	r.Connected()
+	if first := pollOf(r).Report; first.Status != httpapi.StatusOK {
+		t.Errorf("the first report has the status %s", first.Status)
+	}
+	if pollOf(r); source.refreshes != 1 {
+		t.Errorf("two polls took %d samples, want 1", source.refreshes)
+	}
+}
