@@ -176,6 +176,27 @@ func TestRestartNeitherRepeatsNorForgets(t *testing.T) {
 	})
 }
 
+func TestUpgradeThatRewordsARemedyKeepsTheProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queue := func(name, reason, remedy string) health.Issue {
+			return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: name}, Condition: spool.Stuck(reason, remedy), Cause: remedy}
+		}
+		f := newFixture(t)
+		f.set(queue("c@a", "a is gone", "start a"), queue("c@b", "b is gone", "start b"))
+		reported := f.after(time.Minute)[0].Events[0]
+		for _, want := range [][]string{{"stuck c@b", "recovered c@b"}, nil} { // b has another problem after the first restart
+			f.stop()
+			f.set(queue("c@a", "a is gone", "start a again"), queue("c@b", "b is full", "free space"))
+			f.start()
+			f.expect(time.Hour, want...)
+		}
+		f.set(queue("c@b", "b is full", "free space"))
+		if got := f.after(time.Minute); len(got) != 1 || got[0].Events[0].ID != reported.ID || got[0].Events[0].Status != StatusRecovered {
+			t.Errorf("got %+v, want the recovery of %+v", got, reported)
+		}
+	})
+}
+
 func TestFailingWebhookIsRetriedAndVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

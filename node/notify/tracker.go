@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/health"
 )
 
 const (
@@ -40,6 +42,7 @@ type problem struct {
 	known    bool      // the webhook has been told that the problem exists
 	absent   time.Time // since when the cause has been absent; zero while it is present
 	restored bool      // the cause has not been seen since the node started
+	newID    string    // the id that this version gives the cause, if it differs from the stored id
 }
 
 // tracker holds the reported and unreported problems of one webhook, by event id. It has no clock and does
@@ -55,8 +58,9 @@ func newTracker(known []Event) tracker {
 	return t
 }
 
-// observe advances all problems, given the node's current problems.
+// observe advances all problems, given the node's current problems. It may modify current.
 func (t tracker) observe(now time.Time, current map[string]observation) {
+	t.keepStoredIDs(current)
 	for id, o := range current {
 		if t[id] == nil && o.alarming {
 			t[id] = &problem{event: o.Event, entered: now}
@@ -67,6 +71,29 @@ func (t tracker) observe(now time.Time, current map[string]observation) {
 			p.seen(now, o)
 		} else if !p.ended(now) {
 			delete(t, id)
+		}
+	}
+}
+
+// keepStoredIDs gives current problems the ids under which an earlier version reported them. The id of a
+// queue's problem is derived from its remedy, which an upgrade may reword. The webhook would otherwise be
+// told that a problem has ended although it lasts.
+func (t tracker) keepStoredIDs(current map[string]observation) {
+	for id, p := range t {
+		if _, lasts := current[id]; lasts {
+			continue
+		}
+		if p.restored && p.event.Kind == string(health.KindQueue) {
+			for newID, o := range current {
+				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && o.Reason == p.event.Reason {
+					p.newID = newID
+				}
+			}
+		}
+		if o, lasts := current[p.newID]; lasts {
+			delete(current, p.newID)
+			o.ID = id
+			current[id] = o
 		}
 	}
 }
