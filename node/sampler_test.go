@@ -122,3 +122,38 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		}
 	})
 }
+
+// leaderless is a network whose quorum can be lost.
+type leaderless struct {
+	healthyParts
+	isLost atomic.Bool
+}
+
+func (n *leaderless) Status(*httpapi.Status) spool.Condition {
+	if n.isLost.Load() {
+		return spool.Waiting("no leader", "")
+	}
+	return spool.Condition{}
+}
+
+func TestReturnOfTheQuorumIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var log nodetest.Log
+		logger, peers := slog.New(slog.NewTextHandler(&log, nil)), &leaderless{}
+		state := status.NewState("test", logger)
+		state.SetPhase(status.Running)
+		samples := status.NewReporter(status.Config{
+			State: state, Network: peers, Access: healthyParts{}, Tunnels: healthyParts{}, Outboxes: &countedOutbox{}, Inboxes: &receiving.Inboxes{},
+		}).Sampler()
+		problems := status.NewLog(logger)
+		for i := range 100 { // long enough for the problem to become stuck
+			peers.isLost.Store(i < 50)
+			problems.Observe(samples.Sample())
+			time.Sleep(status.Interval)
+		}
+		if n := log.Count(`msg="problem resolved" kind=node`); n != 1 {
+			t.Errorf("the recovery was logged %d times", n)
+		}
+	})
+}
