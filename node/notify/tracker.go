@@ -76,8 +76,8 @@ func (t tracker) observe(now time.Time, current map[string]observation) {
 }
 
 // keepStoredIDs gives current problems the ids under which an earlier version reported them. The id of a
-// queue's problem is derived from its remedy, which an upgrade may reword. The webhook would otherwise be
-// told that a problem has ended although it lasts.
+// queue's problem is derived from its remedy, which an upgrade may reword. The webhook would otherwise
+// receive the recovery of a problem that lasts.
 func (t tracker) keepStoredIDs(current map[string]observation) {
 	for id, p := range t {
 		if _, lasts := current[id]; lasts {
