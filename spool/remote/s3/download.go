@@ -7,12 +7,13 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
-// Read implements remote.Source. A new download needs one request. The bytes are those that the store
-// has, whatever the object's Content-Encoding is.
+// Read implements remote.Source. A new download needs one request. It returns the stored bytes,
+// whatever the object's Content-Encoding is.
 func (s *Source) Read(ctx context.Context, v remote.Version, have *io.SectionReader, w io.Writer) error {
 	if have == nil {
 		have = io.NewSectionReader(strings.NewReader(""), 0, 0)
@@ -69,14 +70,19 @@ func (d *download) receive(ctx context.Context, offset int64) error {
 			return err
 		}
 	}
-	buffer := make([]byte, min(256<<10, d.version.Size+1))
-	for at := start; ; {
+	// The checksum of one buffer is computed while that buffer is written and the other is filled.
+	var hashing sync.WaitGroup
+	defer hashing.Wait()
+	size := min(512<<10, d.version.Size+1)
+	buffer, other := make([]byte, size), make([]byte, size)
+	for at := start; ; buffer, other = other, buffer {
 		n, readErr := res.content.Read(buffer)
 		fresh := buffer[min(max(offset-at, 0), int64(n)):n] // a store may ignore the range
 		if at += int64(n); at > d.version.Size || readErr == io.EOF && at < d.version.Size {
 			return d.wrongSize(ctx, res)
 		}
-		_, _ = d.sum.Write(fresh) // never fails
+		hashing.Wait()
+		hashing.Go(func() { _, _ = d.sum.Write(fresh) }) // never fails
 		if _, err := d.out.Write(fresh); err != nil || readErr == io.EOF {
 			return err
 		}

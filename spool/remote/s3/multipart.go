@@ -223,7 +223,7 @@ func (b *Bucket) abort(ctx context.Context, key, id string) error {
 }
 
 // abortEmpty aborts the uploads of a key that have no parts. No part is sent before the ID is saved, so
-// this finds an upload whose ID was lost and keeps those that other programs are working on.
+// this finds an upload whose ID was lost and keeps the uploads of other programs.
 func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
 	var uploads struct {
 		Upload []struct {

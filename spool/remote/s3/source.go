@@ -234,7 +234,7 @@ func (s *Source) do(requests func() error) error {
 	return err
 }
 
-// failure is client.failure with the reasons and remedies that differ from those of an upload.
+// failure is client.failure with the reasons and remedies for fetching.
 func (s *Source) failure(err error) error {
 	if e, ok := errors.AsType[*unprovenError](err); ok {
 		return &remote.Failure{

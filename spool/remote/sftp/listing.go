@@ -26,7 +26,7 @@ type listing struct {
 	isPartial bool
 }
 
-// walk adds the entries of a directory, whose name is empty or ends in a slash, and then those of its subdirectories.
+// walk adds the entries of a directory, whose name is empty or ends in a slash, and then walks its subdirectories.
 func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 	var subdirectories []string
 	for _, st := range entries {
