@@ -21,7 +21,7 @@ type trait uint8
 
 const (
 	consensus trait = 1 << iota // without a handler, the response says that the network is static
-	proxied                     // ?node=NAME sends the request to that node
+	proxied                     // ?node=NAME sends the request to that node; only for GET and POST
 	redacted                    // the response is a DeadList, and only operators see the output of commands
 	// forPage lets a session of the web page use the route. No such route may return a token, a
 	// certificate or a login link, because these would outlive the session.

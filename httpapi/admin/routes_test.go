@@ -47,6 +47,17 @@ func TestOpenAPIHasEveryRoute(t *testing.T) {
 	}
 }
 
+// proxyByNode takes every method but POST for a read. It would forward another change without its body, and
+// without the check that this node may make the change for the caller.
+func TestProxiedRoutesUseGetOrPost(t *testing.T) {
+	t.Parallel()
+	for _, r := range Routes() {
+		if method, _, _ := strings.Cut(r.Request, " "); r.has(proxied) && method != "GET" && method != "POST" {
+			t.Errorf("%s cannot be proxied; use POST", r.Request)
+		}
+	}
+}
+
 // The manual lists exactly the routes that a node serves, each with its right.
 func TestTheManualHasEveryRequest(t *testing.T) {
 	t.Parallel()
