@@ -196,6 +196,9 @@ func (c *client) PutCollector(ctx context.Context, cluster, id string, reg httpa
 // this node used before it lost its data directory, so freeID deletes it. A live holder whose
 // port is in use on this machine belongs to another local node of the same name, and is kept.
 func (c *client) freeID(ctx context.Context, current config.Collector) (kept bool, err error) {
+	if !c.mayFree(ctx, current) {
+		return false, nil
+	}
 	err = c.servers.Do(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
 		if legacy {
 			return nil
@@ -208,9 +211,7 @@ func (c *client) freeID(ctx context.Context, current config.Collector) (kept boo
 			if one.ID != string(current.ID) || !one.External || one.Node == c.id.Get().NodeID {
 				continue
 			}
-			if !one.Alive && keyring.IsClient(c.id.Get().NodeID) && (c.guard == nil || !c.guard.IsAdmin()) {
-				// The server would permit the deletion only if an operator has just handed the collector to
-				// this node. Files would then bypass the collector until it has registered again.
+			if !one.Alive && !c.mayDelete() {
 				return nil
 			}
 			if !one.Alive {
@@ -221,6 +222,26 @@ func (c *client) freeID(ctx context.Context, current config.Collector) (kept boo
 		return nil
 	})
 	return kept, err
+}
+
+// mayFree reports whether the local table leaves anything for freeID to do. A conflict may last for days, and
+// a request for the table with each registration would be expensive on a metered link.
+func (c *client) mayFree(ctx context.Context, current config.Collector) bool {
+	holder, listed := c.tables.newest().Collector(current.ID)
+	if !listed {
+		return true
+	}
+	if absent, _ := c.tables.absentees(); !absent[holder.ID].IsZero() {
+		return c.mayDelete()
+	}
+	return !holder.Tunneled() && holder.Port != current.Port && isTaken(ctx, holder.HostPort())
+}
+
+// mayDelete reports whether this node may delete the collector of another node. With an ordinary token, the
+// server would permit the deletion only if an operator has just handed the collector to this node. Files would
+// then bypass the collector until it has registered again.
+func (c *client) mayDelete() bool {
+	return !keyring.IsClient(c.id.Get().NodeID) || c.guard != nil && c.guard.IsAdmin()
 }
 
 // isTaken reports whether a local address is in use.

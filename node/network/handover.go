@@ -11,13 +11,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 const (
 	// contenderLifetime is how long a rejected registration counts as waiting. A registrar that is
 	// still waiting repeats it twice in that time, at the delays of retry.Control.
 	contenderLifetime = 11 * time.Second
-	// inheritedLifetime replaces contenderLifetime if the leader's term began less than contenderLifetime
+	// clientLifetime is the same for a client node, which uses the delays of retry.Unavailable once the leader
+	// has announced this lifetime. See withRetryAfter.
+	clientLifetime = 61 * time.Second
+	// inheritedLifetime replaces a contender's lifetime if the leader's term began less than that lifetime
 	// ago, because a registrar cannot repeat its registration while there is no leader.
 	inheritedLifetime = 10 * time.Minute
 	// maxContenders bounds the memory for contenders. Further contenders are not recorded.
@@ -40,6 +44,13 @@ type contender struct {
 	at     time.Time
 }
 
+func (c contender) lifetime() time.Duration {
+	if c.put.External {
+		return clientLifetime
+	}
+	return contenderLifetime
+}
+
 // recorder returns the callback for consensus.Config.Contested. It dates a contender by this node's
 // clock, unless the log entry is older than start and therefore replayed.
 func (c *contenders) recorder(start time.Time) func(fsm.CollectorPut, string, time.Time) {
@@ -58,7 +69,7 @@ func (c *contenders) record(put fsm.CollectorPut, holder string, at time.Time) {
 		c.byID = map[fsm.CollectorID]contender{}
 	}
 	if len(c.byID) >= maxContenders {
-		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old contender) bool { return at.Sub(old.at) > contenderLifetime })
+		maps.DeleteFunc(c.byID, func(_ fsm.CollectorID, old contender) bool { return at.Sub(old.at) > old.lifetime() })
 	}
 	if len(c.byID) < maxContenders {
 		c.byID[put.ID] = contender{put, holder, at}
@@ -79,11 +90,11 @@ func (c *contenders) lead(term uint64, now time.Time) (young bool) {
 func (c *contenders) pending(old fsm.Collector, now time.Time) (fsm.CollectorPut, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	lifetime := contenderLifetime
-	if now.Sub(c.termStart) <= contenderLifetime {
+	last, found := c.byID[old.ID]
+	lifetime := last.lifetime()
+	if now.Sub(c.termStart) <= lifetime {
 		lifetime = inheritedLifetime
 	}
-	last, found := c.byID[old.ID]
 	return last.put, found && now.Sub(last.at) <= lifetime && last.holder == old.Node
 }
 
@@ -115,6 +126,18 @@ func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 		}
 	}
 	return m.peer.Propose(ctx, cmd)
+}
+
+// withRetryAfter adds to the conflict of a client node's registration how rarely the node may repeat it. Only
+// the leader calls it. An older leader sends no Retry-After, and needs the registration every few seconds.
+func withRetryAfter(body fsm.Body, err error) error {
+	put, _ := body.(fsm.CollectorPut)
+	if !put.External || !errors.Is(apiError(err), httpapi.ErrConflict) {
+		return err
+	}
+	p := httpapi.ProblemOf(apiError(err))
+	p.RetryAfter = retry.Unavailable.Limit()
+	return p
 }
 
 // inheritContenders makes sure that a young leader has applied the log of earlier terms.

@@ -9,6 +9,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // testHandover goes through a follower, which forwards each request to the leader.
@@ -34,8 +36,8 @@ func (f *threeNodes) testHandover(t *testing.T) {
 	if level := leader.peer.FSM().View().Level(); level != fsm.LevelHandover {
 		t.Errorf("the state has level %d, so the handover took two steps", level)
 	}
-	if err := put(second); !errors.Is(err, httpapi.ErrConflict) {
-		t.Fatalf("the id of a client with a token: %v", err)
+	if err := put(second); !errors.Is(err, httpapi.ErrConflict) || site.RetryPolicy(err) != retry.Unavailable {
+		t.Fatalf("the id of a client with a token: %#v, want a conflict that permits slow retries", err)
 	}
 	if err := via.TransferLeadership(ctx, ""); err != nil {
 		t.Fatal(err)
@@ -74,6 +76,23 @@ func TestContendersExpire(t *testing.T) {
 	}
 	if _, waiting := c.pending(old, elected.Add(contenderLifetime+time.Second)); waiting {
 		t.Error("an inherited contender outlives the time to repeat it")
+	}
+}
+
+func TestContenderOfAClientNodeOutlastsItsSlowRetries(t *testing.T) {
+	var c contenders
+	now, old := time.Now(), fsm.Collector{ID: "a", Node: "old"}
+	c.record(fsm.CollectorPut{ID: "a", Node: "new", External: true}, "old", now)
+	if _, waiting := c.pending(old, now.Add(2*retry.Unavailable.Limit())); !waiting {
+		t.Error("a contender expired after one lost retry")
+	}
+	if _, waiting := c.pending(old, now.Add(clientLifetime+time.Second)); waiting {
+		t.Error("an abandoned contender is still there")
+	}
+	elected := now.Add(5 * time.Minute)
+	c.lead(2, elected)
+	if _, waiting := c.pending(old, elected.Add(retry.Unavailable.Limit())); !waiting {
+		t.Error("a contender expired before its first retry at a new leader")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -179,7 +180,10 @@ func TestClientRemovesAbsentHolderOfItsID(t *testing.T) {
 			if r.URL.Path != "/v1/clusters" {
 				return false
 			}
-			doc := httpapi.NewClusters(tableAt(7, old, other), func(fsm.Collector) bool { return alive })
+			doc := httpapi.NewClusters(tableAt(7, old, other), nil)
+			if !alive {
+				doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0), "b": time.Unix(1, 0)}, 1)
+			}
 			doc.NetworkID = "ours"
 			return json.NewEncoder(w).Encode(doc) == nil
 		}
@@ -206,7 +210,8 @@ func TestClientNeverDeletesACollectorThatItWasJustGiven(t *testing.T) {
 				t.Errorf("%s has deleted the collector", self)
 			}
 			listed := fsm.Collector{ID: "a", Cluster: "c", Node: holder, Address: "127.0.0.1", Port: 10100, State: fsm.StateActive, External: true}
-			doc := httpapi.NewClusters(tableAt(7, listed), func(fsm.Collector) bool { return false })
+			doc := httpapi.NewClusters(tableAt(7, listed), nil)
+			doc.MarkAbsent(map[fsm.CollectorID]time.Time{"a": time.Unix(1, 0)}, 1)
 			doc.NetworkID = "ours"
 			return r.URL.Path == "/v1/clusters" && json.NewEncoder(w).Encode(doc) == nil
 		}

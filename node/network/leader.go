@@ -39,7 +39,7 @@ func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Co
 	cmd := fsm.Command{ReqID: id, Actor: m.cfg.Name, Body: body}
 	err = m.atLeader(ctx, id, func(ctx context.Context) (err error) {
 		res, err = m.propose(ctx, cmd)
-		return nameOwner(err, m.peer.DisplayName)
+		return withRetryAfter(body, nameOwner(err, m.peer.DisplayName))
 	}, call)
 	return res, err
 }

@@ -43,12 +43,35 @@ type newRoute func(t *testing.T, bytes *atomic.Int64) dial.Route
 
 // rejectingRoute leads to a server that rejects every token.
 func rejectingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
-	const keepAlivesUntilClosed = 5
-	conns := make(pipeListener)
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return routeTo(t, bytes, func(w http.ResponseWriter, r *http.Request) {
 		bytes.Add(nodetest.RejectionBytes)
 		httpapi.WriteProblem(w, r, httpapi.ErrNoToken)
-	})}
+	})
+}
+
+// conflictingRoute leads to a server at which another node owns the collector's id. Long polls cost nothing,
+// because an idle node makes them too.
+func conflictingRoute(t *testing.T, bytes *atomic.Int64) dial.Route {
+	id := registrarIn(t, t.TempDir(), 0, nil, nil).deriveID()
+	table := tableAt(1, fsm.Collector{ID: id, Cluster: "c", Node: "other", Address: fsm.TunnelHost("other"), Port: 10100, External: true, State: fsm.StateActive})
+	polls := &fakeServer{network: "ours", table: table}
+	return routeTo(t, bytes, func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("wait") {
+			bytes.Add(nodetest.RejectionBytes)
+		}
+		if r.Method == http.MethodPut {
+			httpapi.WriteProblem(w, r, withRetryAfter(fsm.CollectorPut{External: true}, fsm.ErrTaken))
+			return
+		}
+		polls.clusters(w, r)
+	})
+}
+
+// routeTo leads to a server with the given handler, and counts the cost of each connection.
+func routeTo(t *testing.T, bytes *atomic.Int64, handler http.HandlerFunc) dial.Route {
+	const keepAlivesUntilClosed = 5
+	conns := make(pipeListener)
+	server := &http.Server{Handler: handler}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(conns) })
 	t.Cleanup(func() { _ = server.Close(); serving.Wait() })
@@ -157,6 +180,17 @@ func TestDailyBytesOfAClientWithoutAServer(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestDailyBytesOfAClientWithALastingConflict(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 4_000_000 // a request for the table with each registration would exceed it
+		bytes := dailyBytes(t, conflictingRoute, false)
+		if t.Logf("%d bytes", bytes); bytes > limit || bytes == 0 {
+			t.Errorf("want attempts of at most %d bytes", limit)
+		}
+	})
 }
 
 // lastDelay returns the time between the last two attempts of a loop whose handshakes fail for a day.

@@ -139,7 +139,12 @@ func RetryPolicy(err error) retry.Policy {
 	all, several := errors.AsType[serverErrors](err)
 	_, unsent := errors.AsType[unsentError](err)
 	switch {
+	case errors.Is(err, httpapi.ErrConflict) && several: // the rejection has ended the attempts
+		return RetryPolicy(all[len(all)-1])
 	case errors.Is(err, httpapi.ErrConflict): // the handover of a collector needs a recent registration
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.RetryAfter >= retry.Unavailable.Limit() {
+			return retry.Unavailable
+		}
 		return retry.Control
 	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
 		return retry.Unavailable
