@@ -116,7 +116,7 @@ func (o *fetchFlags) run(ctx context.Context, c *call) error {
 		return usageError{err}
 	}
 	defer func() { _ = source.Close() }() // all requests have ended
-	o.cfg.Source = source
+	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
 	if err := o.cfg.Validate(); err != nil {
 		return usageError{err}
 	}

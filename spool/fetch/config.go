@@ -28,6 +28,8 @@ const maxParallel = 100
 type Config struct {
 	// Source is the remote directory. The caller closes it.
 	Source remote.Source
+	// CredentialFiles are the files with which Source logs in. They may be missing or ""; see Once.
+	CredentialFiles []string
 	// Out is the existing directory in which files are published, usually an outbox.
 	Out string
 	// Next returns the start of the round that follows a round which began at the given time. Run requires it.

@@ -19,6 +19,7 @@
 //	<outbox>/.fetch/<hash of the source's URL>/
 //	  lock                   locked by the process that fetches this source
 //	  status                 its [Status] as JSON, padded with newlines; missing if it is retired
+//	  login                  the last run's rejected login, in the same form; see login.go
 //	  versions               the ledger: the latest known version of each remote name
 //	  writing                exists while the ledger may have lines that are not durable
 //	  origins, origins.old   the latest published files, for `trace`

@@ -323,6 +323,16 @@ func (w *world) mustFetcher() Fetcher {
 	return all[0]
 }
 
+// origins returns the logged names in the outbox, in order.
+func (w *world) origins() (names []string) {
+	w.t.Helper()
+	w.must(FindOrigins(w.t.Context(), w.cfg.Out, func(string) bool { return true }, func(o Origin) error {
+		names = append(names, o.As)
+		return nil
+	}))
+	return names
+}
+
 func patterns(texts ...string) (all []spool.Pattern) {
 	for _, text := range texts {
 		p, _ := spool.ParsePattern(text)

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,29 +27,64 @@ type Origin struct {
 	At     time.Time // when it was published
 }
 
-// appendOrigins logs the origins of published files. The ledger cannot serve that purpose, because it forgets a
-// file soon after its removal. No guarantee depends on the log, so it is not synced.
-func (s *store) appendOrigins(source string, records []dueFile) error {
-	if len(records) == 0 {
-		return nil
+// originLog logs the origins of one batch. The ledger cannot serve that purpose, because it forgets a file soon after
+// its removal. No guarantee depends on the log, so it is not synced, and only close returns an error.
+//
+// A line precedes the move of its file. A kill between the two therefore repeats a line instead of losing it.
+type originLog struct {
+	store  *store
+	source string
+	file   disk.File // nil before the first line
+	size   int64     // without the tentative line
+	line   []byte    // the tentative line, or nil
+	err    error     // the first one, which ends the logging
+}
+
+// propose logs that a file is about to be moved into the outbox. It replaces a tentative line.
+func (l *originLog) propose(r *record) {
+	if l.withdraw(); l.file == nil && l.err == nil {
+		l.err = l.open()
 	}
-	f, err := s.openOrigins()
+	if l.err == nil {
+		l.line = appendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.Size, l.source, r.Name, r.as))
+		_, l.err = l.file.Write(l.line)
+	}
+}
+
+// confirm keeps the tentative line.
+func (l *originLog) confirm() { l.size, l.line = l.size+int64(len(l.line)), nil }
+
+// withdraw removes the tentative line, if there is one.
+func (l *originLog) withdraw() {
+	if l.line != nil {
+		l.line, l.err = nil, cmp.Or(l.err, l.file.Truncate(l.size))
+	}
+}
+
+func (l *originLog) open() error {
+	f, err := l.store.openOrigins()
 	if err != nil {
 		return err
 	}
-	var lines []byte
-	if last, size := []byte{0}, f.Opened().Size; size > 0 {
-		if _, err := f.ReadAt(last, size-1); err != nil || last[0] != '\n' { // end the line that a crash has torn
-			lines = append(lines, '\n')
+	l.file, l.size = f, f.Opened().Size
+	if last := []byte{0}; l.size > 0 {
+		if _, err := f.ReadAt(last, l.size-1); err != nil || last[0] != '\n' { // end the line that a crash has torn
+			l.size++
+			_, err = f.Write([]byte{'\n'})
+			return err
 		}
 	}
-	for _, r := range records {
-		lines = appendLine(lines, fmt.Sprintf("%s %d %d %q %q %q", originVersion, r.publishedAt.UnixMicro(), r.Size, source, r.Name, r.as))
-	}
-	_, err = f.Write(lines)
-	return errors.Join(err, f.Close())
+	return nil
 }
 
+func (l *originLog) close() error {
+	if l.withdraw(); l.file == nil {
+		return l.err
+	}
+	return errors.Join(l.err, l.file.Close())
+}
+
+// openOrigins opens the log for appending, and first replaces it if it is full.
 func (s *store) openOrigins() (disk.File, error) {
 	st, err := s.Stage.Stat(originsName)
 	switch {
@@ -60,8 +96,15 @@ func (s *store) openOrigins() (disk.File, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	defer s.share(originsName)
-	return s.Stage.Create(originsName, 0o640)
+	f, err := s.Stage.Create(originsName, 0o640)
+	if err != nil {
+		return nil, err
+	}
+	s.share(originsName)
+	if err := f.Close(); err != nil { // it would not append after a truncation
+		return nil, err
+	}
+	return s.Stage.Append(originsName)
 }
 
 // FindOrigins calls visit for the logged files of an outbox whose name on the server or in the outbox matches. The files

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
@@ -18,8 +17,7 @@ import (
 // dueFile is a staged file that is whole and durable, with its record.
 type dueFile struct {
 	*record
-	staged      stagedFile
-	publishedAt time.Time // just before the move, so that it precedes the node's claim
+	staged stagedFile
 }
 
 // publish performs the steps F2 to F5 for a batch. After an error, only recover can determine which files are due.
@@ -80,16 +78,17 @@ func (f *fetcher) recover() (err error) {
 func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 	var moved []dueFile
 	var err error
+	origins := &originLog{store: f.store, source: f.cfg.location}
 	for _, file := range files {
-		file.publishedAt = time.Now()
-		if err = f.moveFile(file); err == nil {
+		if err = f.moveFile(file, origins); err == nil {
+			origins.confirm()
 			moved = append(moved, file)
 			disk.Crash(disk.PointFetchMoved)
 		} else if err = f.withdraw(file, err); err != nil {
 			break
 		}
 	}
-	if err := f.store.appendOrigins(f.cfg.location, moved); err != nil {
+	if err := origins.close(); err != nil {
 		f.warnOnce(originsName, fmt.Errorf("`trace` will not show where some files came from: %w", err))
 	}
 	err = cmp.Or(err, f.store.Root.Sync())
@@ -108,7 +107,7 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 
 // moveFile moves a file into the outbox. If its name is taken, the record gets the other name first, because the removal of
 // the remote file depends on it.
-func (f *fetcher) moveFile(file dueFile) error {
+func (f *fetcher) moveFile(file dueFile, origins *originLog) error {
 	as, err := f.store.Publish(file.staged.name(), file.Name, func(as string) error {
 		if as != file.as {
 			file.as = as
@@ -117,10 +116,13 @@ func (f *fetcher) moveFile(file dueFile) error {
 				return err
 			}
 		}
-		if f.lastPublished != "" && f.lastPublished < as {
-			return nil // an ordered outbox sorts files of the same time by name
+		if f.lastPublished == "" || f.lastPublished >= as { // an ordered outbox sorts files of the same time by name
+			if err := f.awaitClockTick(file); err != nil {
+				return err
+			}
 		}
-		return f.awaitClockTick(file)
+		origins.propose(file.record)
+		return nil
 	})
 	if err == nil {
 		f.lastPublished = as

@@ -45,6 +45,7 @@ func (f *fetcher) removeDelivered(ctx context.Context) error {
 	if !f.cfg.removes() {
 		return nil
 	}
+	f.reportReturned()
 	records, kept, err := f.removable(f.store.Root)
 	if f.summary.Kept = kept; err != nil {
 		return err
@@ -60,6 +61,19 @@ func (f *fetcher) removeDelivered(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// reportReturned reports the files that the server lists again after their removal, with the same size and time.
+// Fetching such a file could duplicate it, and removing it could lose other content.
+func (f *fetcher) reportReturned() {
+	for _, r := range f.ledger.records {
+		if r.state == removed && r.versionListed == f.listing.number {
+			f.fail(r.Version, &remote.Failure{
+				Cause: remote.Conflict, Reason: "it was fetched and removed, but the server lists it again with the same size and time",
+				Remedy: "to fetch it again, ask the partner to give it a new time or name; otherwise remove it from the server",
+			})
+		}
+	}
 }
 
 // removal is the result of removing a file, and then its done file.

@@ -127,3 +127,18 @@ func TestMovedFilesAreNotFetchedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestFileThatReturnsUnchangedIsReported(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.putOld("a", "1", time.Hour)
+		w.mustOnce()
+		w.deliver()
+		w.cfg.Delete = true
+		w.mustOnce()
+		w.wantReported(Failed)
+		w.putOld("a", "2", time.Hour)
+		w.mustOnce()
+		w.wantReported(Failed, "a")
+		w.wantRemote("a")
+	})
+}

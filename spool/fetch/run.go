@@ -56,6 +56,11 @@ func withFetcher(cfg Config, work func(*fetcher) error) (Summary, error) {
 	if f.store, err = openStore(f.cfg); err != nil {
 		return Summary{}, err
 	}
+	if f.cfg.Source != nil { // retiring a source is possible on any file system
+		if err := f.store.checkFileSystem(); err != nil {
+			return Summary{}, errors.Join(err, f.store.close())
+		}
+	}
 	if f.cfg.OnStart != nil {
 		f.cfg.OnStart()
 	}
@@ -123,10 +128,18 @@ func sleepUntil(ctx context.Context, t time.Time) {
 
 // Once runs one round, and repeats it a few times after a transient failure. It returns the errors of Run, the
 // failure that has blocked all files, or the error of ctx. Summary.Failed counts the files that have failed by themselves.
+//
+// After a rejected login, later calls return that failure without a login. This lasts for sidecar.LoginPause, or until
+// one of cfg.CredentialFiles changes.
 func Once(ctx context.Context, cfg Config) (Summary, error) {
 	return withFetcher(cfg, func(f *fetcher) (err error) {
 		f.openStatus(false)
 		defer f.closeStatus()
+		credentials := describeFiles(f.cfg.CredentialFiles) // before the login, so that no change is missed
+		if rejection := f.recentRejection(credentials); rejection != nil {
+			f.updateStatus(rejection)
+			return rejection
+		}
 		var pauses retry.Backoff
 		for try := 1; ; try++ {
 			if err = f.round(ctx); f.advanced {
@@ -144,6 +157,7 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
+		err = f.recordLogin(err, credentials)
 		f.updateStatus(err)
 		return err
 	})

@@ -6,14 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -145,6 +148,78 @@ func TestOriginOutlivesTheRecord(t *testing.T) {
 		}))
 		if want := []string{w.Location() + " a 1\n", w.Location() + " a~2 2\n"}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestOriginSurvivesAKill(t *testing.T) {
+	for at, isReached := 1, true; isReached && !t.Failed(); at++ {
+		inWorld(t, func(w *world) {
+			w.put("a", "1")
+			w.put("b", "2")
+			w.disk.FailAt(at, disktest.ErrPowerCut)
+			_, _ = Once(w.t.Context(), w.cfg)
+			isReached = len(w.disk.Ops()) >= at
+			w.disk.Revive()
+			w.mustOnce()
+			if got := slices.Compact(w.origins()); !slices.Equal(got, []string{"a", "b"}) {
+				t.Errorf("after a kill at step %d, the origins are %q", at, got)
+			}
+		})
+	}
+}
+
+func TestPauseAfterARejectedLoginSpansRuns(t *testing.T) {
+	inWorld(t, func(w *world) {
+		password := filepath.Join(w.t.TempDir(), "password")
+		w.must(os.WriteFile(password, []byte("wrong"), 0o600))
+		w.cfg.CredentialFiles = []string{"", password}
+		w.onList = func() error {
+			return &remote.Failure{Cause: remote.Credentials, Reason: "rejected", CredentialsChanged: remote.WatchFiles()}
+		}
+		for range sidecar.LoginPause/time.Minute + 2 {
+			if _, err := Once(w.t.Context(), w.cfg); remote.CauseOf(err) != remote.Credentials || !strings.Contains(err.Error(), "touched") {
+				t.Fatalf("got %v, want the rejection with its pause", err)
+			}
+			w.pass(time.Minute)
+		}
+		if w.listings != 2 {
+			t.Errorf("got %d logins, want 2", w.listings)
+		}
+		w.onList = nil
+		w.must(os.Chtimes(password, time.Time{}, time.Unix(1, 0)))
+		w.mustOnce()
+	})
+}
+
+func TestSingleRunDoesNotHideAStoppedService(t *testing.T) {
+	inWorld(t, func(w *world) {
+		stop := w.start()
+		w.pass(time.Second)
+		stop()
+		schedule := w.cfg.Next
+		w.cfg.Next = nil
+		if w.mustOnce(); !w.mustFetcher().IsMissing() {
+			t.Error("the stopped service is no longer reported")
+		}
+		w.cfg.Next = schedule
+		if w.mustOnce(); w.mustFetcher().IsMissing() {
+			t.Error("scheduled runs have not replaced the service")
+		}
+		w.cfg.Next = nil
+		w.mustOnce()
+		if w.pass(time.Hour); !w.mustFetcher().IsMissing() {
+			t.Error("the missed runs are not reported")
+		}
+	})
+}
+
+func TestOutboxOnNFSIsRejectedAtOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", "1")
+		w.disk.FailWhen(func(op disktest.Op) error { return map[bool]error{true: syscall.EINVAL}[op.Kind == "rename"] })
+		if _, err := Once(w.t.Context(), w.cfg); err == nil || !strings.Contains(err.Error(), "NFS") || w.listings > 0 {
+			t.Errorf("got %v after %d listings", err, w.listings)
 		}
 	})
 }

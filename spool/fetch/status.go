@@ -68,10 +68,13 @@ func (s Status) fitted() Status {
 }
 
 // openStatus announces the fetcher to the node. The problems of the previous run remain until the first round ends,
-// so that runs from cron show how long a problem has lasted.
+// so that runs from cron show how long a problem has lasted. A run without a schedule does not change when the
+// node expects the fetcher. Otherwise a test by hand would hide a stopped service.
 func (f *fetcher) openStatus(isService bool) {
 	f.status, _, _ = sidecar.ReadReport[Status](f.store.Stage, statusName) // writeStatus reports an unusable file
-	f.status.Source, f.status.IsService = f.cfg.location, isService
+	if f.status.Source = f.cfg.location; f.cfg.Next != nil {
+		f.status.IsService, f.status.Due = isService, time.Time{}
+	}
 	f.writeStatus()
 	f.store.share(statusName)
 	if file, err := f.store.Stage.Append(statusName); err == nil { // the node must know the fetcher after a power cut
@@ -130,7 +133,6 @@ func (f *fetcher) describeNotReady(now time.Time) Files {
 }
 
 func (f *fetcher) writeStatus() {
-	f.status.Due = time.Time{}
 	if !f.status.IsService && f.cfg.Next != nil { // one run may be late or missing
 		f.status.Due = f.cfg.Next(f.cfg.Next(time.Now()))
 	}

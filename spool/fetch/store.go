@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -23,6 +24,7 @@ const (
 	writingName = "writing"
 	statusName  = "status"
 	originsName = "origins"
+	loginName   = "login"
 )
 
 // store is an outbox and the directory of one source in it. One process holds it at a time.
@@ -53,6 +55,21 @@ func openStore(cfg Config) (_ *store, err error) {
 	}
 	s.share(sidecar.LockName)
 	return s, nil
+}
+
+// checkFileSystem rejects a file system that cannot rename without overwriting. A link and an unlink cannot replace
+// that rename, because a crash between them would publish the file twice. The first round reports any other error.
+func (s *store) checkFileSystem() error {
+	const first, second = disk.ProbeName, disk.ProbeName + ".2"
+	defer func() { _, _ = disk.RemoveIfExists(s.Stage, first), disk.RemoveIfExists(s.Stage, second) }() // or the next start does
+	if f, err := s.Stage.Create(first, 0o600); err == nil {
+		_ = f.Close() // it is empty
+	}
+	if err := s.Stage.RenameNew(first, s.Stage, second); errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("the file system of the outbox %s cannot rename a file without overwriting another, like NFS and most FUSE mounts: "+
+			"fetch into an outbox on a local file system", s.Root.Path())
+	}
+	return nil
 }
 
 func outboxError(path string, err error) error {

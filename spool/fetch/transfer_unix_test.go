@@ -186,6 +186,9 @@ func TestFileThatTheOutboxRejectsHoldsUpNoOther(t *testing.T) {
 		w.mustOnce()
 		w.wantReported(Failed, "bad")
 		w.wantRemote("bad", "good")
+		if got := w.origins(); len(got) != 1 || got[0] != "good" {
+			t.Errorf("got the origins %q", got)
+		}
 		w.disk.Restore(nil, w.cfg.Out)
 		w.mustOnce()
 		w.wantOutbox("bad", "1", "good", "2")

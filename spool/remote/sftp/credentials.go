@@ -65,6 +65,11 @@ func certificateFile(identity string) string {
 	return identity + "-cert.pub"
 }
 
+// CredentialFiles returns the paths that a login reads its credentials from. Unused ones are "".
+func (c Config) CredentialFiles() []string {
+	return []string{c.Identity, certificateFile(c.Identity), c.PassphraseFile, c.PasswordFile}
+}
+
 // certifiedSigners returns the key with its certificate, if it has one. Like OpenSSH, it ignores a file
 // that does not fit the key.
 func certifiedSigners(identity string, signer ssh.Signer) []ssh.Signer {
