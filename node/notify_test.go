@@ -14,7 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// A reload adds two webhooks, of which one fails. The test waits for the real delay of an alarm.
+// The outbox has a file without a collector, and a stopped fetcher. A reload adds two webhooks, of which one fails.
+// The test waits for the real delay of an alarm.
 func TestWebhooksLearnOfAStuckOutbox(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 15 seconds")
@@ -32,6 +33,10 @@ func TestWebhooksLearnOfAStuckOutbox(t *testing.T) {
 	defer server.Close()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: nowhere } ]")
+	if err := os.MkdirAll(filepath.Join(dir, "out", ".fetch", "1"), 0o750); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(dir, "out", ".fetch", "1", "status"), `{"source":"s3://orders/","service":true}`)
 	n, err := Open(t.Context(), cfg, "test", slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +59,10 @@ func TestWebhooksLearnOfAStuckOutbox(t *testing.T) {
 	}
 	nodetest.Eventually(t, "the notification and the failure", func() (bool, string) {
 		return received.Has("STUCK outbox out") && n.Status().FailingWebhooks == 1, fmt.Sprint(n.Status())
+	})
+	nodetest.Eventually(t, "both causes in the webhook, and the stopped fetcher in the log", func() (bool, string) {
+		const stopped = "of s3://orders/ is not running"
+		return received.Has("nowhere") && received.Has(stopped) && log.Has(stopped), fmt.Sprint(n.Status())
 	})
 	_, metrics := fetch(t, server.Client(), http.MethodGet, "http://"+n.Addr()+"/metrics", "", "")
 	_, status := fetch(t, server.Client(), http.MethodGet, "http://"+n.Addr()+"/v1/status", "", "")

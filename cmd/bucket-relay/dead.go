@@ -143,7 +143,8 @@ func newDeadRemove() *cobra.Command {
 		Short:   "Delete dead letters permanently",
 		Long: `Delete dead letters permanently. The node keeps no other copy of them, unless
 another collector has received the file and the outbox has an archive. The file
-is then archived.
+is then archived. If 'bucket-relay fetch --delete' has fetched a file, it then
+deletes the original on the server too.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.
 Without --yes, the command only reports how many files it would delete.`,

@@ -71,6 +71,13 @@ func TestNodeReportsItsFetchers(t *testing.T) {
 		t.Errorf("the remote file was removed before its delivery: %v", err)
 	}
 	awaitOutput(t, "a.json was fetched into outbox acme from "+s.SFTP.URL+"/a.json", "trace", "a.json", "--addr", address)
+	var traced strings.Builder
+	run(t.Context(), []string{"trace", "a.json", "--json", "--addr", address}, streams{nil, &traced, io.Discard})
+	id := regexp.MustCompile(`"id": *"([^"]+)"`).FindStringSubmatch(traced.String())
+	if id == nil {
+		t.Fatalf("the trace has no id: %s", &traced)
+	}
+	awaitOutput(t, "a.json was fetched into outbox acme", "trace", id[1], "--addr", address)
 	awaitOutput(t, "fetch ok; "+s.SFTP.URL, "spools", "--addr", address)
 
 	if err := os.Remove(s.Root); err != nil {

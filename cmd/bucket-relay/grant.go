@@ -19,7 +19,8 @@ func newGrant() *cobra.Command {
 		Short: "Let a user add, read and remove files in an outbox or inbox",
 		Long: `Let USER add, read and remove files in each DIRECTORY, including its existing
 files and subdirectories. The directory's owner can use the files that USER
-creates. No other user gains access, and no owner or group is changed.
+creates. No other user gains access, and no owner or group is changed. In an
+outbox, USER may also list the queued files and run 'bucket-relay fetch'.
 
 Name the node's user, bucket-relay, to let the node use a directory of yours.
 Name yourself to use a directory that belongs to the node.

@@ -60,7 +60,8 @@ func newQueueDrop() *cobra.Command {
 collectors that are waiting for the same files still receive them. A file that
 is in no other queue is deleted, unless another collector has received it and
 the outbox has an archive. The file is then archived. To redirect the files
-instead, use 'bucket-relay queue move'.
+instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
+fetched a discarded file, it deletes the original on the server too.
 
 QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
 enough if it matches only one queue.

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -44,14 +45,19 @@ func (r *role) sampleFetchers() {
 }
 
 // describe returns the status and the issues of the fetchers of the outbox at path. No issue stops the outbox.
-func (s *fetcherSample) describe(subject health.Subject, path string) (statuses []FetcherStatus, issues []health.Issue) {
+func (s *fetcherSample) describe(subject health.Subject, path string, ready intake.Readiness) (statuses []FetcherStatus, issues []health.Issue) {
 	for _, f := range s.fetchers {
 		own := fetcherIssues(subject, path, f)
+		if ready == intake.DoneFile { // a fetcher does not know the outbox's settings
+			own = append(own, subject.Issue("fetch-done-file "+f.Source, spool.Stuck(
+				fmt.Sprintf("`bucket-relay fetch` of %s writes no .done files, so its files are not sent under `ready: done-file`", f.Source),
+				"remove `ready: done-file` from this outbox, or retire the fetcher and give it an outbox of its own").WithCode(spool.CodeFetch)))
+		}
 		statuses, issues = append(statuses, FetcherStatus{f, health.Worst(own).Condition}), append(issues, own...)
 	}
 	if s.err != nil {
 		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck("cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),
-			fmt.Sprintf("run `bucket-relay fetch` as the same user as the node, and let that user own %s", filepath.Join(path, ".fetch")))))
+			fmt.Sprintf("let the node's user read %s, for example with `sudo bucket-relay grant USER %s`", filepath.Join(path, ".fetch"), config.ShellWord(path)))))
 	}
 	return statuses, issues
 }
@@ -106,24 +112,46 @@ func examples(files fetch.Files) string {
 // maxFetchedSteps limits the steps that a trace reports from the fetchers of one outbox. The latest are kept.
 const maxFetchedSteps = 100
 
-// locateFetched adds a step for each matching file that a fetcher has published in the outbox.
+// locateFetched adds a step for each matching file that a fetcher has published in the outbox. It must
+// follow the search of the queues and dead letters, which yields the name of an id.
 func (r *role) locateFetched(ctx context.Context, search *trace.Search) error {
 	var found []fetch.Origin
 	trim := func() {
 		slices.SortStableFunc(found, func(a, b fetch.Origin) int { return a.At.Compare(b.At) })
 		found = slices.Delete(found, 0, max(0, len(found)-maxFetchedSteps))
 	}
-	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) }
+	claim, isByID := search.ClaimOfID(r.name)
+	matches := func(name string) bool { return search.Wanted.Matches(spool.ID{}, name) || isByID && name == claim.Name }
 	err := fetch.FindOrigins(ctx, r.path(), matches, func(o fetch.Origin) error {
+		if isByID && (o.As != claim.Name || o.At.After(claim.At)) { // later versions must not displace the wanted one
+			return ctx.Err()
+		}
 		if found = append(found, o); len(found) > 2*maxFetchedSteps {
 			trim()
 		}
 		return ctx.Err()
 	})
-	trim()
+	if trim(); isByID {
+		found = originOf(claim, found)
+	}
 	for _, o := range found {
 		from := strings.TrimSuffix(o.Source, "/") + "/" + o.Name
 		search.Add(httpapi.Step{Step: httpapi.StepFetched, At: trace.Time(o.At), Name: o.As, Size: &o.Size, Spool: r.name, From: from})
 	}
 	return err
+}
+
+// originOf returns the origin of a claimed file, or none. origins have the file's name, and are sorted by time. A name
+// is free only after its claim, so the file is the last one that was published before the claim.
+func originOf(claim trace.Claim, origins []fetch.Origin) []fetch.Origin {
+	for _, o := range slices.Backward(origins) {
+		if o.At.After(claim.At) {
+			continue
+		}
+		if claim.Size != nil && *claim.Size != o.Size {
+			break
+		}
+		return []fetch.Origin{o}
+	}
+	return nil
 }

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -42,6 +44,37 @@ func TestFetcherIssues(t *testing.T) {
 		offersRetiring := strings.HasSuffix(got.Remedy, "`bucket-relay fetch 's3://orders/new files/' --out /srv/out --retire`")
 		if got.Status != c.want || !strings.HasSuffix(got.Reason, c.reason) || offersRetiring != (!c.isRunning && !got.OK()) {
 			t.Errorf("%s: got %+v, want %s: %s", name, got.Condition, c.want, c.reason)
+		}
+	}
+}
+
+func TestFetcherContradictsDoneFiles(t *testing.T) {
+	sample := fetcherSample{fetchers: []fetch.Fetcher{{IsRunning: true}}}
+	for ready, want := range map[intake.Readiness]spool.Status{intake.Auto: spool.StatusOK, intake.DoneFile: spool.StatusStuck} {
+		if statuses, issues := sample.describe(health.Subject{}, "/srv/out", ready); statuses[0].Condition.Status != want || health.Worst(issues).Status != want {
+			t.Errorf("ready: %s: got %+v, want %s", ready, issues, want)
+		}
+	}
+}
+
+func TestOriginOfAClaim(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	origins := []fetch.Origin{{Name: "first", Size: 1, At: at(10)}, {Name: "second", Size: 2, At: at(20)}}
+	for _, c := range []struct {
+		claim trace.Claim
+		want  string
+	}{
+		{trace.Claim{At: at(9)}, ""},
+		{trace.Claim{At: at(11)}, "first"},
+		{trace.Claim{At: at(21), Size: new(int64(2))}, "second"},
+		{trace.Claim{At: at(21), Size: new(int64(1))}, ""}, // another producer has used the name
+	} {
+		got := ""
+		for _, o := range originOf(c.claim, origins) {
+			got += o.Name
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.claim, got, c.want)
 		}
 	}
 }

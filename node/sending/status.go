@@ -111,7 +111,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.Issues = s.issues(claims)
 	if sample := r.fetchers.Load(); sample != nil && !r.former {
 		var issues []health.Issue
-		s.Fetchers, issues = sample.describe(s.subject(), s.Path)
+		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))
 		s.Issues = append(s.Issues, issues...)
 	}
 	if reason := r.sweepErr.Load(); reason != nil {

@@ -44,6 +44,35 @@ func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
 	s.Add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: step.Name, ID: step.ID, Size: step.Size, Spool: step.Spool})
 }
 
+// Claim describes how an outbox has claimed a file.
+type Claim struct {
+	Name string
+	At   time.Time // the earliest known time, which may be later than the claim
+	Size *int64    // nil if it is unknown
+}
+
+// ClaimOfID returns what the history and the steps so far show about the wanted id in an outbox. ok is false if the
+// search is not for an id, or has not found it there.
+func (s *Search) ClaimOfID(outbox string) (c Claim, ok bool) {
+	add := func(id, in, name string, at time.Time, size *int64) {
+		if id != s.Wanted.Name || in != outbox || at.IsZero() {
+			return
+		}
+		if c.Size = cmp.Or(c.Size, size); !ok || at.Before(c.At) {
+			c.Name, c.At, ok = name, at, true
+		}
+	}
+	for _, e := range s.Events {
+		add(e.ID, e.Spool, e.Name, e.Taken, &e.Size)
+	}
+	for _, step := range s.steps {
+		if step.At != nil {
+			add(step.ID, step.Spool, step.Name, *step.At, step.Size)
+		}
+	}
+	return c, ok
+}
+
 // addEvents adds the steps from the history.
 func (s *Search) addEvents() {
 	for _, e := range s.Events {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,7 +31,7 @@ func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err e
 	if err != nil {
 		return nil, len(names), &remote.Failure{
 			Reason: "no file is removed from the server, because it is unknown which files have left the outbox: " + err.Error(),
-			Remedy: "run `fetch` as the node's user, or add its user to the group of " + filepath.Join(f.cfg.Out, ".relay"),
+			Remedy: "run `fetch` as the node's user, or give its user access with `sudo bucket-relay grant USER " + f.cfg.Out + "`",
 		}
 	}
 	records = slices.DeleteFunc(records, func(r *record) bool { return undelivered[r.as] })

@@ -74,7 +74,7 @@ func (s *store) checkFileSystem() error {
 
 func outboxError(path string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: run this command as the node's user, or as a user who may write to the outbox and to all of %s in it", err, fetchDir)
+		err = fmt.Errorf("%w: run this command as the node's user, or give its user access with `sudo bucket-relay grant USER %s`", err, path)
 	}
 	return spool.ErrorAt("outbox", path, err)
 }

@@ -24,6 +24,7 @@ type permission uint16
 
 const (
 	maySearch permission = 1
+	mayWrite  permission = 2
 	mayRead   permission = 4
 	mayAll    permission = 7
 )

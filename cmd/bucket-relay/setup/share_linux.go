@@ -43,6 +43,9 @@ func (in *installer) share(s sharing) error {
 	if err := in.inherit(s.dir, stageDir, users, true); err != nil {
 		return err
 	}
+	if err := errors.Join(in.shareQueues(s), in.shareFetchers(s, users)); err != nil {
+		return err
+	}
 	return walkVisible(s.dir, s.subdirectories, func(name string, isDir bool) error {
 		switch {
 		case isDir && s.subdirectories:
@@ -55,6 +58,57 @@ func (in *installer) share(s sharing) error {
 		}
 		return nil
 	})
+}
+
+// shareQueues lets the user list an outbox's queues and dead letters, as it could if the node had started after the
+// grant. `fetch --delete` needs that to see which files are delivered.
+func (in *installer) shareQueues(s sharing) error {
+	const relay = ".relay"
+	if queues := filepath.Join(s.dir, relay, "queues"); !exists(queues) || OwnerOf(queues).UID == s.user.UID {
+		return nil
+	}
+	defer in.summarize(len(in.result.Grants), filepath.Join(s.dir, relay), "may list the queued files")
+	user := []*Owner{s.user}
+	list := func(name string) error { return in.permit(s.dir, name, user, mayRead|maySearch, "") }
+	errs := []error{list(relay)}
+	for _, name := range []string{relay + "/queues", relay + "/dead", relay + "/shared"} {
+		// The node creates its entries without write permission for the group class, which masks the inherited entry.
+		errs = append(errs, list(name), in.inherit(s.dir, name, user, true), walkVisible(filepath.Join(s.dir, name), false, func(entry string, isDir bool) error {
+			if !isDir {
+				return nil
+			}
+			return list(filepath.Join(name, entry))
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// shareFetchers lets users run `fetch` in an outbox in which another user has run it, and read its status.
+func (in *installer) shareFetchers(s sharing, users []*Owner) error {
+	const fetch = ".fetch"
+	defer in.summarize(len(in.result.Grants), filepath.Join(s.dir, fetch), "may use the records of `fetch`")
+	share := func(entry string, isDir bool) error {
+		name := filepath.Join(fetch, entry)
+		if !isDir {
+			return in.permit(s.dir, name, users, mayRead|mayWrite, "")
+		}
+		return errors.Join(in.permit(s.dir, name, users, mayAll, ""), in.inherit(s.dir, name, users, true))
+	}
+	if info, err := os.Lstat(filepath.Join(s.dir, fetch)); err != nil || !info.IsDir() {
+		return nil
+	}
+	return errors.Join(share(".", true), walkVisible(filepath.Join(s.dir, fetch), true, share))
+}
+
+// summarize replaces the grants from an index on with one for each user.
+func (in *installer) summarize(from int, path, effect string) {
+	details := slices.Clone(in.result.Grants[from:])
+	in.result.Grants = in.result.Grants[:from]
+	for _, detail := range details {
+		if g := (Grant{Path: path, User: detail.User, Effect: effect}); !slices.Contains(in.result.Grants[from:], g) {
+			in.result.Grants = append(in.result.Grants, g)
+		}
+	}
 }
 
 // permit gives users permissions for an existing file or directory, unless they have them.

@@ -71,6 +71,31 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 	}
 }
 
+func TestShareLetsAUserFetchAndDelete(t *testing.T) {
+	dir, _ := privateTree(t)
+	mkdir := func(name string) error { return os.MkdirAll(filepath.Join(dir, name), 0o750) }
+	if err := errors.Join(mkdir(".relay/queues/old@1"), mkdir(".relay/dead"), mkdir(".fetch/1"), os.WriteFile(filepath.Join(dir, ".fetch/1/versions"), nil, 0o640)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Share(guest, dir); errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	} else if err := errors.Join(err, mkdir(".relay/dead/new@1")); err != nil {
+		t.Fatal(err)
+	}
+	const mayList = mayRead | maySearch
+	for name, want := range map[string]permission{
+		".relay": mayList, ".relay/queues": mayList, ".relay/queues/old@1": mayList, ".relay/dead/new@1": mayList,
+		".fetch": mayAll, ".fetch/1": mayAll, ".fetch/1/versions": mayRead | mayWrite,
+	} {
+		if a := mustReadACL(t, filepath.Join(dir, name), accessACL); a.permissionsOf(guest, 0) != want || a[others] != 0 {
+			t.Errorf("%s has the ACL %v; want %o for the guest and nothing for others", name, a, want)
+		}
+	}
+	if grants, err := Share(guest, dir); err != nil || len(grants) > 0 {
+		t.Errorf("a second run changed %v, %v", grants, err)
+	}
+}
+
 func TestFailedShareChangesNothing(t *testing.T) {
 	dir, _ := privateTree(t)
 	before := mustReadACL(t, dir, accessACL)

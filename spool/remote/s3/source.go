@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
@@ -45,8 +47,15 @@ func (s *Source) Close() error {
 	return nil
 }
 
-// Location implements remote.Source. It omits the endpoint, because a store can have several.
-func (s *Source) Location() string { return "s3://" + s.client.endpoint.bucket + "/" + s.prefix }
+// Location implements remote.Source. It has the form s3://BUCKET@HOST/PREFIX, because two stores can have buckets
+// of the same name. It omits the host for Amazon S3, which has many endpoints for one bucket.
+func (s *Source) Location() string {
+	e := s.client.endpoint
+	if e.configured == nil || s3utils.IsAmazonEndpoint(*e.configured) {
+		return "s3://" + e.bucket + "/" + s.prefix
+	}
+	return "s3://" + e.bucket + "@" + e.configured.Host + "/" + s.prefix
+}
 
 // List implements remote.Source. With subdirectories it still needs only one listing, and so also
 // receives the keys that enter excludes.
