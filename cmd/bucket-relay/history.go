@@ -22,7 +22,7 @@ func newHistory() *cobra.Command {
 		Short: "List the files that were delivered",
 		Long: `List the deliveries that all nodes have recorded, oldest first, with time, name,
 size, SHA-256, sender and collector. A file has one line for each collector that
-has published it. The sender is whoever authenticated to the collector. Nodes
+has published it. The sender is the caller that authenticated. Nodes
 that a sender merely names are shown as unverified.
 
 ` + timeHelp + `

@@ -22,7 +22,7 @@
 //	{"at":"2026-07-01T12:00:00.000001Z","event":"delivered","name":"a.json","id":"…","size":12,…}
 //
 // Within a segment, no event is more than a minute older than an event before it. The first and the
-// last event therefore tell which period a segment covers.
+// last event therefore show which period a segment covers.
 //
 // A gap is a line of kind "missed" with the period in "at" and "until", followed by a line of kind
 // "resumed". Unreadable lines, and segments that are missing or too short, are gaps too.

@@ -72,7 +72,7 @@ func (l *Log) find(ctx context.Context, q Query) (out Found) {
 			out.Gaps = addGap(out.Gaps, g)
 		}
 	}
-	// Order the segments by time, so that a time can tell the searched ones from the rest.
+	// Order the segments by time, so that one time separates the searched segments from the rest.
 	all = slices.DeleteFunc(all, func(p span) bool { return p.first.IsZero() || !q.Before.IsZero() && !p.first.Before(q.Before) })
 	slices.SortStableFunc(all, func(a, b span) int { return a.first.Compare(b.first) })
 	part, matches := q.selector()

@@ -16,7 +16,7 @@ import (
 // events of the inbox are therefore present or reported. Otherwise Reconcile records a gap.
 //
 // unconfirmed are later events, which the inbox may or may not have passed to Record. Reconcile writes
-// those that are missing. Their times are lower bounds, and zero if they are unknown.
+// the missing events. Their times are lower bounds, and zero if they are unknown.
 func (l *Log) Reconcile(last Event, unconfirmed []Event) {
 	if l == nil || last.At.IsZero() && len(unconfirmed) == 0 {
 		return
@@ -78,7 +78,7 @@ func (l *Log) checkRecorded(all []span, e Event) {
 	l.reportGap(between(from, e.At, causeLedger))
 }
 
-// missing returns the events that the history lacks, oldest first. It omits those that would have expired.
+// missing returns the events that the history lacks, oldest first. It omits events that would have expired.
 func (l *Log) missing(all []span, events []Event) []Event {
 	if len(events) == 0 {
 		return nil

@@ -111,7 +111,7 @@ func removeAll(dir string) error {
 	return nil
 }
 
-// write appends whole lines whose events lie between earliest and latest. If the disk is full, it may
+// write appends whole lines whose events are between earliest and latest. If the disk is full, it may
 // remove the oldest segment. It does so only in exchange for events that it has written, because a
 // removal frees nothing if the disk's reserved blocks are in use or another program takes the space.
 func (s *segments) write(lines []byte, earliest, latest time.Time) error {

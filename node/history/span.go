@@ -158,7 +158,7 @@ func checkFormat(path string, head []byte) error {
 	return nil
 }
 
-// beginning returns the time from which the history has all events but those of its gaps. It is zero if
+// beginning returns the time from which the history has all events outside its gaps. It is zero if
 // that is unknown.
 func beginning(all []span) time.Time {
 	for _, p := range all {

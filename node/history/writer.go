@@ -118,7 +118,7 @@ func (l *Log) writePending() bool {
 	return true
 }
 
-// write writes events in chunks, and returns those that it could not write. Only the first of
+// write writes events in chunks, and returns the events that it could not write. Only the first of
 // consecutive failures is logged.
 func (l *Log) write(events []Event) (rest []Event) {
 	for len(events) > 0 {
