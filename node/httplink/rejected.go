@@ -10,7 +10,7 @@ import (
 
 // Send implements link.Link. After the collector has rejected this node's token, Send asks with a probe
 // first. A small file travels with its request, so every retry would otherwise cost up to 64 KiB for as
-// long as the token is invalid.
+// long as the token is rejected.
 func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
 	if l.tokenRejected.Load() {
 		if err := l.Probe(ctx); isTokenRejection(err) {
@@ -24,6 +24,11 @@ func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Resul
 	return results
 }
 
+// isTokenRejection reports whether the token is invalid or lacks the scope. A probe needs the same scope as a file.
 func isTokenRejection(err error) bool {
-	return err != nil && link.ErrorOf(err).Code == link.CodeNoToken
+	if err == nil {
+		return false
+	}
+	code := link.ErrorOf(err).Code
+	return code == link.CodeNoToken || code == link.CodeForbidden
 }

@@ -10,19 +10,23 @@ import (
 
 func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {
 	t.Parallel()
-	s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, httpapi.ErrNoToken) })
-	s.Collector = "c"
-	pool := NewPool(Config{})
-	defer pool.Close()
-	l := pool.Open(s.Endpoint)
-	for range 3 {
-		wantCodes(t, l, []string{"a"}, link.CodeNoToken)
-	}
-	s.wantRequests(t, "PUT /a", "GET /", "GET /")
+	for code, rejection := range map[string]error{link.CodeNoToken: httpapi.ErrNoToken, link.CodeForbidden: httpapi.ErrForbidden} {
+		t.Run(code, func(t *testing.T) {
+			s := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) { httpapi.WriteProblem(w, r, rejection) })
+			s.Collector = "c"
+			pool := NewPool(Config{})
+			defer pool.Close()
+			l := pool.Open(s.Endpoint)
+			for range 3 {
+				wantCodes(t, l, []string{"a"}, code)
+			}
+			s.wantRequests(t, "PUT /a", "GET /", "GET /")
 
-	accept, _ := relayHandler(t, false)
-	s.set(accept)
-	wantCodes(t, l, []string{"a"}, "")
-	wantCodes(t, l, []string{"b"}, "")
-	s.wantRequests(t, "GET /", "PUT /a", "PUT /b")
+			accept, _ := relayHandler(t, false)
+			s.set(accept)
+			wantCodes(t, l, []string{"a"}, "")
+			wantCodes(t, l, []string{"b"}, "")
+			s.wantRequests(t, "GET /", "PUT /a", "PUT /b")
+		})
+	}
 }
