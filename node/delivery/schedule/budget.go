@@ -60,7 +60,8 @@ func (b *budget) record(now time.Time, load int64, took, roundTrip time.Duration
 	// The link sent nothing while the request waited for its response. A remainder below a quarter of the
 	// request is too imprecise.
 	sending := max(took-roundTrip, took/4, time.Microsecond)
-	if b.work <= minBudget || sending < b.least {
+	smallest := b.work <= minBudget && load <= minBudget+initialBudget // a large file is slow because of its size
+	if smallest || sending < b.least {
 		b.least = sending
 	}
 	target := max(flightTime+roundTrip, 2*b.least)

@@ -109,3 +109,35 @@ func TestSmallTrialDoesNotWaitForALargeOne(t *testing.T) {
 		t.Errorf("started %q, want one trial of each kind", got)
 	}
 }
+
+// With the initial budget, the file would wait until the upload has ended.
+func TestMediumFileOvertakesAnUploadOnALAN(t *testing.T) {
+	later := epoch.Add(time.Hour)
+	for name, before := range map[string]func(*fixture){
+		"after a pause": func(*fixture) {},
+		"after failures": func(x *fixture) {
+			for range 20 {
+				x.add(1, small)
+				x.Finish(epoch, x.dispatch(epoch)[0], Result{Failed: true})
+			}
+		},
+	} {
+		x := newFixture(30)
+		before(x)
+		x.add(1, 10<<30)
+		x.dispatch(later)
+		x.add(1, 100<<10)
+		if got := describe(x.dispatch(later)); got != "1" {
+			t.Errorf("%s: started %q beside a large file, want the medium file", name, got)
+		}
+	}
+}
+
+// The upload is slow because of its size, and not because of a busy disk.
+func TestLongUploadDoesNotInflateTheMinimumBudget(t *testing.T) {
+	const rate = 2000 // bytes per second
+	b := budget{work: minBudget, ceiling: maxBudget}
+	if b.record(epoch, 100*rate, 100*time.Second, time.Second); b.work > 4*rate {
+		t.Errorf("a budget of %d bytes, want about three seconds of the link", b.work)
+	}
+}

@@ -14,7 +14,7 @@ const maxOvertakes = 4
 // freeDescriptors is the unused part of the budget of file descriptors that all queues share. It
 // may be negative.
 func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok bool) {
-	if s.inFlight.requests() == 0 {
+	if s.inFlight.requests() == 0 && !s.path.Near {
 		s.budget.expire(now)
 		s.applyBudget()
 	}

@@ -106,7 +106,9 @@ func (s *Schedule[F]) Finish(now time.Time, r Request[F], result Result) {
 			s.updatePace(result, s.inFlight.requests())
 		}
 	case result.Failed:
-		s.budget.fail(r.budget)
+		if !s.path.Near { // a failure on a LAN says nothing about its speed
+			s.budget.fail(r.budget)
+		}
 		s.concurrency.reset()
 	}
 	s.inFlight.add(r.load, -1)
