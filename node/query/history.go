@@ -125,7 +125,7 @@ func (h *History) ownPage(ctx context.Context, f httpapi.HistoryFilter, after st
 
 // attribute replaces the name under which a site has listed its records with the name that the members
 // know it by. It keeps the sender of a file that came with a token, because the site's own name may equal
-// that of another site.
+// another site's name.
 func attribute(page *httpapi.HistoryPage, site network.Other) {
 	for i := range page.Deliveries {
 		d := &page.Deliveries[i]

@@ -51,7 +51,7 @@ type Dir interface {
 	Symlink(target, name string) error
 	// Readlink returns the target of a symbolic link.
 	Readlink(name string) (string, error)
-	// SetLinkTime sets the modification time of a symbolic link, not that of its target. It returns
+	// SetLinkTime sets the modification time of a symbolic link without following it. It returns
 	// errors.ErrUnsupported on systems other than Linux.
 	SetLinkTime(name string, mtime time.Time) error
 	Remove(name string) error
