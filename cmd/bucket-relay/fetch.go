@@ -41,10 +41,10 @@ has left the outbox: not while it is queued or a dead letter. With --once, a
 later run removes the files that leave too late for this one.
 
 While the server or the local disk fails, fetching pauses. A file that cannot be
-fetched is retried in each round and holds up no other. 'bucket-relay spools'
-shows both, and a fetcher that has stopped. If it has stopped for good, run it
-once more with --retire. For runs from cron, add --every to --once, and the node
-reports when two runs are missing.
+fetched is retried in each round and holds up no other, unless --ordered is set.
+'bucket-relay spools' shows both, and a fetcher that has stopped. If it has
+stopped for good, run it once more with --retire. For runs from cron, add --every
+to --once, and the node reports when two runs are missing.
 
 Exit codes, of which 3 occurs only with --once, --dry-run and --skip-existing:
 
@@ -92,6 +92,7 @@ func newFetch() *cobra.Command {
 	f.StringArrayVar(&o.match, "match", nil, "fetch only the files that match this `PATTERN`, such as '*.csv'; may be repeated")
 	f.StringArrayVar(&o.exclude, "exclude", nil, "leave out the files and directories that match this `PATTERN`; may be repeated")
 	f.BoolVar(&o.cfg.Subdirectories, "subdirectories", false, "also fetch the files in subdirectories, under their paths")
+	f.BoolVar(&o.cfg.Ordered, "ordered", false, "hold back later files while an older one is not ready or cannot be downloaded")
 	f.IntVar(&o.cfg.Parallel, "parallel", fetch.DefaultParallel, "maximum number of downloads at a time")
 	f.BoolVar(&o.cfg.Delete, "delete", false, "delete a remote file after its copy has left the outbox")
 	f.StringVar(&o.cfg.MoveTo, "move-to", "", "like --delete, but move it to this `DIRECTORY`, relative to the URL or absolute")
@@ -161,6 +162,11 @@ func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 			errs = append(errs, fmt.Errorf("--%s cannot be combined with --%s", pair[0], pair[1]))
 		}
 	}
+	for _, name := range []string{"move-to", "done-file"} { // an unset variable in a script
+		if flags.Changed(name) && flags.Lookup(name).Value.String() == "" {
+			errs = append(errs, fmt.Errorf("--%s is empty", name))
+		}
+	}
 	if !flags.Changed("settle") && !strings.HasPrefix(url, "s3://") { // an object appears only when it is complete
 		o.cfg.Settle = fetch.DefaultSettle
 	}
@@ -176,7 +182,7 @@ func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 
 // parseFetchSchedule returns the function that computes the start of the next round.
 func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
-	if d, err := time.ParseDuration(text); err == nil {
+	if d, err := parseLifetime(text); err == nil {
 		if d < time.Second {
 			return nil, fmt.Errorf("--every %s is too short: must be at least 1s", text)
 		}
@@ -184,7 +190,7 @@ func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
 	}
 	schedule, err := config.ParseCron(text)
 	if err != nil {
-		return nil, fmt.Errorf("--every %q is neither a duration such as 5m nor a cron expression such as '*/5 * * * *': %w", text, err)
+		return nil, fmt.Errorf("--every %q is neither a duration such as 5m nor a usable cron expression such as '*/5 * * * *': %w", text, err)
 	}
 	return schedule.Next, nil
 }

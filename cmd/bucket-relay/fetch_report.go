@@ -30,6 +30,7 @@ func newFetchReporter(c *call, cfg *fetch.Config, dryRun bool) *fetchReporter {
 	t := &fetchReporter{call: c, line: console.NewLine(c.stderr), dryRun: dryRun, moveTo: cfg.MoveTo, started: time.Now()}
 	cfg.Report = t.report
 	cfg.OnError = func(err error) { t.line.Above(c.stderr, "bucket-relay fetch: "+console.Printable(err.Error())) }
+	cfg.OnResume = func() { t.line.Above(c.stderr, "bucket-relay fetch: no longer blocked") }
 	if _, isTerminal := console.Width(c.stderr); isTerminal {
 		cfg.Progress = t.progress
 	}
@@ -66,7 +67,7 @@ func (t *fetchReporter) describe(r fetch.Result, name string) string {
 	case fetch.WouldRemove:
 		return "would remove " + name + " from the server"
 	case fetch.NotReady:
-		return "would wait for " + sized
+		return "would wait for " + sized + ": " + r.Why
 	}
 	return string(r.Outcome) + " " + name
 }

@@ -68,7 +68,7 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 		c.Reason = fmt.Sprintf("`bucket-relay fetch` of %s %s", f.Source, c.Reason)
 		all = append(all, subject.Issue("fetch-"+kind+" "+f.Source, c.WithCode(spool.CodeFetch)).Affecting(files, time.Time{}))
 	}
-	retire := fmt.Sprintf("; if it is no longer needed, run `bucket-relay fetch %s --out %s --retire`", config.ShellWord(f.Source), config.ShellWord(path))
+	retire := fmt.Sprintf("; if this source is no longer fetched, run `bucket-relay fetch %s --out %s --retire`", config.ShellWord(f.Source), config.ShellWord(path))
 	switch {
 	case f.IsRunning:
 		retire = ""
@@ -83,6 +83,9 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 		add("blocked-"+string(b.Cause), 0, problemCondition(b, "is blocked: "+b.Reason, retire))
 	}
 	if failed := f.Failed; failed.Count > 0 {
+		if failed.Count > 1 {
+			failed.Remedy += "; the output of `fetch` names each file with its own cause"
+		}
 		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), retire))
 	}
 	if late := f.NotReady; sidecar.IsOverdue(late.Since) { // a slow upload is normal

@@ -45,6 +45,8 @@ type Config struct {
 	Match, Exclude []spool.Pattern
 	// Subdirectories also fetches the files below the source's subdirectories, under their paths.
 	Subdirectories bool
+	// Ordered holds back the later files while an older one is not ready or cannot be downloaded.
+	Ordered bool
 	// Parallel is the number of concurrent downloads or removals, from 1 to 100.
 	Parallel int
 	// Delete deletes a remote file when its local file has left the outbox. MoveTo moves it to that
@@ -58,6 +60,8 @@ type Config struct {
 	Report func(Result)
 	// OnError, if set, receives warnings and each new cause that blocks all files. It is called like Report.
 	OnError func(error)
+	// OnResume, if set, is called when the cause that has blocked all files has ended. It is called like Report.
+	OnResume func()
 	// Progress, if set, receives the downloaded bytes of a large file after each write. It is called concurrently.
 	Progress func(v remote.Version, bytes int64)
 	// OpenDir opens the outbox. Nil means disk.Open.
@@ -82,6 +86,9 @@ func (c Config) Validate() error {
 	}
 	if c.DoneSuffix != "" && (spool.CheckName("a"+c.DoneSuffix) != nil || strings.ContainsAny(c.DoneSuffix, "*{")) {
 		problem("--done-file %q must be the text that the partner appends to a file's name, such as .done", c.DoneSuffix)
+	}
+	if c.Ordered && c.Subdirectories {
+		problem("--ordered cannot be combined with --subdirectories, which an ordered outbox does not support")
 	}
 	if c.Delete && c.MoveTo != "" {
 		problem("--delete cannot be combined with --move-to")

@@ -63,18 +63,34 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 			f.cfg.Report(resultOf(v, WouldFetch))
 		}
 	}
-	for _, v := range others {
-		f.cfg.Report(resultOf(v, NotReady))
-	}
+	f.reportNotReady(others)
 	var delivered []*record
 	if f.cfg.removes() {
+		f.reportReturned()
 		delivered, f.summary.Kept, err = f.removable(root)
 	}
 	for _, r := range delivered {
 		f.cfg.Report(resultOf(r.Version, WouldRemove))
 	}
-	f.summary.Removed, f.summary.Failed, f.summary.NotReady = len(delivered), len(f.failures.files), len(others)+f.listing.temporary
+	f.summary.Removed, f.summary.Failed, f.summary.NotReady = len(delivered), len(f.failures.files), len(others)+len(f.listing.temporary)
 	return f.summary, err
+}
+
+// reportNotReady reports the given candidates and the files with temporary names, each with its reason.
+func (f *fetcher) reportNotReady(candidates []remote.Version) {
+	report := func(v remote.Version, why string) {
+		result := resultOf(v, NotReady)
+		result.Why = why
+		f.cfg.Report(result)
+	}
+	for _, v := range candidates {
+		reason, _ := f.whyNotReady(v.Name)
+		report(v, reason)
+	}
+	slices.SortFunc(f.listing.temporary, compareVersions)
+	for _, v := range f.listing.temporary {
+		report(v, "it has a temporary name")
+	}
 }
 
 // peekLedger loads the ledger of a source without its lock.

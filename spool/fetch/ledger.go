@@ -58,7 +58,7 @@ func loadLedger(dir disk.Dir, source string) (*ledger, error) {
 	if err != nil {
 		return nil, &remote.Failure{
 			Reason: fmt.Sprintf("%s is damaged or was written by a newer version of bucket-relay: %s", filepath.Join(dir.Path(), ledgerName), err),
-			Remedy: "upgrade bucket-relay, restore the file, or delete it to fetch all files on the server again",
+			Remedy: "upgrade bucket-relay, restore the file, or delete it; all files on the server are then fetched again, unless you first run --skip-existing",
 		}
 	}
 	_, err = dir.Stat(writingName)

@@ -23,7 +23,7 @@ type listing struct {
 	began     time.Time
 	fresh     map[string]candidate      // the selected files whose version is not recorded
 	doneFiles map[string]remote.Version // by the name of the file that they declare complete
-	temporary int                       // files with the name of an unfinished upload
+	temporary []remote.Version          // files with the name of an unfinished upload
 	isPartial bool                      // a subdirectory could not be listed
 }
 
@@ -32,6 +32,8 @@ type candidate struct {
 	remote.Version
 	seen time.Time // when a listing first had this version, by the local monotonic clock
 }
+
+func (c candidate) hasName(v remote.Version) bool { return v.Name == c.Name }
 
 // selector decides which remote names concern the fetcher.
 type selector struct {
@@ -84,7 +86,7 @@ func (f *fetcher) list(ctx context.Context) error {
 		for _, e := range page {
 			f.addEntry(l, e, now)
 		}
-		if max(len(l.fresh), len(l.doneFiles), len(f.failures.files)) > maxFiles {
+		if max(len(l.fresh), len(l.doneFiles), len(l.temporary), len(f.failures.files)) > maxFiles {
 			return &remote.Failure{
 				Cause: remote.Unsupported, Reason: fmt.Sprintf("%s has more than %d new files", f.cfg.location, maxFiles),
 				Remedy: "fetch or skip a part of them with --match, or use one `fetch` for each subdirectory",
@@ -122,7 +124,7 @@ func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 	case r != nil && r.covers(e.Version):
 		r.versionListed = l.number
 	case spool.IncompleteSuffix(e.Name) != "":
-		l.temporary++
+		l.temporary = append(l.temporary, e.Version)
 	default:
 		c, ok := f.listing.fresh[e.Name]
 		if !ok || !c.Same(e.Version) {
@@ -162,6 +164,17 @@ func (f *fetcher) isReady(c candidate) bool {
 	return f.cfg.Settle == 0 || f.listing.began.Sub(c.seen) >= f.cfg.Settle
 }
 
+// whyNotReady explains why survey has not returned a candidate as ready.
+func (f *fetcher) whyNotReady(name string) (reason, remedy string) {
+	switch c := f.listing.fresh[name]; {
+	case f.cfg.Ordered && f.isReady(c) && !slices.ContainsFunc(f.outdated, c.hasName):
+		return "an older file is not ready", "run `fetch` with --dry-run to find that file"
+	case f.cfg.DoneSuffix != "":
+		return "its done file is missing or older than the file", "ask the partner to write the done file last" + excludeRemedy
+	}
+	return "it keeps changing", "ask the partner to finish the file" + excludeRemedy
+}
+
 // candidates returns the versions that are ready and the others, each oldest first.
 func (f *fetcher) candidates() (ready, others []remote.Version) {
 	for _, c := range f.listing.fresh {
@@ -190,11 +203,12 @@ func (f *fetcher) survey(ctx context.Context, listed func() error) (ready, other
 			return nil, nil, err
 		}
 		ready, others = f.candidates()
-		if len(others) == 0 || f.cfg.DoneSuffix != "" {
-			return ready, others, nil
-		}
-		wouldOvertake := len(ready) > 0 && compareVersions(others[0], ready[len(ready)-1]) < 0
-		if n == 3 || n == 2 && !wouldOvertake {
+		wouldOvertake := len(ready) > 0 && len(others) > 0 && compareVersions(others[0], ready[len(ready)-1]) < 0
+		if len(others) == 0 || f.cfg.DoneSuffix != "" || n == 3 || n == 2 && !wouldOvertake {
+			if wouldOvertake && f.cfg.Ordered {
+				i, _ := slices.BinarySearchFunc(ready, others[0], compareVersions)
+				ready, others = ready[:i], append(others, ready[i:]...)
+			}
 			return ready, others, nil
 		}
 		if sidecar.Sleep(ctx, f.cfg.Settle); ctx.Err() != nil {

@@ -175,14 +175,16 @@ func TestDryRunChangesNothing(t *testing.T) {
 		w.mustOnce()
 		w.deliver()
 		w.put("new", "22")
+		w.put("slow.part", "3")
 		w.cfg.Delete, w.requests = true, 0
 		w.disk.Reset()
 		s, err := DryRun(w.t.Context(), w.cfg)
-		if want := (Summary{Fetched: 1, Bytes: 2, Removed: 1}); err != nil || s != want || w.requests > 0 || len(w.disk.Ops()) > 0 {
+		if want := (Summary{Fetched: 1, Bytes: 2, Removed: 1, NotReady: 1}); err != nil || s != want || w.requests > 0 || len(w.disk.Ops()) > 0 {
 			t.Errorf("got %+v, %v after %d requests and %v; want %+v", s, err, w.requests, w.disk.Ops(), want)
 		}
 		w.wantReported(WouldFetch, "new")
 		w.wantReported(WouldRemove, "delivered")
+		w.wantReported(NotReady, "slow.part")
 	})
 }
 

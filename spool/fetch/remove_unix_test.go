@@ -137,6 +137,9 @@ func TestFileThatReturnsUnchangedIsReported(t *testing.T) {
 		w.mustOnce()
 		w.wantReported(Failed)
 		w.putOld("a", "2", time.Hour)
+		if s, err := DryRun(w.t.Context(), w.cfg); s.Failed != 1 {
+			t.Errorf("a dry run: got %+v, %v", s, err)
+		}
 		w.mustOnce()
 		w.wantReported(Failed, "a")
 		w.wantRemote("a")

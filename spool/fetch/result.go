@@ -18,7 +18,7 @@ const (
 	Skipped     Outcome = "skipped" // it is recorded without being fetched
 	WouldFetch  Outcome = "would-fetch"
 	WouldRemove Outcome = "would-remove"
-	NotReady    Outcome = "not-ready" // it is still changing, or lacks its done file
+	NotReady    Outcome = "not-ready" // it is still changing, lacks its done file, has a temporary name, or is held back
 )
 
 // Result describes an event of one remote file. A failure is reported again only if its reason changes.
@@ -30,8 +30,8 @@ type Result struct {
 	ETag     string    `json:"etag,omitempty"`
 	// PublishedAs is the file's name in the outbox. It differs from Name if that name was in use.
 	PublishedAs string       `json:"published_as,omitempty"`
-	Cause       remote.Cause `json:"cause,omitempty"` // of a failure, like Why
-	Why         string       `json:"why,omitempty"`
+	Cause       remote.Cause `json:"cause,omitempty"` // of a failure
+	Why         string       `json:"why,omitempty"`   // of a failure, or of NotReady
 }
 
 func resultOf(v remote.Version, outcome Outcome) Result {

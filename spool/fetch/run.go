@@ -44,6 +44,9 @@ func newFetcher(cfg Config) (*fetcher, error) {
 	f := &fetcher{cfg: cfg, listing: &listing{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
 	f.selector.cfg = &f.cfg
 	f.selector.moveTo, err = cfg.moveToInSource()
+	if err == nil && cfg.Source != nil {
+		err = rejectInbox(cfg.Out)
+	}
 	return f, err
 }
 
@@ -196,7 +199,7 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 	if err := f.explainOutdated(ctx); err != nil {
 		return err
 	}
-	f.summary.NotReady = len(f.notReady) + f.listing.temporary
+	f.summary.NotReady = len(f.notReady) + len(f.listing.temporary)
 	f.failures.endRound()
 	return nil
 }

@@ -23,6 +23,8 @@ import (
 
 func TestStatusFollowsTheFetcher(t *testing.T) {
 	inWorld(t, func(w *world) {
+		var resumed atomic.Int32
+		w.cfg.OnResume = func() { resumed.Add(1) }
 		stop := w.start()
 		w.pass(time.Second)
 		if got := w.mustFetcher(); !got.IsRunning || !got.IsService || got.Source != w.Location() || got.LastRound.IsZero() {
@@ -44,8 +46,8 @@ func TestStatusFollowsTheFetcher(t *testing.T) {
 		w.pass(retry.Work.Limit() + w.cfg.Settle)
 		w.wantOutbox("a", "1")
 		stop()
-		if got := w.mustFetcher(); got.IsRunning || got.Blocked != (Problem{}) {
-			t.Errorf("got %+v, want a stopped fetcher", got)
+		if got := w.mustFetcher(); got.IsRunning || got.Blocked != (Problem{}) || resumed.Load() != 1 {
+			t.Errorf("got %+v and %d recoveries, want a stopped fetcher and one", got, resumed.Load())
 		}
 		w.must(Retire(w.cfg.Out, w.Location()))
 		if all, err := Fetchers(w.cfg.Out); len(all) > 0 || err != nil {

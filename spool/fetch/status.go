@@ -86,8 +86,8 @@ func (f *fetcher) openStatus(isService bool) {
 func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 	now, s := time.Now(), &f.status
 	if blocked == nil {
-		s.LastRound, s.Blocked, f.lastBlocked = now, Problem{}, ""
-		s.NotReady = f.describeNotReady(now)
+		f.endBlocker()
+		s.LastRound, s.NotReady = now, f.describeNotReady(now)
 	} else {
 		s.Blocked = problemOf(blocked, cmp.Or(s.Blocked.Since, now))
 		isNew, f.lastBlocked = f.lastBlocked != disk.RootCauseText(blocked), disk.RootCauseText(blocked)
@@ -101,11 +101,18 @@ func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 
 // updateStatusDuringRound ends the report of an earlier blocker. The round that follows an outage can take hours.
 func (f *fetcher) updateStatusDuringRound() {
-	f.status.Blocked, f.lastBlocked = Problem{}, ""
+	f.endBlocker()
 	if len(f.failures.files) > 0 {
 		f.updateFailed()
 	}
 	f.writeStatus()
+}
+
+func (f *fetcher) endBlocker() {
+	if f.lastBlocked != "" && f.cfg.OnResume != nil {
+		f.cfg.OnResume()
+	}
+	f.status.Blocked, f.lastBlocked = Problem{}, ""
 }
 
 func (f *fetcher) updateFailed() {
@@ -125,10 +132,8 @@ func (f *fetcher) describeNotReady(now time.Time) Files {
 	if !slices.ContainsFunc(f.notReady, func(v remote.Version) bool { return v.Name == files.Example }) {
 		files.Example, files.Since = f.notReady[0].Name, now
 	}
-	files.Count, files.Reason, files.Remedy = len(f.notReady), "it keeps changing", "ask the partner to finish the file"+excludeRemedy
-	if f.cfg.DoneSuffix != "" {
-		files.Reason, files.Remedy = "its done file is missing or older than the file", "ask the partner to write the done file last"+excludeRemedy
-	}
+	files.Count = len(f.notReady)
+	files.Reason, files.Remedy = f.whyNotReady(files.Example)
 	return files
 }
 

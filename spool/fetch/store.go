@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
@@ -48,7 +49,7 @@ func openStore(cfg Config) (_ *store, err error) {
 		s.lock, err = sidecar.Lock(s.Stage)
 	}
 	if errors.Is(err, spool.ErrLocked) {
-		err = fmt.Errorf("%w: another 'fetch' is running for %s and this outbox; use --parallel for more downloads at a time", spool.ErrLocked, cfg.location)
+		err = fmt.Errorf("%w: another 'fetch' is running for %s and this outbox; stop it first, or wait until it has ended", spool.ErrLocked, cfg.location)
 	}
 	if err != nil {
 		return nil, errors.Join(outboxError(cfg.Out, err), s.close())
@@ -72,7 +73,20 @@ func (s *store) checkFileSystem() error {
 	return nil
 }
 
+// rejectInbox returns an error if a node uses a directory as an inbox, where `each --to` could return the fetched
+// files to the partner.
+func rejectInbox(dir string) error {
+	exists := func(name string) bool { _, err := os.Lstat(filepath.Join(dir, ".relay", name)); return err == nil }
+	if exists("ledger.db") && !exists("queues") {
+		return fmt.Errorf("%s is an inbox: --out must name an outbox, which `bucket-relay spools` lists", dir)
+	}
+	return nil
+}
+
 func outboxError(path string, err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("%w: --out must name an existing outbox", err)
+	}
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("%w: run this command as the node's user, or give its user access with `sudo bucket-relay grant USER %s`", err, path)
 	}

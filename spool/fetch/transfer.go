@@ -3,8 +3,11 @@ package fetch
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
@@ -15,7 +18,7 @@ import (
 const maxAhead = 128
 
 // transfer downloads the versions in parallel, and publishes them in the given order. It skips a file that fails by
-// itself. It stops at a failure that blocks all files, so that no later file overtakes the blocked one.
+// itself, unless Config.Ordered is set. It stops at a failure that blocks all files, so that no later file overtakes the blocked one.
 func (f *fetcher) transfer(ctx context.Context, versions []remote.Version) error {
 	resumable, err := f.sweepStaged()
 	if err != nil {
@@ -60,10 +63,23 @@ func (f *fetcher) sweepStaged() (map[string]stagedFile, error) {
 // mayDownload reports whether a version is worth an attempt in this round. Otherwise the file counts as failed.
 func (f *fetcher) mayDownload(v remote.Version) bool {
 	if err := spool.CheckPath(v.Name); err != nil {
-		f.fail(v, &remote.Failure{Cause: remote.Rejected, Reason: "an outbox does not accept the file: " + err.Error(), Remedy: "ask the partner to rename it" + excludeRemedy})
+		f.fail(v, &remote.Failure{
+			Cause: remote.Rejected, Reason: "an outbox does not accept the file: " + err.Error(),
+			Remedy: "ask the partner to rename it" + excludeRemedy + " '" + patternFor(v.Name) + "'",
+		})
 		return false
 	}
 	return !f.failures.isResting(v)
+}
+
+// patternFor returns a pattern that matches a name, and that an operator can type between single quotes.
+func patternFor(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/._- ", r) {
+			return r
+		}
+		return '?'
+	}, name)
 }
 
 // startDownloads starts the downloads in order, and sends each one to the channel. Space is checked in the same order,
@@ -117,7 +133,13 @@ func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 		case d.err == nil:
 			batch = append(batch, dueFile{record: &record{Version: d.Version, state: published, as: d.Name}, staged: d.staged})
 		case isOutdated(d.err):
-			f.outdated = append(f.outdated, d.Version)
+			if f.outdated = append(f.outdated, d.Version); f.cfg.Ordered {
+				return flush() // a listing may have shown a file that is still being written
+			}
+		case failure != nil && f.cfg.Ordered:
+			return cmp.Or[error](flush(), &remote.Failure{
+				Cause: failure.Cause, Reason: fmt.Sprintf("%q holds back the later files: %s", d.Name, failure.Reason), Remedy: failure.Remedy + excludeRemedy,
+			})
 		case failure != nil:
 			f.fail(d.Version, failure)
 		default:

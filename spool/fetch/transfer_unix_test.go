@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -236,4 +237,50 @@ func TestOtherUsersCanUseTheFiles(t *testing.T) {
 			return nil
 		}))
 	})
+}
+
+func TestOrderedHoldsBackLaterFiles(t *testing.T) {
+	for name, hinder := range map[string]func(w *world){
+		"denied": func(w *world) {
+			w.onRead = func(name string, _ int64) error { return map[bool]error{true: errDenied}[name == "b"] }
+		},
+		"changed": func(w *world) {
+			w.onRead = func(name string, _ int64) error { return map[bool]error{true: remote.ErrChanged}[name == "b"] }
+		},
+		"too large": func(w *world) {
+			w.disk.SetSpace(func(disk.Space) disk.Space { return disk.Space{FreeBytes: 3000, TotalBytes: 10_000} })
+		},
+		"no done file": func(w *world) {
+			w.cfg.DoneSuffix = ".done"
+			w.put("a.done", "")
+			w.put("c.done", "")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.cfg.Ordered = true
+				w.put("a", "1")
+				w.put("b", large(5000))
+				w.put("c", "3")
+				hinder(w)
+				_, _ = Once(w.t.Context(), w.cfg)
+				w.wantOutbox("a", "1")
+				if got := w.mustFetcher(); !strings.Contains(got.Blocked.Reason, `"b"`) && got.Failed.Example != "b" && got.NotReady.Example != "b" {
+					t.Errorf("the status does not name the file: %+v", got)
+				}
+				w.onRead, w.cfg.DoneSuffix, w.cfg.Exclude = nil, "", patterns("*.done")
+				w.disk.SetSpace(nil)
+				w.mustOnce()
+				w.wantReported(Fetched, "b", "c")
+			})
+		})
+	}
+}
+
+func TestSuggestedPatternExcludesABadName(t *testing.T) {
+	for _, name := range []string{"bad\xff", "new\nline", "sub/it's [é]*\\\x1b"} {
+		if p := patternFor(name); !patterns(p)[0].Matches(name) || strings.ContainsAny(p, "'\n\\") {
+			t.Errorf("%q: got the pattern %q", name, p)
+		}
+	}
 }

@@ -29,6 +29,19 @@ func TestSFTPSource(t *testing.T) {
 		})
 }
 
+func TestSFTPMoveDoesNotFollowALinkIntoTheSource(t *testing.T) {
+	p := newPartner(t, remotetest.OpenSSH(t, t.TempDir()))
+	v := p.put("a", "x")
+	must(t, os.Symlink(".", filepath.Join(p.Dir, "link")))
+	p.mustList(everywhere)
+	for _, dir := range []string{"link", "link/done"} {
+		if err := p.source.Move(t.Context(), v, dir); remote.CauseOf(err) != remote.Unsupported {
+			t.Errorf("%s: got %v", dir, err)
+		}
+	}
+	must(t, p.source.Move(t.Context(), v, "done"))
+}
+
 func followsNoLink(t *testing.T, p *partner) {
 	v := p.put("a", "x")
 	p.Put(t, "sub/b", "x")

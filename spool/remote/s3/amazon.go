@@ -67,11 +67,11 @@ func confirmAmazon(cfg Config) error {
 	s, err := resolve(cfg)
 	switch {
 	case err != nil:
-		return &remote.Failure{Cause: remote.Missing, Reason: err.Error(), Remedy: "check the AWS variables and files of `each`"}
+		return &remote.Failure{Cause: remote.Missing, Reason: err.Error(), Remedy: "check the AWS variables and files of `each` or `fetch`"}
 	case s.endpoint.configured != nil:
 		return &remote.Failure{
 			Cause: remote.Missing, Reason: "the AWS profile now selects " + s.endpoint.configured.Host + ", but it selected Amazon S3 at the start",
-			Remedy: "restart `each`",
+			Remedy: "restart `each` or `fetch`",
 		}
 	}
 	return nil

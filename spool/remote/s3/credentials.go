@@ -20,7 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
-const remedyCredentials = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for `each`, correct its AWS credentials file, or use --instance-role"
+const remedyCredentials = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command, correct its AWS credentials file, or use --instance-role"
 
 // processTimeout limits a credential_process, which may wait for input that never comes.
 const processTimeout = time.Minute
@@ -137,7 +137,7 @@ func runCredentialProcess(ctx context.Context, line string) (v credentials.Value
 	failed := func(why string) error {
 		return &remote.Failure{
 			Cause: remote.Credentials, Reason: fmt.Sprintf("the credential_process %q %s", args[0], why),
-			Remedy: "run the command as the user of `each` to see its output",
+			Remedy: "run the command as the user of `each` or `fetch` to see its output",
 		}
 	}
 	switch {

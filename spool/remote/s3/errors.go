@@ -219,7 +219,9 @@ func (e *responseError) failure(bucket string) *remote.Failure {
 // classifyCode returns the cause and the remedy for the code of an S3 error document.
 func classifyCode(code string) (_ remote.Cause, remedy string, isKnown bool) {
 	switch code {
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "XAdminUserNotFound":
+	case "SignatureDoesNotMatch":
+		return remote.Credentials, "the secret key is probably wrong: correct AWS_SECRET_ACCESS_KEY or the AWS credentials file", true
+	case "InvalidAccessKeyId", "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "XAdminUserNotFound":
 		return remote.Credentials, remedyCredentials, true
 	case "RequestTimeTooSkewed":
 		return remote.Credentials, "correct the clock of this machine", true

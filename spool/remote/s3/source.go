@@ -257,6 +257,8 @@ func (s *Source) failure(err error) error {
 	}
 	f := e.failure(s.client.endpoint.bucket)
 	switch {
+	case e.op == listObjects && f.Cause == remote.Missing:
+		f.MayConcernFile, f.Remedy = false, "correct the URL or --endpoint"
 	case e.op == listObjects:
 		if f.MayConcernFile = false; f.ConcernsFile() {
 			f.Cause, f.Remedy = remote.ServerError, remedyServer

@@ -86,8 +86,10 @@ func (d directory) check() error {
 	return err
 }
 
+const remedyCreate = "create it, or correct the URL"
+
 func (d directory) missing(dir string) error {
-	remedy := "create it, or correct the URL; a path that begins with /~/ is relative to the home directory"
+	remedy := remedyCreate + "; a path that begins with /~/ is relative to the home directory"
 	if home, err := d.conn.Getwd(); err == nil {
 		remedy += ", which is " + printable(home) + "; in a chroot, the path starts at the chroot"
 	}

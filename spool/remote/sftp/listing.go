@@ -119,6 +119,9 @@ func (d directory) listFailure(err error) error {
 		return err
 	}
 	if missing := d.check(); missing != nil {
+		if f, ok := errors.AsType[*remote.Failure](missing); ok { // a new, empty directory would hide a typo
+			f.Remedy = strings.Replace(f.Remedy, remedyCreate, "correct the URL, which must name a directory, and select files with --match", 1)
+		}
 		return missing
 	}
 	return d.refusal("list "+d.dir, err)

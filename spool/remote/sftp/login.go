@@ -207,6 +207,9 @@ func (l *login) rejection(farewell string) *remote.Failure {
 		Cause: remote.Credentials, CredentialsChanged: l.changed, Reason: fmt.Sprintf("%s rejects the login of user %s", l.address, l.user),
 		Remedy: "correct the user in the URL, --identity or --password-file, or ask the server's operator to install the public key",
 	}
+	if l.cfg.Identity == "" {
+		f.Remedy = "correct the user in the URL or the password in --password-file, or use --identity if the server accepts no password"
+	}
 	offered := printable(strings.Join(l.methods, ", "))
 	switch {
 	case l.notice != "":

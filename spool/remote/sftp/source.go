@@ -10,6 +10,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pkg/sftp"
 
@@ -17,7 +18,12 @@ import (
 )
 
 // Source is the remote.Source for a directory on an SFTP server. It is safe for concurrent use.
-type Source struct{ server *Server }
+type Source struct {
+	server *Server
+
+	descends  atomic.Bool            // the last listing has included subdirectories
+	validMove atomic.Pointer[string] // the directory that checkMoveTarget has accepted last
+}
 
 // NewSource validates the configuration and reads its files. It does not contact the server. The
 // settings for uploads have no effect.
@@ -26,7 +32,7 @@ func NewSource(cfg Config) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Source{server}, nil
+	return &Source{server: server}, nil
 }
 
 // Close closes the connections. No other call may be running.
@@ -44,6 +50,7 @@ func (s *Source) Location() string {
 // List implements remote.Source. The library returns all entries of one directory at once.
 func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]remote.Entry) error) error {
 	s.server.pool.forgetRejection()
+	s.descends.Store(enter != nil)
 	var isStale bool
 	list := func(d directory) error {
 		entries, err := d.conn.ReadDir(d.dir)
@@ -95,6 +102,9 @@ func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {
 		return remote.MovesOntoItself()
 	}
 	return s.with(ctx, func(d directory) error {
+		if err := s.checkMoveTarget(d, dir); err != nil {
+			return err
+		}
 		for _, name := range v.MoveNames() {
 			if isTaken, err := d.move(v, path.Join(dir, name)); !isTaken {
 				return err
@@ -102,6 +112,30 @@ func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {
 		}
 		return remote.MoveNamesTaken()
 	})
+}
+
+// checkMoveTarget rejects a directory that a link leads back into the listing, where each moved file would be fetched
+// again. The caller excludes only a subdirectory that it can recognize by its path.
+func (s *Source) checkMoveTarget(d directory, dir string) error {
+	if valid := s.validMove.Load(); valid != nil && *valid == dir {
+		return nil
+	}
+	source, sourceErr := d.conn.RealPath(d.dir)
+	target, targetErr := d.conn.RealPath(dir)
+	if sourceErr != nil || targetErr != nil { // the move creates the directory, or reports the broken connection
+		return nil
+	}
+	if source == target {
+		return remote.MovesOntoItself()
+	}
+	if below, ok := strings.CutPrefix(target, strings.TrimSuffix(source, "/")+"/"); ok && s.descends.Load() && dir != path.Join(d.dir, below) {
+		return &remote.Failure{
+			Cause: remote.Unsupported, Reason: "--move-to leads through a link into the directory from which the files are fetched",
+			Remedy: "use --move-to " + printable(below),
+		}
+	}
+	s.validMove.Store(&dir)
+	return nil
 }
 
 // with is Server.with for a function that may also return the errors of package remote that are no Failure.
