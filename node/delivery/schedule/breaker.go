@@ -37,11 +37,20 @@ type Failure struct {
 	Progressed bool
 }
 
+// A signal to end the backoff may come early: a returning site sends its heartbeat before its tunnel is open.
+// For signalLifetime, an unreachable collector is therefore probed again after twice the time since the signal,
+// or after minSignalDelay. That is at most four more probes.
+const (
+	signalLifetime = time.Minute
+	minSignalDelay = 3 * time.Second
+)
+
 // breaker is a circuit breaker that holds requests back while the collector fails.
 type breaker struct {
 	Health
-	backoff retry.Backoff
-	probing bool // a probe is in flight
+	backoff  retry.Backoff
+	signaled time.Time // when EndBackoff last ended a backoff
+	probing  bool      // a probe is in flight
 }
 
 // Health returns the collector's health.
@@ -59,10 +68,14 @@ func (s *Schedule[F]) Fail(now time.Time, f Failure) {
 		b.backoff.Reset()
 	}
 	b.State = Failing
+	delay := b.backoff.Next(f.Policy)
 	if f.Unreachable {
 		b.State = Unreachable
+		if since := now.Sub(b.signaled); since < signalLifetime {
+			delay = min(delay, max(2*since, minSignalDelay))
+		}
 	}
-	b.Until = now.Add(atLeastRequested(b.backoff.Next(f.Policy), f.RetryAfter))
+	b.Until = now.Add(atLeastRequested(delay, f.RetryAfter))
 }
 
 // atLeastRequested returns delay, or the delay that a collector has requested if that is longer. A
@@ -85,11 +98,11 @@ func (s *Schedule[F]) Suspect(now time.Time) {
 // Recover marks the collector as healthy.
 func (s *Schedule[F]) Recover() { s.breaker.Health = Health{} }
 
-// EndBackoff makes the next probe or trial request due at once. If that attempt fails, the delays
-// continue to grow, so a frequent signal costs only one attempt each time.
+// EndBackoff makes the next probe or trial request due at once. An unreachable collector gets a few
+// more probes. The long delays then continue, so a frequent signal costs little.
 func (s *Schedule[F]) EndBackoff(now time.Time) {
 	if !s.breaker.OK() {
-		s.breaker.Until = now
+		s.breaker.Until, s.breaker.signaled = now, now
 	}
 }
 

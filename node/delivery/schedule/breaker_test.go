@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -78,5 +79,21 @@ func TestDelayAfterASignal(t *testing.T) {
 		if delay := x.Health().Until.Sub(signal); delay < time.Second != c.short {
 			t.Errorf("%s: the second attempt is %s after the signal", name, delay)
 		}
+	}
+}
+
+func TestEarlySignalIsFollowedByAFewProbes(t *testing.T) {
+	x, failure, signal := newFixture(1), Failure{Policy: retry.Rejected, Unreachable: true}, epoch.Add(24*time.Hour)
+	for now := epoch; now.Before(signal); now = x.Health().Until {
+		x.Fail(now, failure)
+	}
+	x.EndBackoff(signal)
+	var probes []float64
+	for now := x.Health().Until; now.Before(signal.Add(10 * time.Minute)); now = x.Health().Until {
+		probes = append(probes, now.Sub(signal).Seconds())
+		x.Fail(now, failure)
+	}
+	if want := []float64{0, 3, 9, 27, 81}; !slices.Equal(probes, want) {
+		t.Errorf("probes %v s after the signal, want %v", probes, want)
 	}
 }
