@@ -189,6 +189,16 @@ func legacyClusters(t testing.TB, server string) (table legacyTable) {
 	return table
 }
 
+// awaitLegacyTable waits until GET /clusters lists n collectors in the cluster "legacy". On a busy machine, a
+// running collector can miss three heartbeats and is then omitted until its next one.
+func awaitLegacyTable(t testing.TB, server string, n int) {
+	t.Helper()
+	nodetest.Within(t, waitLimit, fmt.Sprintf("%d collectors in the legacy table", n), func() (bool, string) {
+		table := legacyClusters(t, server)
+		return len(table["legacy"]) == n, fmt.Sprintf("%+v", table)
+	})
+}
+
 // awaitRemoved waits until no node's table has a collector.
 func awaitRemoved(t testing.TB, limit time.Duration, id string, nodes ...*node) {
 	t.Helper()
@@ -266,9 +276,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 		g.checkSame()
 		g.check()
 	}
-	if table := legacyClusters(t, lb.url); len(table["legacy"]) != len(collectors) {
-		t.Errorf("clusters %+v", table)
-	}
+	awaitLegacyTable(t, lb.url, len(collectors))
 
 	parting.stop()
 	remove := lb.url + "/remove?id=" + url.QueryEscape(parting.id)
@@ -286,9 +294,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	if took := time.Since(began); took > scaledLimit(6*time.Second) {
 		t.Errorf("a collector without heartbeats became absent only after %v", took)
 	}
-	if legacy := legacyClusters(t, lb.url)["legacy"]; len(legacy) != 2 {
-		t.Errorf("the legacy table lists %+v, want 2 collectors", legacy)
-	}
+	awaitLegacyTable(t, lb.url, 2)
 	p.drop(10)
 	for _, g := range []*registeredCollector{staying, silent} { // the absent collector still receives files
 		readInbox(t, g.dir, nil).await(waitLimit, 10)
