@@ -23,6 +23,8 @@ type fetcher struct {
 	ledger   *ledger // nil until recovery, and after an error of the disk
 	status   Status  // as it was last written
 
+	lostRecord *remote.Failure // set for good when store only holds the status; see checkInPlace
+
 	listings uint32   // counts the listings that have begun
 	listing  *listing // the last successful listing
 	failures failures
@@ -176,7 +178,7 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 			_ = f.closeLedger() // the disk has failed, so the next round recovers
 		}
 	}()
-	if err := f.store.checkInPlace(f.cfg.OpenDir); err != nil {
+	if err := f.checkInPlace(); err != nil {
 		return err
 	}
 	if f.ledger == nil {

@@ -130,6 +130,9 @@ func TestRunningFetcherDoesNotStartAfreshInAnotherDirectory(t *testing.T) {
 		if w.wantOutbox("a", "1"); len(w.errors) == 0 || !strings.Contains(w.errors[len(w.errors)-1].Error(), "no longer accessible") {
 			t.Errorf("got %v, want a report of the missing directory", w.errors)
 		}
+		if got := w.mustFetcher(); !got.IsRunning || !strings.Contains(got.Blocked.Reason, "no longer accessible") {
+			t.Errorf("the node sees %+v, want a blocked fetcher", got)
+		}
 	})
 }
 

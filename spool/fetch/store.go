@@ -96,16 +96,32 @@ func outboxError(path string, err error) error {
 // share lets the other users of the outbox use a new file in the source's directory.
 func (s *store) share(name string) { s.owner.shareFile(path.Join(fetchDir, s.id, name)) }
 
-// checkInPlace returns an error if the source's directory is no longer at its path. The fetcher does not create
-// a new one, because it would fetch all files again, possibly below the mount point of a missing disk.
-func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
-	if err := disk.CheckPathLeadsTo(open, s.Stage.Path(), s.Stage); err != nil {
-		return &remote.Failure{
-			Reason: fmt.Sprintf("the record of fetched files in %s is no longer accessible: %s", s.Stage.Path(), disk.RootCauseText(err)),
-			Remedy: "mount or restore that directory and restart `fetch`; a restart without it fetches all files on the server again",
-		}
+// checkInPlace returns an error if the source's directory is no longer at its path. The fetcher does not begin a new
+// record, because it would fetch all files again, possibly below the mount point of a missing disk.
+func (f *fetcher) checkInPlace() error {
+	if f.lostRecord != nil {
+		return f.lostRecord
 	}
-	return nil
+	old := f.store
+	err := disk.CheckPathLeadsTo(f.cfg.OpenDir, old.Stage.Path(), old.Stage)
+	if err == nil {
+		return nil
+	}
+	failure := &remote.Failure{
+		Reason: fmt.Sprintf("the record of fetched files in %s is no longer accessible: %s", old.Stage.Path(), disk.RootCauseText(err)),
+		Remedy: "stop `fetch`, mount or restore that directory, and start `fetch` again; without it, all files on the server are fetched again unless you first run --skip-existing",
+	}
+	// The node reports a missing outbox. If only this directory is gone, the node has lost the status, which needs a new one.
+	if disk.CheckPathLeadsTo(f.cfg.OpenDir, f.cfg.Out, old.Root.Dir) != nil {
+		return failure
+	}
+	if replacement, err := openStore(f.cfg); err == nil {
+		_, _ = f.closeLedger(), old.close() // their files are gone
+		f.store, f.lostRecord = replacement, failure
+		f.writeStatus()
+		f.store.share(statusName)
+	}
+	return failure
 }
 
 // stagedFile is a file in the source's directory that holds the content of a version, or its start.
