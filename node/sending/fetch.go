@@ -145,7 +145,7 @@ func (r *role) locateFetched(ctx context.Context, search *trace.Search) error {
 }
 
 // originOf returns the origin of a claimed file, or none. origins have the file's name, and are sorted by time. A name
-// is free only after its claim, so the file is the last one that was published before the claim.
+// is free only after its claim, so the file is the last of them that precedes the claim.
 func originOf(claim trace.Claim, origins []fetch.Origin) []fetch.Origin {
 	for _, o := range slices.Backward(origins) {
 		if o.At.After(claim.At) {
