@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
@@ -48,6 +49,17 @@ func TestFetchOnce(t *testing.T) {
 	s.Put(t, "bad\x1b[2J\nname", "4")
 	step(exitFilesFailed, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
 		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
+}
+
+func TestFetchSchedule(t *testing.T) {
+	saturday := time.Date(2026, 1, 3, 12, 0, 0, 0, time.UTC)
+	for text, want := range map[string]time.Duration{
+		"90s": 90 * time.Second, "1d": 24 * time.Hour, "*/5 * * * *": 5 * time.Minute, "0 6-18 * * MON-FRI Europe/Paris": 41 * time.Hour,
+	} {
+		if next, err := parseFetchSchedule(text); err != nil || next(saturday).Sub(saturday) != want {
+			t.Errorf("%s: the next round is not after %s: %v", text, want, err)
+		}
+	}
 }
 
 // One process runs the node and a fetcher, from the first delivery until the fetcher is retired.

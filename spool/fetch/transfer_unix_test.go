@@ -5,6 +5,7 @@ package fetch
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -283,4 +284,18 @@ func TestSuggestedPatternExcludesABadName(t *testing.T) {
 			t.Errorf("%q: got the pattern %q", name, p)
 		}
 	}
+}
+
+func TestOnlyLargeFilesReportProgress(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var got []string
+		w.cfg.Parallel = 1
+		w.cfg.Progress = func(v remote.Version, bytes int64) { got = append(got, fmt.Sprint(v.Name, " ", bytes)) }
+		w.put("small", "1")
+		w.put("large", large(2*chunkBytes+1))
+		w.mustOnce()
+		if want := "large 32, large 64, large 65"; strings.Join(got, ", ") != want {
+			t.Errorf("got %q, want %s", got, want)
+		}
+	})
 }
