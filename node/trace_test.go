@@ -53,6 +53,20 @@ func TestTraceFollowsAFileThroughItsNode(t *testing.T) {
 	mustTrace(t, n, "a.json", all[:4]...)
 }
 
+func TestTraceExplainsAFileInADirectoryThatIsNotSent(t *testing.T) {
+	dir := t.TempDir()
+	cfg := relayConfig(t, dir, "[ { match: '', cluster: c } ]")
+	if err := os.Mkdir(filepath.Join(dir, "out", "sub"), 0o750); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(dir, "out", "sub", "a"), "x")
+	n := mustOpen(t, cfg)
+	nodetest.Eventually(t, "the remedy", func() (bool, string) {
+		s := mustTrace(t, n, "sub/a", "not-taken").Steps[0]
+		return strings.Contains(s.Remedy, "`subdirectories`"), fmt.Sprintf("%+v", s)
+	})
+}
+
 func TestTraceExplainsWhyAFileWaits(t *testing.T) {
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '', cluster: away } ]")

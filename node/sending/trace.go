@@ -3,6 +3,7 @@ package sending
 import (
 	"context"
 	"errors"
+	"path"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/trace"
@@ -30,6 +31,11 @@ func (r *role) locateUnclaimed(search *trace.Search, name string) {
 	why, since := r.outbox.WaitReason(name)
 	if why.Text == "" && !trace.FileExists(r.path(), name) {
 		return
+	}
+	for dir := path.Dir(name); why.Text == "" && dir != "."; dir = path.Dir(dir) { // the node may not enter the directory
+		if why, since = r.outbox.WaitReason(dir); why.Text != "" {
+			why.Text = "is in " + dir + ", which " + why.Text
+		}
 	}
 	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
 	if why.Text != "" {
