@@ -27,7 +27,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 // Obstacles returns the problems that would prevent the current user from starting a node with this
 // configuration on this machine now.
 func Obstacles(ctx context.Context, c config.Config) config.Problems {
-	return c.Obstacles(ctx, func() bool { return inUse(filepath.Join(c.DataDir, datadir.LockFile)) })
+	return ObstaclesFor(ctx, c, nil)
 }
 
 // ObstaclesFor is [Obstacles] with the permissions of another account. A nil account is the caller's own.

@@ -46,13 +46,6 @@ func Accepted(conn net.Conn) *ServerConn {
 	return c
 }
 
-// IsNear reports whether the client of an accepted connection is known to be on this machine or on
-// the local network. See [Unwrap].
-func IsNear(conn net.Conn) bool {
-	c, ok := Unwrap[*ServerConn](conn)
-	return ok && c.grace == 0
-}
-
 // Read implements [net.Conn].
 func (c *ServerConn) Read(p []byte) (int, error) {
 	for {

@@ -8,11 +8,6 @@ import (
 	"slices"
 )
 
-// Obstacles calls ObstaclesFor with the caller's own account.
-func (c Config) Obstacles(ctx context.Context, running func() bool) Problems {
-	return c.ObstaclesFor(ctx, nil, running)
-}
-
 // ObstaclesFor returns what would keep a node with this configuration from working on this machine
 // now: missing directories, files that the account may not use, and unavailable addresses. A nil
 // account is the caller's own. If an address is unavailable, ObstaclesFor calls the function

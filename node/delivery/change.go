@@ -209,15 +209,9 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 	return c, err
 }
 
-// Retry requeues the matching dead letters and returns their number. Each goes to the collector
-// whose queue it came from.
-func (u *Uploader) Retry(ctx context.Context, match func(outbox.Dead) bool) (int, error) {
-	defer u.endClaim()
-	return u.outbox.DeadLetters().Retry(ctx, outbox.AllDead, match, u.admit)
-}
-
-// RetrySelected is Retry for the selected dead letters. It does not read the others.
-func (u *Uploader) RetrySelected(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
+// Retry requeues the selected dead letters that match, and returns their number. Each goes to the
+// collector whose queue it came from. Retry does not read the dead letters that are not selected.
+func (u *Uploader) Retry(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
 	defer u.endClaim()
 	return u.outbox.DeadLetters().Retry(ctx, selects, match, u.admit)
 }

@@ -259,7 +259,7 @@ func (b *fixture) dead() (out []outbox.Dead) {
 // retry sends all dead letters again.
 func (b *fixture) retry() {
 	b.t.Helper()
-	if _, err := b.up.Retry(b.t.Context(), func(outbox.Dead) bool { return true }); err != nil {
+	if _, err := b.up.Retry(b.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true }); err != nil {
 		b.t.Fatal(err)
 	}
 }

@@ -98,9 +98,6 @@ func (u *Uploader) Close(ctx context.Context) error {
 	return nil
 }
 
-// Rescan requests a full scan of the outbox.
-func (u *Uploader) Rescan() { u.outbox.Rescan() }
-
 // SetRoutes replaces the rules and the table. New rules apply to files that are claimed afterwards.
 // Queued files stay in their queues.
 func (u *Uploader) SetRoutes(r Routes) {

@@ -30,12 +30,6 @@ type failure struct {
 // Error returns the cause.
 func (f *failure) Error() string { return f.cause }
 
-// SendTest is like Try, but returns only the error.
-func SendTest(ctx context.Context, hook config.Webhook, node, proxy string) error {
-	_, err := Try(ctx, hook, node, proxy)
-	return err
-}
-
 // Try posts a message without events to a webhook, once. proxy is the setting network.proxy. It returns
 // the start of the response body, also with an error, because some services report errors only there.
 // Neither result contains a part of the URL.

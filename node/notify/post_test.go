@@ -65,7 +65,8 @@ func TestFailuresNameTheCauseButNotTheURL(t *testing.T) {
 		strings.Replace(server.URL, "http", "https", 1) + "/SECRET":     "does not use TLS",
 		fmt.Sprintf("http://127.0.0.1:%d/SECRET", nodetest.FreePort(t)): "refused",
 	} {
-		got := fmt.Sprint(SendTest(t.Context(), config.Webhook{URL: config.Secret(address)}, "n1", ""))
+		_, err := Try(t.Context(), config.Webhook{URL: config.Secret(address)}, "n1", "")
+		got := fmt.Sprint(err)
 		if !strings.Contains(got, want) || strings.Contains(got, "SECRET") || strings.Contains(got, "127.0.0.1") {
 			t.Errorf("%s: got %q, want %q", address, got, want)
 		}
@@ -83,7 +84,7 @@ func TestTextOnlyThroughAProxy(t *testing.T) {
 		requests <- strings.Join([]string{r.Method, r.RequestURI, r.Header.Get("Content-Type"), string(body)}, " ")
 	}))
 	defer server.Close()
-	if err := SendTest(t.Context(), config.Webhook{URL: config.Secret(server.URL + "/hook"), TextOnly: true}, "n1", server.URL); err != nil {
+	if _, err := Try(t.Context(), config.Webhook{URL: config.Secret(server.URL + "/hook"), TextOnly: true}, "n1", server.URL); err != nil {
 		t.Fatal(err)
 	}
 	// Only a request to a proxy has an absolute URL.

@@ -28,7 +28,7 @@ func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
 			return r.outbox.DeadLetters().Each(ctx, selects, func(d outbox.Dead) error { return visit(d.ID, deadFile(r, d)) })
 		},
 		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
-			_, err := r.uploader.RetrySelected(ctx, selects, matching(match))
+			_, err := r.uploader.Retry(ctx, selects, matching(match))
 			return err
 		},
 		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {

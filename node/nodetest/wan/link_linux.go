@@ -96,14 +96,6 @@ func (l *Link) Rebind() {
 	l.nat.rebind()
 }
 
-// Reshape applies the rate, round trip, loss and buffer of p to future packets. It does not change
-// the NAT or the seed. A test can start its nodes on a fast link and then slow the link down.
-func (l *Link) Reshape(p Profile) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.up.profile, l.down.profile = p, p
-}
-
 func (l *Link) setSilent(silent bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
