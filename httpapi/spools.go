@@ -209,3 +209,6 @@ type NodeSpools struct {
 func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools?all")
 }
+
+// DeliveryTimes is a histogram of the time from a file's claim to its receipt.
+type DeliveryTimes = spool.DeliveryTimes

@@ -59,9 +59,9 @@ func TestTotals(t *testing.T) {
 		if x, y := b.status("a"), b.status("b"); x.Totals.Delivered != 3 || y.Totals.Delivered != 1 || y.Totals.DeliveredBytes == 0 || x.Totals.DeliveredBytes != 3*y.Totals.DeliveredBytes {
 			t.Errorf("delivered: %+v, %+v", x, y)
 		}
-		var want Histogram
+		var want spool.DeliveryTimes
 		for range 4 {
-			want.add(0)
+			want.Add(0)
 		}
 		if got.Times != want {
 			t.Errorf("times: %v, want %v", got.Times, want)

@@ -2,10 +2,10 @@ package delivery
 
 import (
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Totals are the counters of a queue or an uploader since the uploader was opened.
@@ -15,7 +15,7 @@ type Totals struct {
 	PossibleDuplicates uint64            // delivered files that were flagged as possible duplicates
 	DeadLetters        uint64            // dead letters created; counted only for the uploader
 	Failures           map[string]uint64 // failed attempts by code
-	Times              Histogram         // from a file's claim to its receipt
+	Times              spool.DeliveryTimes
 }
 
 // Totals returns the sum of the counters of all queues.
@@ -37,7 +37,7 @@ func (t *Totals) countDelivery(f *file, now time.Time) {
 	if f.flagged {
 		t.PossibleDuplicates++
 	}
-	t.Times.add(now.Sub(f.item.Since))
+	t.Times.Add(now.Sub(f.item.Since))
 }
 
 // A third-party collector can return arbitrary codes, and each code becomes a metric label. Codes
@@ -67,36 +67,8 @@ func (t *Totals) merge(other *Totals) {
 	t.Delivered += other.Delivered
 	t.DeliveredBytes += other.DeliveredBytes
 	t.PossibleDuplicates += other.PossibleDuplicates
-	t.Times.merge(other.Times)
+	t.Times.Join(other.Times)
 	for code, n := range other.Failures {
 		t.countFailure(code, n)
 	}
-}
-
-// HistogramBounds returns the inclusive upper bounds of a Histogram's buckets, in seconds.
-func HistogramBounds() []float64 { return slices.Clone(histogramBounds[:]) }
-
-var histogramBounds = [...]float64{.01, .1, .5, 1, 5, 15, 60, 5 * 60, 15 * 60, 3600, 4 * 3600, 24 * 3600}
-
-// Histogram counts durations.
-type Histogram struct {
-	// Counts has one bucket for each of [HistogramBounds], and one for longer durations. The buckets
-	// are not cumulative.
-	Counts [len(histogramBounds) + 1]uint64
-	Sum    float64 // in seconds
-}
-
-// add counts a duration. A negative duration, caused by a clock adjustment, counts as 0.
-func (h *Histogram) add(d time.Duration) {
-	seconds := max(0, d.Seconds())
-	i, _ := slices.BinarySearch(histogramBounds[:], seconds)
-	h.Counts[i]++
-	h.Sum += seconds
-}
-
-func (h *Histogram) merge(other Histogram) {
-	for i, n := range other.Counts {
-		h.Counts[i] += n
-	}
-	h.Sum += other.Sum
 }

@@ -31,7 +31,7 @@ func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
 	}
 	out.Outbox = &httpapi.OutboxCounts{
 		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
-		HeldByRate: s.Throttled, Swept: s.Swept, Times: httpapi.DeliveryTimesOf(s.Totals.Times.Counts, s.Totals.Times.Sum),
+		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times,
 	}
 	if s.Throttled {
 		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")

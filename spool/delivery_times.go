@@ -1,4 +1,4 @@
-package httpapi
+package spool
 
 import (
 	"slices"
@@ -28,12 +28,6 @@ func (t *DeliveryTimes) Join(other DeliveryTimes) {
 		t.files[i] += n
 	}
 	t.sum += other.sum
-}
-
-// DeliveryTimesOf returns the histogram with the given counts. counts has one bucket per bound, not
-// cumulative, and then the overflow bucket. sum is the total time in seconds.
-func DeliveryTimesOf(counts [len(deliveryBounds) + 1]uint64, sum float64) DeliveryTimes {
-	return DeliveryTimes{files: counts, sum: sum}
 }
 
 // Cumulative returns the number of files, their total time, and the number of files up to each bound.
