@@ -69,7 +69,7 @@ func (rs refusals) foreignSince(address string, since time.Time) bool {
 // joinedSince reports whether a live member joined at or after since.
 func (t *table) joinedSince(since time.Time) bool {
 	for _, e := range t.others {
-		if e.reachable() && !e.Since.Before(since) {
+		if e.Reachable() && !e.Since.Before(since) {
 			return true
 		}
 	}

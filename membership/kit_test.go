@@ -111,7 +111,7 @@ func alive(p *Pool) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := p.table.reachable()
-	if p.table.self.reachable() {
+	if p.table.self.Reachable() {
 		n++
 	}
 	return n

@@ -37,8 +37,8 @@ func (m Member) HTTP() string { return m.hostPort(m.HTTPPort) }
 // Raft returns the member's raft host:port, or "" if it has none.
 func (m Member) Raft() string { return m.hostPort(m.RaftPort) }
 
-// reachable reports whether m is alive or suspect.
-func (m Member) reachable() bool { return m.State == StateAlive || m.State == StateSuspect }
+// Reachable reports whether m is alive or suspect. A suspect member may still be running.
+func (m Member) Reachable() bool { return m.State == StateAlive || m.State == StateSuspect }
 
 func (m Member) hostPort(port int) string {
 	host := m.Advertise

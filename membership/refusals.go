@@ -63,14 +63,14 @@ func (t *table) clashes() []Refusal {
 	all := t.members()
 	for _, m := range all {
 		name := strings.ToLower(m.Name)
-		if first, ok := oldest[name]; m.reachable() && (!ok || hasPriority(m, first)) {
+		if first, ok := oldest[name]; m.Reachable() && (!ok || hasPriority(m, first)) {
 			oldest[name] = m
 		}
 	}
 	var out []Refusal
 	for _, m := range all {
 		first := oldest[strings.ToLower(m.Name)]
-		if !m.reachable() || first.NodeID == m.NodeID {
+		if !m.Reachable() || first.NodeID == m.NodeID {
 			continue
 		}
 		at := m.Since

@@ -36,7 +36,7 @@ func newTable(self Member) *table { return &table{self: self, others: make(map[s
 func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	old := t.others[m.NodeID]
 	m.State, m.Since = StateAlive, now
-	if old != nil && old.name == m.gossipName() && old.reachable() {
+	if old != nil && old.name == m.gossipName() && old.Reachable() {
 		m.Since = old.Since
 		t.others[m.NodeID] = &entry{Member: m, name: old.name, tcpOnly: old.tcpOnly}
 		return false
@@ -49,7 +49,7 @@ func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 // superseded generation. It returns the member and whether the table changed.
 func (t *table) setGone(gossip string, now time.Time) (Member, bool) {
 	e := t.find(gossip)
-	if e == nil || !e.reachable() {
+	if e == nil || !e.Reachable() {
 		return Member{}, false
 	}
 	e.State, e.Since, e.tcpOnly = StateFailed, now, false
@@ -68,7 +68,7 @@ func (t *table) isSuperseded(m Meta) bool {
 		return m.Generation < t.self.Generation
 	}
 	e := t.others[m.NodeID]
-	return e != nil && e.reachable() && e.Generation > m.Generation
+	return e != nil && e.Reachable() && e.Generation > m.Generation
 }
 
 // setSuspect records that a member missed this node's probe.
@@ -99,7 +99,7 @@ func (t *table) setResponsive(gossip string, direct bool) bool {
 // setTCPOnly records that a member responded to a probe over TCP but not over UDP.
 func (t *table) setTCPOnly(gossip string) bool {
 	e := t.find(gossip)
-	if e == nil || e.tcpOnly || !e.reachable() {
+	if e == nil || e.tcpOnly || !e.Reachable() {
 		return false
 	}
 	e.tcpOnly = true
@@ -119,7 +119,7 @@ func (t *table) drop(gossip string) bool {
 // it again.
 func (t *table) forget(nodeID string) bool {
 	e := t.others[nodeID]
-	if e == nil || e.reachable() {
+	if e == nil || e.Reachable() {
 		return false
 	}
 	delete(t.others, nodeID)
@@ -133,7 +133,7 @@ func (t *table) expire(now time.Time) (changed bool) {
 		if e.Intent == IntentLeave {
 			keep = leftRetention
 		}
-		if !e.reachable() && now.Sub(e.Since) > keep {
+		if !e.Reachable() && now.Sub(e.Since) > keep {
 			delete(t.others, id)
 			changed = true
 		}
@@ -183,7 +183,7 @@ func (t *table) members() []Member {
 // reachable counts the other members that are alive or suspected.
 func (t *table) reachable() (n int) {
 	for _, e := range t.others {
-		if e.reachable() {
+		if e.Reachable() {
 			n++
 		}
 	}
@@ -196,7 +196,7 @@ func (t *table) addresses() (live map[string]bool, gone []string) {
 	live = make(map[string]bool)
 	for _, e := range t.others {
 		switch {
-		case e.reachable():
+		case e.Reachable():
 			live[e.Address] = true
 		case e.Intent != IntentLeave:
 			gone = append(gone, e.Address)

@@ -65,7 +65,7 @@ func (t *Tracker) List() []httpapi.Site {
 	}
 	for _, one := range t.cfg.Gossip.Members() {
 		around.Members = append(around.Members, one.Name, one.NodeID)
-		around.HasOlderMembers = around.HasOlderMembers || reachable(one) && one.Level < fsm.LevelFleet
+		around.HasOlderMembers = around.HasOlderMembers || one.Reachable() && one.Level < fsm.LevelFleet
 	}
 	for _, one := range t.cfg.Raft.FSM().View().Nodes { // gossip may not know a stopped member
 		around.Members = append(around.Members, one.Name, one.ID)
@@ -128,7 +128,7 @@ func (t *Tracker) sharesHeartbeats() bool {
 		return false
 	}
 	for _, one := range t.cfg.Gossip.Members() {
-		if reachable(one) && inRaft(one.Role) && one.Level < fsm.LevelFleet {
+		if one.Reachable() && inRaft(one.Role) && one.Level < fsm.LevelFleet {
 			return false
 		}
 	}

@@ -89,7 +89,7 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 	var able []membership.Member
 	hub := ""
 	for _, one := range members {
-		if !reachable(one) || one.Level < fsm.LevelFleet {
+		if !one.Reachable() || one.Level < fsm.LevelFleet {
 			continue
 		}
 		if able = append(able, one); inRaft(one.Role) && (hub == "" || one.NodeID < hub) {
@@ -111,10 +111,6 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 		peers[peer] = true
 	}
 	return peers
-}
-
-func reachable(m membership.Member) bool {
-	return m.State == membership.StateAlive || m.State == membership.StateSuspect
 }
 
 // inRaft reports whether a member with the given role replicates raft's log.

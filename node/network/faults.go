@@ -66,7 +66,7 @@ func (m *member) splitFault() spool.Condition {
 	}
 	own := 0
 	for _, one := range m.pool.Members() {
-		if reachable(one) {
+		if one.Reachable() {
 			own++
 		}
 	}

@@ -71,7 +71,7 @@ func isReplaying(current fsm.Table, view fsm.View, self string) bool {
 // hasOlderMembers reports whether some member may hand a collector over in two steps.
 func (m *member) hasOlderMembers() bool {
 	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
-		return reachable(one) && one.Level < fsm.LevelHandover
+		return one.Reachable() && one.Level < fsm.LevelHandover
 	})
 }
 
@@ -84,7 +84,7 @@ func expectedGap(c fsm.Collector, owner string, members []membership.Member) tim
 	case c.External:
 		return clientGap
 	case slices.ContainsFunc(members, func(one membership.Member) bool {
-		return reachable(one) && one.NodeID != c.Node && strings.EqualFold(one.Name, owner)
+		return one.Reachable() && one.NodeID != c.Node && strings.EqualFold(one.Name, owner)
 	}):
 		return memberGap
 	}

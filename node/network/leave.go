@@ -52,7 +52,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 		return err
 	}
 	if slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
-		return one.NodeID == id && reachable(one) && one.Intent != membership.IntentLeave
+		return one.NodeID == id && one.Reachable() && one.Intent != membership.IntentLeave
 	}) {
 		return fmt.Errorf("%w: node %s is alive and would rejoin; run `bucket-relay leave` on that node instead", httpapi.ErrConflict, node)
 	}
@@ -77,7 +77,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 // state is deleted only afterwards. After an error the node is still a member.
 func (m *member) leave(ctx context.Context) error {
 	self := m.id.Get().NodeID
-	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && reachable(one) }) {
+	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && one.Reachable() }) {
 		return fmt.Errorf("%w: no other member is reachable to take over the network", httpapi.ErrQuorumRisk)
 	}
 	// Store the marker before contacting other nodes. After a crash, the node then restarts with a

@@ -233,7 +233,7 @@ func (m *member) remedy() string {
 func (m *member) leader() (membership.Member, bool) {
 	id := m.peer.Status().LeaderID
 	for _, one := range m.pool.Members() {
-		if reachable(one) && (one.NodeID == id || id == "" && httpapi.Role(one.Role) == httpapi.RoleLeader) {
+		if one.Reachable() && (one.NodeID == id || id == "" && httpapi.Role(one.Role) == httpapi.RoleLeader) {
 			return one, true
 		}
 	}

@@ -59,13 +59,8 @@ func consensusMember(m membership.Member) voters.Member {
 	return voters.Member{
 		ID: m.NodeID, Name: m.Name, Raft: m.Raft(), HTTP: m.HTTP(), NetworkID: m.NetworkID, Generation: m.Generation,
 		Expect: m.Expect, HasState: m.HasState, Since: m.Since, Level: m.Level,
-		Alive: reachable(m) && m.Intent == membership.IntentNone, Leaving: m.Intent == membership.IntentLeave,
+		Alive: m.Reachable() && m.Intent == membership.IntentNone, Leaving: m.Intent == membership.IntentLeave,
 	}
-}
-
-// reachable reports whether a member is alive or suspect. A suspect member may still be running.
-func reachable(m membership.Member) bool {
-	return m.State == membership.StateAlive || m.State == membership.StateSuspect
 }
 
 // alive returns a function that reports whether a collector's node is reachable. Collectors that no
@@ -73,7 +68,7 @@ func reachable(m membership.Member) bool {
 func (m *member) alive() func(fsm.Collector) bool {
 	present := map[string]bool{}
 	for _, one := range m.pool.Members() {
-		present[one.NodeID] = reachable(one)
+		present[one.NodeID] = one.Reachable()
 	}
 	return func(c fsm.Collector) bool { return c.External || c.Node == "" || present[c.Node] }
 }

@@ -15,7 +15,7 @@ func (n *Network) Gateways() map[string]string {
 	all := map[string]string{}
 	if m, _ := n.parts(); m != nil {
 		for _, one := range m.pool.Members() {
-			if reachable(one) && one.HTTP() != "" && one.NodeID != n.id.Get().NodeID {
+			if one.Reachable() && one.HTTP() != "" && one.NodeID != n.id.Get().NodeID {
 				all[one.NodeID] = one.HTTP()
 			}
 		}
