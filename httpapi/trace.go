@@ -158,11 +158,5 @@ func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
 // WorstSiteFirst orders sites for a list that is cut short: by descending severity of their status, then
 // by descending backlog, and then by name.
 func WorstSiteFirst(a, b Site) int {
-	switch x, y := spool.Status(a.Status), spool.Status(b.Status); {
-	case x.WorseThan(y):
-		return -1
-	case y.WorseThan(x):
-		return 1
-	}
-	return cmp.Or(cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
+	return cmp.Or(spool.WorstFirst(spool.Status(a.Status), spool.Status(b.Status)), cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
 }

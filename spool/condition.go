@@ -1,6 +1,9 @@
 package spool
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // Status says whether a part of a node needs an operator. Its values appear in JSON and in metric
 // labels. The empty Status means [StatusOK].
@@ -15,6 +18,9 @@ const (
 
 // WorseThan reports whether s is more severe than other.
 func (s Status) WorseThan(other Status) bool { return s.severity() > other.severity() }
+
+// WorstFirst compares two statuses for sorting by descending severity.
+func WorstFirst(a, b Status) int { return cmp.Compare(b.severity(), a.severity()) }
 
 func (s Status) severity() int {
 	switch s {

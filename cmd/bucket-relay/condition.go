@@ -40,14 +40,3 @@ func addRemedy(t *console.Table, remedy string) {
 		t.AddNote("remedy: " + remedy)
 	}
 }
-
-// worstFirst orders conditions by descending severity.
-func worstFirst(a, b spool.Condition) int {
-	switch {
-	case a.Status.WorseThan(b.Status):
-		return -1
-	case b.Status.WorseThan(a.Status):
-		return 1
-	}
-	return 0
-}

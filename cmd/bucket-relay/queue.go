@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func newQueue() *cobra.Command {
@@ -76,7 +77,7 @@ func printQueues(w io.Writer, list httpapi.QueueList) {
 	queues := list.Queues
 	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int {
 		return cmp.Or(
-			worstFirst(a.Condition(), b.Condition()),
+			spool.WorstFirst(a.Condition().Status, b.Condition().Status),
 			httpapi.CompareNames(a.Spool, b.Spool), httpapi.CompareNames(a.Queue, b.Queue))
 	})
 	t := console.NewTable("QUEUE", "OUTBOX", console.Right+"FILES", console.Right+"OLDEST", "STATE")

@@ -152,13 +152,7 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		r.Spools = append(r.Spools, one)
 	}
 	slices.SortStableFunc(r.Spools, func(a, b httpapi.SiteSpool) int {
-		switch x, y := spool.Status(a.Status), spool.Status(b.Status); {
-		case x.WorseThan(y):
-			return -1
-		case y.WorseThan(x):
-			return 1
-		}
-		return 0
+		return spool.WorstFirst(spool.Status(a.Status), spool.Status(b.Status))
 	})
 	for _, cluster := range slices.Sorted(maps.Keys(queued)) {
 		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
