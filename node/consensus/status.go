@@ -25,6 +25,9 @@ const (
 	RoleFollower Role = "follower"
 )
 
+// InRaft reports whether a node of this role replicates raft's log.
+func (r Role) InRaft() bool { return r == RoleLeader || r == RoleVoter || r == RoleNonvoter }
+
 // Status describes the current state of a Peer.
 type Status struct {
 	Role      Role

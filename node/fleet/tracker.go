@@ -109,7 +109,7 @@ func (t *Tracker) AbsorbHeartbeat(ctx context.Context, b fsm.CollectorPut) (http
 		return httpapi.Registered{}, false
 	}
 	table, _ := t.cfg.Table()
-	if inRaft(role) {
+	if role.InRaft() {
 		table = t.cfg.Raft.FSM().View().Table
 	}
 	old, listed := table.Clusters[b.Cluster].Collector(b.ID)
@@ -128,7 +128,7 @@ func (t *Tracker) sharesHeartbeats() bool {
 		return false
 	}
 	for _, one := range t.cfg.Gossip.Members() {
-		if one.Reachable() && inRaft(one.Role) && one.Level < fsm.LevelFleet {
+		if one.Reachable() && consensus.Role(one.Role).InRaft() && one.Level < fsm.LevelFleet {
 			return false
 		}
 	}

@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -68,7 +67,7 @@ func (t *Tracker) Loop(ctx context.Context) {
 // setEpoch records the current leader in the book.
 func (t *Tracker) setEpoch(members int) {
 	st, epoch, slack := t.cfg.Raft.Status(), "", sharePause
-	if !inRaft(st.Role) {
+	if !st.Role.InRaft() {
 		leader, _ := t.cfg.Leader()
 		epoch, slack = leader.NodeID, followerSharePause(members)
 	} else if st.LeaderID != "" || st.Role == consensus.RoleLeader {
@@ -92,7 +91,7 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 		if !one.Reachable() || one.Level < fsm.LevelFleet {
 			continue
 		}
-		if able = append(able, one); inRaft(one.Role) && (hub == "" || one.NodeID < hub) {
+		if able = append(able, one); consensus.Role(one.Role).InRaft() && (hub == "" || one.NodeID < hub) {
 			hub = one.NodeID
 		}
 	}
@@ -105,15 +104,10 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 			continue
 		}
 		peer := sharePeer{http: one.HTTP(), nodeID: one.NodeID, generation: one.Generation, pause: sharePause}
-		if !inRaft(one.Role) {
+		if !consensus.Role(one.Role).InRaft() {
 			peer.pause = followerSharePause(len(members))
 		}
 		peers[peer] = true
 	}
 	return peers
-}
-
-// inRaft reports whether a member with the given role replicates raft's log.
-func inRaft[R ~string](role R) bool {
-	return slices.Contains([]httpapi.Role{httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter}, httpapi.Role(role))
 }

@@ -234,7 +234,7 @@ func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if st := m.peer.Status(); st.Role == consensus.RoleLeader || inRaft(st.Role) && !st.NoDisk && m.tables.index() <= m.peer.FSM().View().Table.Index {
+	if st := m.peer.Status(); st.Role == consensus.RoleLeader || st.Role.InRaft() && !st.NoDisk && m.tables.index() <= m.peer.FSM().View().Table.Index {
 		return apiError(m.peer.Save(ctx, w))
 	}
 	c, err := m.leaderClient()

@@ -76,7 +76,7 @@ func keyNames(packed string) (names []string) {
 // never more recent than raft, and is often older.
 func (m *member) raftRoles(by map[string]*httpapi.Member) {
 	st := m.peer.Status()
-	known := inRaft(st.Role)
+	known := st.Role.InRaft()
 	listed := map[string]bool{}
 	for _, s := range m.peer.Servers() {
 		one := by[s.ID]
@@ -201,7 +201,7 @@ func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 	st := m.peer.Status()
 	out := httpapi.NetworkNumbers{
 		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
-		TableIndex: m.tables.index(), Raft: inRaft(st.Role), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
+		TableIndex: m.tables.index(), Raft: st.Role.InRaft(), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
 	}
 	for _, one := range m.members().Members {
 		out.Members[one.State]++

@@ -248,12 +248,3 @@ func (m *member) leaderName() string {
 	leader, _ := m.leader()
 	return leader.Name
 }
-
-// inRaft reports whether a node of this role gets the table by raft.
-func inRaft[R ~string](role R) bool {
-	switch httpapi.Role(role) {
-	case httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter:
-		return true
-	}
-	return false
-}

@@ -145,7 +145,7 @@ func (m *member) checkNetwork(networkID string) error {
 func (m *member) tableServers() []string {
 	var out []string
 	for _, one := range m.pool.Members() {
-		if one.Reachable() && one.NodeID != m.id.Get().NodeID && inRaft(one.Role) {
+		if one.Reachable() && one.NodeID != m.id.Get().NodeID && consensus.Role(one.Role).InRaft() {
 			out = append(out, one.HTTP())
 		}
 	}

@@ -77,7 +77,7 @@ func (n *Network) presentedToken(ctx context.Context, reg httpapi.Registration) 
 	}
 	const level = fsm.LevelCollectorTokens
 	m, err := n.asMember()
-	if err != nil || m.checkLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || inRaft(m.peer.Status().Role) && !m.peer.FSM().View().HasToken(id) {
+	if err != nil || m.checkLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || m.peer.Status().Role.InRaft() && !m.peer.FSM().View().HasToken(id) {
 		return ""
 	}
 	return id
