@@ -111,7 +111,7 @@ func Fronts(ctx context.Context, inbox string) (find func(name string) Front, er
 		}
 		return Front{}
 	}
-	d, err := DeadLetters{inbox}.open()
+	d, err := DeadLetters{Inbox: inbox}.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return find, nil
 	}

@@ -2,6 +2,7 @@ package each
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Why records why a file became a dead letter. It is stored beside the file as JSON.
@@ -98,11 +100,15 @@ func removeSidecars(dead disk.Dir, id spool.ID, name string) error {
 	return errors.Join(disk.RemoveIfExists(dead, sidecarName(id, reasonInfix, name)), disk.RemoveIfExists(dead, sidecarName(id, outputInfix, name)))
 }
 
-// DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. An DeadLetters
+// DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. It
 // opens the directories again for each call, so it keeps working if the inbox is recreated. It is
 // safe for concurrent use, also while Run is active.
 type DeadLetters struct {
 	Inbox string // the path of the inbox
+	// Select limits the methods to a subset of the dead letters, and the others are not read. It gets only
+	// what the directory entry reveals. The entry of a long path holds a hash instead of the name, so name
+	// is "" for any entry that looks like such a hash. A nil function selects all dead letters.
+	Select func(id spool.ID, name string) bool
 }
 
 // asideDirs are the directories that a DeadLetters value works in.
@@ -151,10 +157,10 @@ func (d asideDirs) close() error {
 
 // Each calls visit for every dead letter, in unspecified order. It stops if visit returns an error.
 func (a DeadLetters) Each(ctx context.Context, visit func(Dead) error) error {
-	return Selection{Aside: a}.Each(ctx, visit)
+	return a.walk(ctx, func(_ asideDirs, one Dead) error { return visit(one) })
 }
 
-func (a DeadLetters) walk(ctx context.Context, only Selection, visit func(asideDirs, Dead) error) error {
+func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error) error {
 	d, err := a.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -168,7 +174,7 @@ func (a DeadLetters) walk(ctx context.Context, only Selection, visit func(asideD
 			return ctx.Err()
 		}
 		one := Dead{ID: spool.ID{Spool: d.id, Seq: seq}, Name: name}
-		if !only.includes(one.ID, name) {
+		if !a.selects(one.ID, name) {
 			return ctx.Err()
 		}
 		st, err := d.dead.Stat(e.Name)
@@ -191,22 +197,34 @@ func (a DeadLetters) walk(ctx context.Context, only Selection, visit func(asideD
 	return errors.Join(err, d.close())
 }
 
+func (a DeadLetters) selects(id spool.ID, label string) bool {
+	if _, err := hex.DecodeString(label); err == nil && len(label) == len(workName("")) {
+		label = ""
+	}
+	return a.Select == nil || a.Select(id, label)
+}
+
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
 // is taken, a number is added to it.
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
-	return Selection{Aside: a}.Retry(ctx, match)
+	return a.change(ctx, match, func(d asideDirs, one Dead) error {
+		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
+		return err
+	})
 }
 
 // Remove deletes the matching dead letters.
 func (a DeadLetters) Remove(ctx context.Context, match func(Dead) bool) error {
-	return Selection{Aside: a}.Remove(ctx, match)
+	return a.change(ctx, match, func(d asideDirs, one Dead) error {
+		return removeTree(d.dead, one.entry()) // in format version 1, a dead letter can be a directory
+	})
 }
 
 // change calls do for each matching dead letter. It continues after a failure.
-func (a DeadLetters) change(ctx context.Context, only Selection, match func(Dead) bool, do func(asideDirs, Dead) error) error {
+func (a DeadLetters) change(ctx context.Context, match func(Dead) bool, do func(asideDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // only ID and Name are set
-	err := a.walk(ctx, only, func(d asideDirs, one Dead) error {
+	err := a.walk(ctx, func(d asideDirs, one Dead) error {
 		if !match(one) {
 			return nil
 		}

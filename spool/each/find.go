@@ -22,7 +22,7 @@ func Find(inbox, name string) (found []Tried, err error) {
 	if spool.CheckPath(name) != nil {
 		return nil, nil
 	}
-	d, err := DeadLetters{inbox}.open()
+	d, err := DeadLetters{Inbox: inbox}.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -188,7 +188,7 @@ func wantFiles(t *testing.T, what string, got []string, want ...string) {
 // dead returns the dead letters.
 func (w *fixture) dead() (all []Dead) {
 	w.t.Helper()
-	if err := (DeadLetters{w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {
+	if err := (DeadLetters{Inbox: w.in}).Each(w.t.Context(), func(d Dead) error { all = append(all, d); return nil }); err != nil {
 		w.t.Fatal(err)
 	}
 	return all

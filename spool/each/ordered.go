@@ -265,7 +265,7 @@ func eachDeadFile(ctx context.Context, inbox string, pattern *regexp.Regexp, vis
 			visit(f)
 		}
 	}
-	long := Selection{Aside: DeadLetters{inbox}, Select: func(_ spool.ID, name string) bool {
+	long := DeadLetters{Inbox: inbox, Select: func(_ spool.ID, name string) bool {
 		add(name)
 		return name == ""
 	}}

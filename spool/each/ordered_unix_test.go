@@ -120,9 +120,9 @@ func TestDeadLetterBlocksOnlyItsKey(t *testing.T) {
 			}
 
 			nodetest.MustWrite(t, filepath.Join(filepath.Dir(w.in), "fixed"), "")
-			act, want := DeadLetters{w.in}.Retry, []string{"b1", "b2", c.name, "a2", "a3"}
+			act, want := DeadLetters{Inbox: w.in}.Retry, []string{"b1", "b2", c.name, "a2", "a3"}
 			if c.action == "rm" {
-				act, want = DeadLetters{w.in}.Remove, []string{"b1", "b2", "a2", "a3"}
+				act, want = DeadLetters{Inbox: w.in}.Remove, []string{"b1", "b2", "a2", "a3"}
 			}
 			if err := act(t.Context(), func(Dead) bool { return true }); err != nil {
 				t.Fatal(err)

@@ -326,7 +326,7 @@ func TestDeadLetterKeepsTruncatedOutput(t *testing.T) {
 		len(text) > 2*keptBytes+100 || !strings.Contains(text, "bytes are left out") {
 		t.Errorf("kept %d bytes, %v", len(text), err)
 	}
-	if err := (DeadLetters{w.in}).Remove(t.Context(), func(Dead) bool { return true }); err != nil || len(w.journalFiles()) != 0 {
+	if err := (DeadLetters{Inbox: w.in}).Remove(t.Context(), func(Dead) bool { return true }); err != nil || len(w.journalFiles()) != 0 {
 		t.Errorf("%v, left %q", err, w.journalFiles())
 	}
 }
@@ -356,7 +356,7 @@ func TestRetryPutsFilesBackUnderTheirNames(t *testing.T) {
 	w.put("a", "b")
 	w.runUntil("a set-aside", "b set-aside")
 	w.put("a")
-	aside := DeadLetters{w.in}
+	aside := DeadLetters{Inbox: w.in}
 	all := func(Dead) bool { return true }
 	if err := aside.Retry(t.Context(), all); err != nil {
 		t.Fatal(err)

@@ -69,7 +69,7 @@ func (r *runner) removeIfOrphaned(rec sentRecord) error {
 // deadInputs returns the paths of the dead letters that keep their records.
 func (r *runner) deadInputs() (map[string]bool, error) {
 	paths := map[string]bool{}
-	return paths, DeadLetters{r.cfg.Inbox}.Each(r.ctx, func(d Dead) error {
+	return paths, DeadLetters{Inbox: r.cfg.Inbox}.Each(r.ctx, func(d Dead) error {
 		paths[d.Name] = paths[d.Name] || d.Code != string(remote.InDoubt)
 		return nil
 	})

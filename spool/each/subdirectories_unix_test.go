@@ -36,7 +36,7 @@ func TestFilesInSubdirectories(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(w.in, "2026")); err != nil { // as a clean-up job would
 		t.Fatal(err)
 	}
-	if err := (DeadLetters{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
+	if err := (DeadLetters{Inbox: w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(filepath.Join(w.in, "2026", "bad")); string(text) != "2026/bad" {

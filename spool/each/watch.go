@@ -32,7 +32,7 @@ type Watch struct {
 
 // Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
 func (w *Watch) Count() (c Counts, err error) {
-	d, err := DeadLetters{w.Inbox}.open()
+	d, err := DeadLetters{Inbox: w.Inbox}.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}

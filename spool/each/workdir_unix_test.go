@@ -143,7 +143,7 @@ func TestNamesOfAnyLength(t *testing.T) {
 			if dead := w.dead(); len(dead) != 1 || dead[0].Name != path || dead[0].Code != "exit-1" {
 				t.Fatalf("dead letters: %+v", dead)
 			}
-			if err := (DeadLetters{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
+			if err := (DeadLetters{Inbox: w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
 				t.Fatal(err)
 			}
 			w.results, w.cfg.Command[2] = nil, `test "${1##*/}" = "${RELAY_NAME##*/}" && cat "$1"`
@@ -223,7 +223,7 @@ func TestFormatVersion1Opens(t *testing.T) {
 	if after := w.dead(); !slices.Equal(before, after) || len(after) != 2 || after[0].Reason != "exit code 65: no such customer" {
 		t.Errorf("dead letters before: %+v, after: %+v", before, after)
 	}
-	if err := (DeadLetters{w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
+	if err := (DeadLetters{Inbox: w.in}).Retry(t.Context(), func(Dead) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
 	wantFiles(t, "inbox", tree(t, w.in), "dead.json=dead.json", "sub/dead%.json=sub/dead%.json")
