@@ -74,10 +74,7 @@ func (in *Inbox) AccessErr() error {
 // checkDisk updates the free space, the permissions and the number of unread files.
 func (in *Inbox) checkDisk() {
 	in.updateDiskStatus()
-	var denied error
-	if in.counts.diskStatus.Load().unwritable != "" {
-		denied = cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
-	}
+	denied := cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
 	in.health.access.Store(&denied)
 	in.scanStep()
 }

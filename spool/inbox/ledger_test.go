@@ -218,8 +218,8 @@ func TestDeletedLedgerCausesAWarning(t *testing.T) {
 		in := mustInbox(t, dir, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		mustClose(t, in)
 		const meaning = "delivered before are published again"
-		if reported, logged := strings.Count(in.Stats().LedgerReset, meaning), strings.Count(log.String(), meaning); reported != want || logged != want {
-			t.Errorf("%s: status %q, log %q", when, in.Stats().LedgerReset, &log)
+		if reported, logged := strings.Count(strings.Join(in.Warnings(), "\n"), meaning), strings.Count(log.String(), meaning); reported != want || logged != want {
+			t.Errorf("%s: status %q, log %q", when, in.Warnings(), &log)
 		}
 	}
 	check("the first start", 0)

@@ -293,7 +293,7 @@ func TestStageOnAnotherFileSystemIsRejected(t *testing.T) {
 	_, err := faultInbox(dir, fd)
 	wantErr(t, "open", err, spool.ErrUnsafe)
 	fd.FailWhen(nil)
-	want(t, "ledger warning after a failed start", mustFaultInbox(t, dir, fd).Stats().LedgerReset, "")
+	want(t, "ledger warning after a failed start", mustFaultInbox(t, dir, fd).Warnings(), []string(nil))
 }
 
 func TestLedgerIsDurableBeforeItsID(t *testing.T) {

@@ -1,25 +1,17 @@
 package inbox
 
-import (
-	"sync/atomic"
-
-	"github.com/bucket-relay/bucket-relay/spool/disk"
-)
+import "sync/atomic"
 
 // Stats is a snapshot of an inbox's state. Counters start at zero with the process, except Dead.
 type Stats struct {
 	// Reason explains why the inbox rejects all files. It is "" if the inbox accepts files.
 	Reason string
 	// Full is a message if the free space is below the reserve, so that files are rejected, and ""
-	// otherwise. Full, the sizes and Unwritable are as of the last Open or Follow.
+	// otherwise. Full and the sizes are as of the last Open or Follow.
 	Full string
 	// FreeBytes and SizeBytes describe the file system, and ReserveBytes is the space kept free.
 	// All are 0 if unknown.
 	FreeBytes, SizeBytes, ReserveBytes int64
-	// Unwritable explains why the inbox is not writable. It is "" if the inbox is writable.
-	Unwritable string
-	// LedgerReset is a warning if the inbox had to replace a missing ledger, and "" otherwise.
-	LedgerReset string
 	// InFlight counts the items being received.
 	InFlight int
 	// Partials counts the interrupted uploads that are kept for a resume.
@@ -49,7 +41,7 @@ type counts struct {
 
 // diskStatus is the result of updateDiskStatus; see Stats.
 type diskStatus struct {
-	full, unwritable    string
+	full                string
 	free, size, reserve int64
 }
 
@@ -63,28 +55,20 @@ func (in *Inbox) Stats() Stats {
 	}
 	s.Reason, s.InFlight, s.Partials = in.index.count()
 	if l := c.diskStatus.Load(); l != nil {
-		s.Full, s.Unwritable = l.full, l.unwritable
+		s.Full = l.full
 		s.FreeBytes, s.SizeBytes, s.ReserveBytes = l.free, l.size, l.reserve
-	}
-	if c.ledgerReset.Load() {
-		s.LedgerReset = warningLedgerReset
 	}
 	return s
 }
 
-// updateDiskStatus checks whether the disk is full or not writable. Otherwise neither would be
-// noticed until a file arrives.
+// updateDiskStatus checks whether the disk is full. Otherwise that would not be noticed until a
+// file arrives.
 func (in *Inbox) updateDiskStatus() {
 	var l diskStatus
 	if sp, err := in.dirs.stage.Space(); err == nil {
 		l.free, l.size, l.reserve = sp.FreeBytes, sp.TotalBytes, reserveOf(sp, in.cfg.ReserveBytes)
 		if shortage := sp.Shortage(l.reserve, 0); shortage != "" {
 			l.full = "the disk is full: " + shortage
-		}
-	}
-	for _, d := range []disk.Dir{in.dirs.root, in.dirs.stage} {
-		if err := disk.MayWrite(d); err != nil {
-			l.unwritable = err.Error()
 		}
 	}
 	in.counts.diskStatus.Store(&l)

@@ -49,9 +49,9 @@ func TestStatsReportMissingPermissions(t *testing.T) {
 			if err := os.Chmod(d, mode); err != nil {
 				t.Fatal(err)
 			}
-			in.updateDiskStatus()
-			if unwritable := in.Stats().Unwritable; (unwritable != "") != (mode != 0o750) {
-				t.Errorf("%s of mode %o: Stats reports %q", d, mode, unwritable)
+			in.checkDisk()
+			if err := in.AccessErr(); (err != nil) != (mode != 0o750) {
+				t.Errorf("%s of mode %o: AccessErr returns %v", d, mode, err)
 			}
 		}
 	}
