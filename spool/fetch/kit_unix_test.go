@@ -109,10 +109,6 @@ func (p *partner) List(_ context.Context, enter func(string) bool, page func([]r
 	return err
 }
 
-func (p *partner) Stat(context.Context, string) (remote.Version, error) {
-	return remote.Version{}, errors.ErrUnsupported
-}
-
 // current returns the content of a version.
 func (p *partner) current(v remote.Version) (string, error) {
 	p.mu.Lock()

@@ -32,8 +32,6 @@ type Source interface {
 	// A List that follows a blocking Failure reads the credentials again and may log in. After a Failure
 	// with CredentialsChanged, the caller must therefore wait before it calls List.
 	List(ctx context.Context, enter func(dir string) bool, page func([]Entry) error) error
-	// Stat returns the current version of a regular file, or ErrGone.
-	Stat(ctx context.Context, name string) (Version, error)
 	// Read writes the content of v to w, in order. It omits the start of the file that an earlier call has
 	// written, which the caller passes as have; nil means nothing. It reads have only to compute a checksum.
 	//

@@ -80,9 +80,6 @@ func listsPageByPage(t *testing.T, p *partner) {
 func keepsOddNames(t *testing.T, p *partner) {
 	for _, name := range []string{"a b+c.txt", "100%25 & <ü>?#=;", "tab\tand\nline", `back\slash`, " space ", "-rf", "[*]", "日本/語"} {
 		v := p.put(name, name)
-		if current, err := p.source.Stat(t.Context(), name); err != nil || !current.Same(v) || !current.ModTime.Equal(v.ModTime) {
-			t.Errorf("%q: listed %v, but Stat returns %v, %v", name, v, current, err)
-		}
 		p.wantContent(v, "", name)
 		must(t, p.source.Move(t.Context(), v, "done"))
 		must(t, p.source.Remove(t.Context(), p.mustList(everywhere)["done/"+name].Version))
@@ -120,8 +117,6 @@ func touchesNoOtherVersion(t *testing.T, p *partner) {
 
 	must(t, p.source.Remove(t.Context(), p.mustList(nil)["a"].Version))
 	wantAll(remote.ErrGone)
-	_, err := p.source.Stat(t.Context(), "a")
-	wantIs(t, err, remote.ErrGone)
 }
 
 func staysInItsDirectory(t *testing.T, p *partner) {

@@ -151,15 +151,6 @@ func (f *directoryFilter) passes(name string) bool {
 	return f.isEntered
 }
 
-// Stat implements remote.Source.
-func (s *Source) Stat(ctx context.Context, name string) (v remote.Version, err error) {
-	err = s.do(func() (err error) {
-		v, _, err = s.head(ctx, name)
-		return err
-	})
-	return v, err
-}
-
 // head returns the current version of an object, and its headers with any checksum.
 func (s *Source) head(ctx context.Context, name string) (remote.Version, *response, error) {
 	if !remote.IsRelativePath(name) {

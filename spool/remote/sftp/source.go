@@ -74,15 +74,6 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 	return err
 }
 
-// Stat implements remote.Source.
-func (s *Source) Stat(ctx context.Context, name string) (v remote.Version, err error) {
-	err = s.with(ctx, func(d directory) (err error) {
-		v, err = d.version(name)
-		return err
-	})
-	return v, err
-}
-
 // Remove implements remote.Source.
 func (s *Source) Remove(ctx context.Context, v remote.Version) error {
 	return s.with(ctx, func(d directory) error {
