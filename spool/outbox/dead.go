@@ -41,7 +41,6 @@ type Dead struct {
 	Name  string
 	Queue string // "" for a dead letter of version 1
 	Size  int64
-	MTime time.Time
 	// Reason contains only an error text if the reason file cannot be read.
 	Reason Reason
 

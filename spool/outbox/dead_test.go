@@ -57,7 +57,7 @@ func TestDeadLettersKeepTheirReason(t *testing.T) {
 		t.Run(name[:min(20, len(name))], func(t *testing.T) {
 			reason := Reason{Code: "bad-name", Reason: "no such luck", Cluster: "c", Collector: "x", Attempts: 3, At: time.Unix(5, 0).UTC()}
 			d, o, it := outboxWithDeadLetter(t, name, reason)
-			all := []Dead{{ID: it.ID, Name: name, Queue: testQueue, Size: 4, MTime: it.MTime, Reason: reason}}
+			all := []Dead{{ID: it.ID, Name: name, Queue: testQueue, Size: 4, Reason: reason}}
 			for range 2 {
 				if diff := cmp.Diff(all, mustListDead(t, o), cmpopts.IgnoreUnexported(Dead{})); diff != "" {
 					t.Error(diff)

@@ -29,7 +29,7 @@ func (dl *DeadLetters) eachV1(ctx context.Context, selects DeadSelector, visit f
 			return err
 		}
 		it := Item{ID: spool.ID{Spool: dl.spoolID, Epoch: epoch, Seq: seq}, Name: name}.withStat(st)
-		d := Dead{ID: it.ID, Name: name, Size: st.Size, MTime: st.MTime, item: it}
+		d := Dead{ID: it.ID, Name: name, Size: st.Size, item: it}
 		if err := version1.ReadReason(dl.dir, e.Name, &d.Reason); err != nil {
 			d.Reason = Reason{Reason: err.Error()}
 		}

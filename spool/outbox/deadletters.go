@@ -111,7 +111,7 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 			}
 			return ctx.Err()
 		}
-		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, MTime: it.MTime, item: it}
+		dead := Dead{ID: it.ID, Name: it.Name, Queue: queue, Size: it.Size, item: it}
 		text, err := disk.ReadSmall(dq.dir, reasonName(it.ID, it.Name), 1<<20)
 		if err == nil {
 			err = json.Unmarshal(text, &dead.Reason)
