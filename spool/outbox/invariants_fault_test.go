@@ -361,8 +361,8 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 			}
 			f, err := q.Open(it)
 			m.must(err)
-			if f.Hops() != "node-1" {
-				t.Errorf("%s has hops %q, want node-1", queue, f.Hops())
+			if hops := spool.HopsOf(f.Tag()); hops != "node-1" {
+				t.Errorf("%s has hops %q, want node-1", queue, hops)
 			}
 			m.must(f.Close())
 		}

@@ -178,14 +178,6 @@ func (f *File) Close() error {
 	return f.file.Close()
 }
 
-// Hops returns the nodes that the file has passed through, as recorded by an inbox, or "".
-func (f *File) Hops() string {
-	if f.file == nil {
-		return spool.HopsOf(f.item.preread.tag)
-	}
-	return spool.HopsOf(f.file.Tag())
-}
-
 // Tag returns the tag that an inbox set on the file, or "". Package spool has the functions that read it.
 func (f *File) Tag() string {
 	if f.file == nil {
