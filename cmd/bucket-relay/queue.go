@@ -92,11 +92,15 @@ func printQueues(w io.Writer, list httpapi.QueueList) {
 	printOr(w, t, "there are no queues: no files are waiting for a collector")
 }
 
-// pickQueue finds a queue by its full name, its collector or its cluster.
-func pickQueue(queues []httpapi.Queue, name string) (httpapi.Queue, error) {
+// findQueue finds a queue by its full name, its collector or its cluster. outbox is as for queuesOf.
+func findQueue(ctx context.Context, c *httpapi.Client, outbox, name string) (httpapi.Queue, error) {
+	list, err := queuesOf(ctx, c, outbox)
+	if err != nil {
+		return httpapi.Queue{}, err
+	}
 	var found []httpapi.Queue
 	var names []string
-	for _, q := range queues {
+	for _, q := range list.Queues {
 		if name == "" || q.Queue != name && q.Collector != name && q.Cluster != name {
 			continue
 		}

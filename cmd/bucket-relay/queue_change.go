@@ -90,11 +90,7 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		list, err := queuesOf(ctx, c.node, *outbox)
-		if err != nil {
-			return err
-		}
-		queue, err := pickQueue(list.Queues, c.args[0])
+		queue, err := findQueue(ctx, c.node, *outbox, c.args[0])
 		if err != nil {
 			return err
 		}
