@@ -38,7 +38,7 @@ func (s *server) proxyByNode(serve Handler) Handler {
 			return serve(w, r)
 		}
 		if r.Method == http.MethodPost {
-			r.Log("request forwarded", "path", u.Path, "node", node)
+			r.ChangeLog().Info("request forwarded", "path", u.Path, "node", node)
 		}
 		return c.Proxy(w, r.Request, node)
 	}

@@ -23,10 +23,8 @@ func (s *server) newRequest(r *http.Request) *Request {
 	return &Request{Request: r.WithContext(ctx), cfg: &s.cfg, index: index}
 }
 
-// Log records a change that the request has made, with the caller's address. attrs are as in package slog.
-func (r *Request) Log(msg string, attrs ...any) {
-	r.cfg.Logger.Info(msg, append(attrs, "peer", r.RemoteAddr)...)
-}
+// ChangeLog returns the logger for a change that the request has made. It adds the caller's address.
+func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.RemoteAddr) }
 
 // Logger returns the logger of the admin API.
 func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }

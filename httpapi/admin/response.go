@@ -46,7 +46,7 @@ func encodeJSON(v any) ([]byte, error) {
 // Changed logs a completed change to the network and responds 204. For a change to the table, the response
 // includes the new index.
 func Changed(w http.ResponseWriter, r *Request, action, name string) error {
-	r.Log("network changed by request", "change", action, "name", name)
+	r.ChangeLog().Info("network changed by request", "change", action, "name", name)
 	SetChangedIndex(w, r)
 	w.WriteHeader(http.StatusNoContent)
 	return nil

@@ -63,7 +63,7 @@ func TestChangesAreLogged(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	apitest.Request(New(Config{Logger: newTextLogger(&log)}, leaving(func(*Request) error { return nil })), "POST", "/v1/leave", "localhost", nil)
-	if !strings.Contains(log.String(), `msg="network changed by request" change="node left" name=n2 peer=192.0.2.1:`) {
+	if !strings.Contains(log.String(), `msg="network changed by request" peer=192.0.2.1:1234 change="node left" name=n2`) {
 		t.Errorf("log: %s", log.String())
 	}
 }

@@ -86,7 +86,7 @@ func (e endpoints) unregister(w http.ResponseWriter, r *admin.Request) error {
 		p.Status = http.StatusInternalServerError
 		return fmt.Errorf("%w: %w", p, err)
 	}
-	r.Log("collector unregistered itself", "collector", id)
+	r.ChangeLog().Info("collector unregistered itself", "collector", id)
 	admin.SetChangedIndex(w, r)
 	return admin.WriteJSON(w, map[string]int{"success": 1})
 }

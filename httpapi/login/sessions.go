@@ -47,7 +47,7 @@ func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 			return httpapi.Problemf(httpapi.ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
 		}
 		link.Code, link.ValidS = code, linkLifetime.Seconds()
-		r.Log("login link created", "token", r.Caller().Token)
+		r.ChangeLog().Info("login link created", "token", r.Caller().Token)
 	}
 	return admin.WriteJSON(w, link)
 }
@@ -73,7 +73,7 @@ func (s *Sessions) startSession(w http.ResponseWriter, r *admin.Request) error {
 	}
 	secret, cookie := s.logins.newSession(authorization, r.Caller().Token)
 	s.setCookie(w, cookie, sessionLifetime)
-	r.Log("page session started", "token", r.Caller().Token)
+	r.ChangeLog().Info("page session started", "token", r.Caller().Token)
 	return admin.WriteJSON(w, map[string]string{"session": secret})
 }
 
@@ -81,7 +81,7 @@ func (s *Sessions) startSession(w http.ResponseWriter, r *admin.Request) error {
 func (s *Sessions) endSession(w http.ResponseWriter, r *admin.Request) error {
 	secret, _ := sessionOf(r.Request)
 	if _, ok := s.logins.take(sessionSecret, secret); ok {
-		r.Log("page session ended")
+		r.ChangeLog().Info("page session ended")
 	}
 	s.setCookie(w, "", -time.Second)
 	w.WriteHeader(http.StatusNoContent)

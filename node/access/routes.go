@@ -39,7 +39,7 @@ func (t Tokens) serveNew(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	r.Log("token created by request", "token", made.ID, "scopes", made.Scopes, "expires", made.Expires, "by", made.By)
+	r.ChangeLog().Info("token created by request", "token", made.ID, "scopes", made.Scopes, "expires", made.Expires, "by", made.By)
 	return admin.WriteJSON(w, made)
 }
 

@@ -83,7 +83,7 @@ func serveMany(action string, change func(context.Context, httpapi.DeadFilter) (
 		done, err := change(r.Context(), f)
 		if done.Files > 0 || done.Failed > 0 {
 			filter, _ := json.Marshal(f) // strings and a time always marshal
-			r.Log("dead letters changed by request", "change", action, "filter", fmt.Sprintf("%.512s", filter),
+			r.ChangeLog().Info("dead letters changed by request", "change", action, "filter", fmt.Sprintf("%.512s", filter),
 				"files", done.Files, "failed", done.Failed)
 		}
 		if err != nil {
@@ -104,7 +104,7 @@ func serveOne(action string, change func(context.Context, httpapi.DeadFilter) (h
 		if err != nil {
 			return fmt.Errorf("dead letter %q: %w", id, httpapi.OrUnavailable(err))
 		}
-		r.Log("dead letter changed by request", "change", action, "item", id)
+		r.ChangeLog().Info("dead letter changed by request", "change", action, "item", id)
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}

@@ -67,7 +67,7 @@ func (o *Outboxes) changeQueue(w http.ResponseWriter, r *admin.Request, action s
 		return queueProblem(err)
 	}
 	if !c.DryRun {
-		r.Log("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To, "files", done.Files, "left", done.Left)
+		r.ChangeLog().Info("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To, "files", done.Files, "left", done.Left)
 	}
 	return admin.WriteJSON(w, httpapi.QueueChanged{Files: done.Files, Left: done.Left, Time: c.Before})
 }
@@ -90,7 +90,7 @@ func (o *Outboxes) serveSkip(w http.ResponseWriter, r *admin.Request) error {
 		return queueProblem(err)
 	}
 	if !s.DryRun {
-		r.Log("queue changed by request", "change", "first file skipped", "outbox", s.Spool, "queue", s.Queue, "item", skipped.ID.String(), "name", skipped.Name)
+		r.ChangeLog().Info("queue changed by request", "change", "first file skipped", "outbox", s.Spool, "queue", s.Queue, "item", skipped.ID.String(), "name", skipped.Name)
 	}
 	return admin.WriteJSON(w, httpapi.QueueSkipped{Name: skipped.Name, ID: skipped.ID.String(), Reason: skipped.Reason})
 }

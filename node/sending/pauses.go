@@ -216,7 +216,7 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 	if !p.Until.IsZero() {
 		until = slog.Time("until", p.Until)
 	}
-	r.Log("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until)
+	r.ChangeLog().Info("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until)
 	return admin.WriteJSON(w, p)
 }
 
@@ -230,7 +230,7 @@ func (o *Outboxes) serveResume(w http.ResponseWriter, r *admin.Request) error {
 	}
 	o.route()
 	o.pauses.signal()
-	r.Log("resumed by request", "kind", c.Kind, "name", c.Name)
+	r.ChangeLog().Info("resumed by request", "kind", c.Kind, "name", c.Name)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }

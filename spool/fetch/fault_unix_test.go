@@ -133,7 +133,7 @@ func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 		"full disk": {syscall.ENOSPC, revive},
 	} {
 		for _, eager := range []bool{false, true} {
-			if eager && c.fault != disktest.ErrPowerCut {
+			if eager && !errors.Is(c.fault, disktest.ErrPowerCut) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s, eager node %t", name, eager), func(t *testing.T) {
@@ -199,7 +199,7 @@ func TestPowerCutLongAfterAFault(t *testing.T) {
 				defer cancel()
 				_, err := Run(ctx, w.cfg)
 				isReached = len(w.disk.Ops()) >= at
-				if w.disk.Revive(); err != nil || fault == disktest.ErrPowerCut {
+				if w.disk.Revive(); err != nil || errors.Is(fault, disktest.ErrPowerCut) {
 					w.mustOnce()
 				}
 				w.wantOutbox("a", "1")

@@ -81,11 +81,11 @@ func (dl *download) run() error {
 	}
 	packet := make([]byte, min(packetBytes, max(dl.size-dl.offset, 0)+1))
 	for {
-		n, readErr := dl.in.ReadAt(packet, dl.offset) // repeats a short read
+		n, readErr := io.ReaderAt(dl.in).ReadAt(packet, dl.offset) // repeats a short read
 		if _, err := dl.Write(packet[:n]); err != nil && !errors.Is(err, errShortRead) {
 			return err
 		}
-		if readErr == io.EOF { //nolint:errorlint // a broken connection wraps io.EOF
+		if readErr == io.EOF { // not errors.Is, because the error of a broken connection wraps io.EOF
 			return nil
 		}
 		if readErr != nil {
