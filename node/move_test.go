@@ -187,6 +187,10 @@ func TestNewInboxAtAVacatedPathGetsItsOwnCollector(t *testing.T) {
 	m.reload("new")
 	m.reload("new", "old")
 	m.awaitCollectors(2)
+	nodetest.Eventually(t, "the uploader has the new table", func() (bool, string) {
+		targets := m.Spools().Spools[0].Targets
+		return len(targets) == 2, fmt.Sprintf("%+v", targets)
+	})
 	mustDrop(t, m.dir, "a", "text")
 	awaitFile(t, m.Node, m.path("new", "a"), "text")
 	awaitFile(t, m.Node, m.path("old", "a"), "text")
