@@ -93,10 +93,18 @@ func TestSlowBodyIsSentOnce(t *testing.T) {
 	w.start()
 	w.deliver(out, in, wan.Readings(0, 1)...)
 	file := wan.Incompressible(1, 100<<10)
-	if counts := w.deliver(out, in, file); counts.Up.Connects > 1 {
-		t.Errorf("%d new connections, want at most 1", counts.Up.Connects)
+	w.deliver(out, in, file)
+	if failed := failedAttempts(w.site); len(failed) > 0 {
+		t.Errorf("attempts have failed: %v", failed)
 	}
 	w.checkUpBytes(1.3, file)
+}
+
+// failedAttempts returns the failed attempts of a node's first outbox, by error code.
+func failedAttempts(n *node) map[string]uint64 {
+	var all httpapi.Spools
+	n.spools(&all)
+	return all.Spools[0].Outbox.Failures
 }
 
 // The file is smaller than 1 MiB, from which earlier releases resumed.
@@ -117,6 +125,9 @@ func TestUploadResumesAfterAnOutage(t *testing.T) {
 	w.link.Restore()
 	w.await(in, file)
 	w.checkUpBytes(1.45, file)
+	if len(failedAttempts(w.site)) == 0 {
+		t.Error("the outage counts as no failed attempt")
+	}
 }
 
 // The collector does not notice the rebinding, so the retry must take the file over from the
