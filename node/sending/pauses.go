@@ -216,7 +216,7 @@ func (o *Outboxes) servePause(w http.ResponseWriter, r *admin.Request) error {
 	if !p.Until.IsZero() {
 		until = slog.Time("until", p.Until)
 	}
-	r.ChangeLog().Info("paused by request", "kind", p.Kind, "name", p.Name, "by", p.By, "why", p.Why, until)
+	r.ChangeLog().Info("paused by request", slog.String("kind", p.Kind), slog.String("name", p.Name), slog.String("by", p.By), slog.String("why", p.Why), until)
 	return admin.WriteJSON(w, p)
 }
 
