@@ -44,6 +44,8 @@ type DeadFile struct {
 	// Output is the last 1000 bytes, at most, that the failed command printed. For a caller
 	// without the scope admin it is omitted, and its last line is removed from Reason.
 	Output string `json:"output,omitempty"`
+	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // WithoutOutput returns the dead letter without anything that a command of 'bucket-relay each'

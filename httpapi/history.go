@@ -32,6 +32,8 @@ type Delivery struct {
 	RecordedBy  string   `json:"recorded_by"` // the node whose history has this record: the collector's or the sender
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
+	// Receiver is the name of the collector's node. It is omitted if the name is unknown.
+	Receiver string `json:"receiver,omitempty"`
 }
 
 // HistoryNode says how well one node's history covers a request.

@@ -1170,6 +1170,7 @@ components:
         attempts: { type: integer }
         at: { type: string, format: date-time, description: 'when the file became a dead letter, in UTC' }
         output: { type: string, description: 'The last 1000 bytes, at most, that the failed command printed. For a caller without the scope admin it is omitted, and its last line is removed from `reason`.' }
+        collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     DeadFilter:
       description: 'Selects the dead letters that match all fields that are set. An empty filter selects all dead letters.'
       type: object
@@ -1210,6 +1211,7 @@ components:
         id: { type: string }
         recorded_by: { type: string, description: 'the node whose history has this record: the collector''s or the sender' }
         possible_duplicate: { type: boolean, description: 'Reports that another collector may have published the file too.' }
+        receiver: { type: string, description: 'The name of the collector''s node. It is omitted if the name is unknown.' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1404,6 +1406,7 @@ components:
         why: { type: string, description: 'free text' }
         since: { type: string, format: date-time }
         until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
+        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Only the node''s status has it.' }
     PauseChange:
       description: 'A request to pause or resume. Resuming uses only `kind` and `name`.'
       type: object
@@ -1476,6 +1479,7 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         ordered: { type: boolean, description: 'the files are sent in order' }
         blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
+        collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     QueueChange:
       description: 'A request to move or drop the files of one queue.'
       type: object
@@ -1524,6 +1528,15 @@ components:
       required: [reachable]
       properties:
         reachable: { type: boolean, description: 'the member has connected to the collector' }
+    Recipient:
+      description: 'A collector that lacks a file.'
+      type: object
+      required: [queue, step]
+      properties:
+        queue: { type: string }
+        name: { type: string, description: 'The collector''s node. It is the collector''s name if the file goes to several clusters or twice to that node, and the queue if the node''s name is unknown.' }
+        step: { type: string, description: 'waiting, set-aside, removed or vanished' }
+        silent_since: { type: string, format: date-time, description: 'The last contact of a silent site.' }
     Refusal:
       description: 'Describes a node that was not admitted to the network.'
       type: object
@@ -1600,6 +1613,8 @@ components:
         backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
         oldest: { type: string, format: date-time, description: 'since when the oldest of these files has waited' }
         dead: { type: integer, description: 'dead letters in the site''s outboxes and inboxes' }
+        last_sent: { type: string, format: date-time, description: 'When a member last published a file from the site, and `last_received` is when the site last acknowledged a file from a member. Files between two sites do not count.' }
+        last_received: { type: string, format: date-time }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
@@ -1707,7 +1722,7 @@ components:
         dead: { type: integer, description: 'dead letters' }
         oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
         state: { type: string, description: 'why the spool does not work; empty if it works' }
-        targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by id' }
+        targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by name or else by id' }
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
         waiting: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: files not yet offered to any collector' }
         rejected: { type: array, items: { $ref: '#/components/schemas/Waiting' }, description: 'outbox: entries that cannot be claimed as they are' }
@@ -1723,6 +1738,7 @@ components:
         inbox: { $ref: '#/components/schemas/InboxCounts' }
         outbox: { $ref: '#/components/schemas/OutboxCounts' }
         each: { $ref: '#/components/schemas/EachCounts' }
+        collector_name: { type: string, description: 'The cluster and the node of an inbox, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     Spools:
       description: 'The response to GET /v1/spools: every outbox and inbox of the node, in configuration order.'
       type: object
@@ -1784,6 +1800,8 @@ components:
         peer: { type: string, description: 'name or id of the destination or source node' }
         from: { type: string, description: 'the URL of a fetched file' }
         attempts: { type: integer, description: 'attempts so far' }
+        collector_name: { type: string, description: 'Names the collector of `queue`, and `to_name` the collector of `to`, such as `prices on shop-4`. They are omitted if the node''s name is unknown.' }
+        to_name: { type: string }
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
@@ -1846,6 +1864,7 @@ components:
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
         ordered: { type: boolean, description: 'the files are sent in order' }
         blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
+        collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     Token:
       description: 'The record of a token.'
       type: object
@@ -1882,6 +1901,19 @@ components:
         nodes: { type: array, items: { $ref: '#/components/schemas/TracedNode' }, description: 'sorted by name' }
         sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'Has the last reports of at most 10 sites that the trace involves, without their spools and queues. The site that the request names comes first, and then the sites with the worst status.' }
         more_sites: { type: integer, description: 'Counts the involved sites that `sites` omits.' }
+        summary: { $ref: '#/components/schemas/TraceSummary' }
+    TraceSummary:
+      description: 'Says which collectors have a file. It comes from the sender''s queues and history, and counts all collectors even if the trace omits some of their steps.'
+      type: object
+      required: [name, id, taken, delivered]
+      properties:
+        name: { type: string }
+        id: { type: string }
+        taken: { type: string, format: date-time, description: 'when the outbox claimed the file' }
+        earlier: { type: boolean, description: 'the trace also has earlier files with that name' }
+        delivered: { type: integer, description: 'collectors that have acknowledged the file' }
+        missing: { type: array, items: { $ref: '#/components/schemas/Recipient' }, description: 'Lists the other collectors, sorted by name.' }
+        partial: { type: boolean, description: 'Reports that collectors may be uncounted, because the sender''s history does not cover the whole time since `taken` or the search did not finish.' }
     TracedNode:
       description: 'Describes a node that a trace queried or failed to query.'
       type: object

@@ -22,6 +22,8 @@ type Pause struct {
 	Why   string    `json:"why,omitempty"` // free text
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"` // when the pause expires; omitted if it lasts until resumed
+	// CollectorName names a paused collector, or the collector of a paused queue. Only the node's status has it.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // String describes the pause without its kind and name.

@@ -41,6 +41,8 @@ type Queue struct {
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
 	BlockedBy string `json:"blocked_by,omitempty"`
+	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // QueueList is the response to GET /v1/queues.

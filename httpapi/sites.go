@@ -36,6 +36,11 @@ type Site struct {
 	Oldest  *time.Time `json:"oldest,omitempty"` // since when the oldest of these files has waited
 	Dead    int        `json:"dead"`             // dead letters in the site's outboxes and inboxes
 
+	// LastSent is when a member last published a file from the site, and LastReceived is when the site last
+	// acknowledged a file from a member. Files between two sites do not count.
+	LastSent     *time.Time `json:"last_sent,omitempty"`
+	LastReceived *time.Time `json:"last_received,omitempty"`
+
 	// The site's condition: the worst of its reported condition, its silence and the state of its token.
 
 	Status string     `json:"status" schema:"Condition"`

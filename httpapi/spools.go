@@ -37,7 +37,7 @@ type Spool struct {
 	OldestS  float64 `json:"oldest_s"`  // age of the oldest queued file in seconds, 0 when none
 
 	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
-	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by id
+	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by name or else by id
 	Pools    []Queue   `json:"pools,omitempty"`    // outbox: the queues with files that wait for any collector of a cluster
 	Waiting  []Waiting `json:"waiting,omitempty"`  // outbox: files not yet offered to any collector
 	Rejected []Waiting `json:"rejected,omitempty"` // outbox: entries that cannot be claimed as they are
@@ -57,6 +57,8 @@ type Spool struct {
 	Inbox  *InboxCounts  `json:"inbox,omitempty"`  // inbox only
 	Outbox *OutboxCounts `json:"outbox,omitempty"` // outbox only
 	Each   *EachCounts   `json:"each,omitempty"`   // inbox only
+	// CollectorName is the cluster and the node of an inbox, such as `prices on shop-4`. It is omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // The states of a target.
@@ -100,6 +102,8 @@ type Target struct {
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
 	BlockedBy string `json:"blocked_by,omitempty"`
+	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // Waiting counts the files that remain in an outbox for the same reason. Files that the filter

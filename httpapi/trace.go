@@ -49,6 +49,10 @@ type Step struct {
 	Peer     string `json:"peer,omitempty"`     // name or id of the destination or source node
 	From     string `json:"from,omitempty"`     // the URL of a fetched file
 	Attempts int    `json:"attempts,omitempty"` // attempts so far
+	// CollectorName names the collector of Queue, and ToName the collector of To, such as `prices on shop-4`.
+	// They are omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
+	ToName        string `json:"to_name,omitempty"`
 	// PeerVerified reports that the source of a received file has authenticated itself. ClaimedHops lists the
 	// other nodes that the file has passed according to that source.
 	PeerVerified bool     `json:"peer_verified,omitempty"`
@@ -94,6 +98,8 @@ type Trace struct {
 	Sites []Site `json:"sites,omitempty"`
 	// MoreSites counts the involved sites that Sites omits.
 	MoreSites int `json:"more_sites,omitempty"`
+	// Summary is set if the latest file with the name is addressed to several collectors.
+	Summary *TraceSummary `json:"summary,omitempty"`
 }
 
 // TraceQuery describes a trace.

@@ -1,0 +1,88 @@
+package httpapi
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func namedTable() (Clusters, CollectorNames) {
+	table := Clusters{Clusters: map[string]Cluster{
+		"prices": {Collectors: []ClusterCollector{
+			{ID: "prices-e87b", Node: "n4"}, {ID: "prices-11aa", Node: "n5"}, {ID: "legacy"}, {ID: "old", Node: "n9"}, {ID: "prices", Node: "n6"},
+		}},
+		"alarms": {Collectors: []ClusterCollector{{ID: "alarms-77", Node: "n4"}, {ID: "a1", Node: "n1"}, {ID: "a2", Node: "n1"}, {ID: "shop-6", Node: "n7"}}},
+	}}
+	return table, table.CollectorNames(map[string]string{"n1": "hq", "n4": "shop-4", "n5": "shop-5", "n6": "shop-6", "n7": "shop-7", "n9": "n9"})
+}
+
+func TestCollectorsAreNamedByClusterAndNode(t *testing.T) {
+	_, names := namedTable()
+	for id, want := range map[string]string{
+		"prices-e87b": "prices on shop-4", "a1": "alarms on hq (a1)", "a2": "alarms on hq (a2)", "legacy": "", "old": "", "gone": "",
+	} {
+		if got := names.Name(id); got != want {
+			t.Errorf("Name(%s) = %q, want %q", id, got, want)
+		}
+	}
+	if got := names.OfQueue("alarms@prices-e87b") + names.OfQueue("prices@"); got != "" {
+		t.Errorf("a queue of another cluster or a pool is named %q", got)
+	}
+}
+
+func TestArgumentsResolveToOneCollector(t *testing.T) {
+	table, names := namedTable()
+	for arg, want := range map[string]string{
+		"prices-e87b": "prices-e87b", "prices@prices-e87b": "prices-e87b", "legacy": "legacy", "SHOP-5": "prices-11aa",
+		"prices@shop-4": "prices-e87b", "alarms on shop-4": "alarms-77", "alarms on hq (a2)": "a2",
+		"shop-6": "shop-6", "prices@shop-6": "prices", "alarms@shop-5": "", "": "", "prices@": "",
+		"shop-4": "give one of alarms@shop-4, prices@shop-4", "alarms@hq": "give one of a1, a2",
+	} {
+		_, got, err := names.Resolve(arg, table.QueueNames())
+		if err != nil {
+			_, got, _ = strings.Cut(err.Error(), "; ")
+		}
+		if got != want {
+			t.Errorf("Resolve(%q) = %q, want %q", arg, got, want)
+		}
+	}
+	for _, queue := range table.QueueNames() {
+		_, id, _ := CutQueueName(queue)
+		if _, got, err := names.Resolve(names.Argument(id), table.QueueNames()); got != id {
+			t.Errorf("the argument %q of %s resolves to %q, %v", names.Argument(id), id, got, err)
+		}
+	}
+}
+
+func TestMessagesGetNames(t *testing.T) {
+	_, names := namedTable()
+	for text, want := range map[string]string{
+		"queue prices@prices-e87b: collector prices-e87b on shop-4 is unreachable":           "queue prices on shop-4: collector prices on shop-4 is unreachable",
+		"inbox prices-11aa: full. Check collector prices-e87b.":                              "inbox prices on shop-5: full. Check collector prices on shop-4.",
+		"run `bucket-relay queue drop prices@prices-e87b` or `x collectors rm prices-11aa`":  "run `bucket-relay queue drop prices@shop-4` or `x collectors rm prices@shop-5`",
+		"collector a1 is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`": "collector alarms on hq (a1) is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`",
+		"open /out/.relay/queues/prices@prices-e87b: denied; file prices@prices-e87b/a.csv":  "",
+		"file prices-e87b cannot be read; collector legacy; queue alarms@prices-e87b":        "",
+	} {
+		if want == "" {
+			want = text
+		}
+		if got := names.InText(text); got != want || names.InText(got) != want {
+			t.Errorf("got %q and then %q, want %q", got, names.InText(got), want)
+		}
+	}
+}
+
+func TestSummaryText(t *testing.T) {
+	now := time.Now()
+	s := TraceSummary{Delivered: 3, Missing: []Recipient{
+		{Name: "shop-2", Step: StepWaiting, SilentSince: new(now.Add(-190 * time.Minute))}, {Name: "shop-5", Step: StepWaiting},
+	}}
+	if got, want := s.Text(now, 5), "delivered to 3 of 5; waiting for shop-2 (silent for 3 h) and shop-5"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	s.Missing = append(s.Missing, Recipient{Name: "shop-6", Step: StepWaiting}, Recipient{Queue: "prices@old", Step: StepSetAside})
+	if got, want := s.Text(now, 1), "delivered to 3 of 7; waiting for shop-2 (silent for 3 h) and 2 more; a dead letter for prices@old"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

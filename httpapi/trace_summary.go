@@ -1,0 +1,83 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// TraceSummary says which collectors have a file. It comes from the sender's queues and history, and counts
+// all collectors even if the trace omits some of their steps.
+type TraceSummary struct {
+	Name      string    `json:"name"`
+	ID        string    `json:"id"`
+	Taken     time.Time `json:"taken"`             // when the outbox claimed the file
+	Earlier   bool      `json:"earlier,omitempty"` // the trace also has earlier files with that name
+	Delivered int       `json:"delivered"`         // collectors that have acknowledged the file
+	// Missing lists the other collectors, sorted by name.
+	Missing []Recipient `json:"missing,omitempty"`
+	// Partial reports that collectors may be uncounted, because the sender's history does not cover the
+	// whole time since Taken or the search did not finish.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// Recipient is a collector that lacks a file.
+type Recipient struct {
+	Queue string `json:"queue"`
+	// Name is the collector's node. It is the collector's name if the file goes to several clusters or twice
+	// to that node, and the queue if the node's name is unknown.
+	Name string `json:"name,omitempty"`
+	Step string `json:"step"` // waiting, set-aside, removed or vanished
+	// SilentSince is the last contact of a silent site.
+	SilentSince *time.Time `json:"silent_since,omitempty"`
+}
+
+// Total returns the number of collectors that the file is addressed to.
+func (s TraceSummary) Total() int { return s.Delivered + len(s.Missing) }
+
+// Text returns a sentence such as "delivered to 3 of 5; waiting for shop-2 (silent for 3 h) and shop-5".
+// Each of its lists names at most limit collectors.
+func (s TraceSummary) Text(now time.Time, limit int) string {
+	text := fmt.Sprintf("delivered to %d of %d", s.Delivered, s.Total())
+	for _, group := range [][2]string{
+		{StepWaiting, "waiting for"}, {StepSetAside, "a dead letter for"}, {StepRemoved, "dropped for"}, {StepVanished, "lost for"},
+	} {
+		var names []string
+		for _, r := range s.Missing {
+			if r.Step == group[0] {
+				names = append(names, r.text(now))
+			}
+		}
+		if len(names) > limit {
+			names = append(names[:limit], fmt.Sprintf("%d more", len(names)-limit))
+		}
+		if last := len(names) - 1; last > 0 {
+			text += "; " + group[1] + " " + strings.Join(names[:last], ", ") + " and " + names[last]
+		} else if last == 0 {
+			text += "; " + group[1] + " " + names[0]
+		}
+	}
+	if s.Partial {
+		text += "; the sender's records are incomplete, so there may be more collectors"
+	}
+	return text
+}
+
+func (r Recipient) text(now time.Time) string {
+	name := cmp.Or(r.Name, r.Queue)
+	if r.SilentSince == nil {
+		return name
+	}
+	silence := max(0, now.Sub(*r.SilentSince))
+	unit, symbol := time.Second, "s"
+	switch {
+	case silence >= 48*time.Hour:
+		unit, symbol = 24*time.Hour, "d"
+	case silence >= time.Hour:
+		unit, symbol = time.Hour, "h"
+	case silence >= time.Minute:
+		unit, symbol = time.Minute, "min"
+	}
+	return fmt.Sprintf("%s (silent for %d %s)", name, int64(silence/unit), symbol)
+}
