@@ -40,7 +40,9 @@ func (s *state) apply(index uint64, c Command) (Result, error) {
 	case TokenPut:
 		return s.tokenPut(index, c.Time, b)
 	case TokenRevoke:
-		return s.tokenRevoke(index, b)
+		return s.tokenRevoke(index, c.Time, b)
+	case GrantPut:
+		return s.grantPut(index, c.Time, b)
 	}
 	panic(fmt.Sprintf("fsm: a command of kind %d was decoded and cannot be applied", c.Body.kind()))
 }

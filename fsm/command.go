@@ -50,6 +50,7 @@ const (
 	KindTokenPut         Kind = 10
 	KindTokenRevoke      Kind = 11
 	KindCollectorReplace Kind = 12
+	KindGrantPut         Kind = 13
 )
 
 // NetworkInit sets the network id. Only the first NetworkInit has an effect.
@@ -288,6 +289,8 @@ func decodeBody(kind Kind, raw []byte) (Body, error) {
 		return bodyOf[TokenRevoke](raw)
 	case KindCollectorReplace:
 		return bodyOf[CollectorReplace](raw)
+	case KindGrantPut:
+		return bodyOf[GrantPut](raw)
 	}
 	return nil, fmt.Errorf("unknown kind %d", kind)
 }

@@ -149,6 +149,8 @@ func (p *parser) record(kind byte, raw []byte) error {
 		return p.request(raw)
 	case recordToken:
 		return p.token(raw)
+	case recordGrant:
+		return p.grant(raw)
 	}
 	return fmt.Errorf("unknown record type %d", kind)
 }
@@ -175,7 +177,7 @@ func (p *parser) header(raw []byte) error {
 	if h.TableIndex > h.Applied {
 		return fmt.Errorf("table index %d exceeds applied index %d", h.TableIndex, h.Applied)
 	}
-	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelFleet) {
+	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelGrants) {
 		return fmt.Errorf("unknown level %d", h.MinLevel)
 	}
 	p.s.minLevel = h.MinLevel
@@ -297,6 +299,21 @@ func (p *parser) token(raw []byte) error {
 	return t.check()
 }
 
+func (p *parser) grant(raw []byte) error {
+	var g Grant
+	if err := strictJSON(raw, &g); err != nil {
+		return err
+	}
+	if err := p.checkOrder(g.Token); err != nil {
+		return err
+	}
+	if p.s.minLevel < LevelGrants || !(View{Tokens: p.s.tokens}).HasToken(g.Token) {
+		return fmt.Errorf("grant %.100q has no token record, or exceeds the snapshot's level", g.Token)
+	}
+	p.s.grants = append(p.s.grants, g)
+	return g.Check()
+}
+
 func (p *parser) end(raw []byte) error {
 	var e endRecord
 	if err := strictJSON(raw, &e); err != nil {
@@ -331,6 +348,8 @@ type Target struct {
 	// Tokens are the current tokens. They are merged with the snapshot's tokens, because the
 	// snapshot may predate a revocation.
 	Tokens []Token
+	// Grants are the current grants. They are merged too, because the snapshot may predate a withdrawal.
+	Grants []Grant
 	// ByToken and MinLevel come from the current View.
 	ByToken  bool
 	MinLevel int
@@ -345,6 +364,7 @@ func CopySnapshot(w io.Writer, r io.Reader, to Target) error {
 		return err
 	}
 	s.keepTokens(to.Tokens) // first, because collectors refer to tokens
+	s.keepGrants(to.Grants)
 	for _, c := range to.Collectors {
 		if err := s.keepCollector(to.Index, c, to.Beats[c.ID]); err != nil {
 			return fmt.Errorf("keep collector %s: %w", c.ID, err)

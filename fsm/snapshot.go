@@ -88,6 +88,9 @@ func (z frozenState) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	for _, t := range z.Tokens {
 		w.put(recordToken, t)
 	}
+	for _, g := range z.Table.Grants {
+		w.put(recordGrant, g)
+	}
 	w.put(recordEnd, endRecord{w.records})
 	if w.err == nil {
 		w.err = buf.Flush()
@@ -142,6 +145,7 @@ const (
 	recordBeat      byte = 5
 	recordRequest   byte = 6
 	recordToken     byte = 7
+	recordGrant     byte = 8
 	recordEnd       byte = 255
 )
 

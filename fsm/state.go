@@ -43,10 +43,11 @@ type View struct {
 type state struct {
 	applied    uint64
 	networkID  string
-	tableIndex uint64 // raft index of the last change to a cluster, a collector or the revoked tokens
+	tableIndex uint64 // raft index of the last change to a cluster, a collector, a grant or the revoked tokens
 	clusters   map[ClusterName]*Cluster
 	nodes      []Node  // sorted by id; copy-on-write, because views share it
 	tokens     []Token // likewise
+	grants     []Grant // likewise
 	byToken    bool    // see View
 	minLevel   int     // see View
 	beats      map[CollectorID]Beat
@@ -87,7 +88,7 @@ func (s *state) publish() {
 		next[name] = published
 	}
 	clear(s.dirty)
-	s.published = Table{Index: s.tableIndex, Clusters: next, Revoked: revoked(s.tokens)}
+	s.published = Table{Index: s.tableIndex, Clusters: next, Revoked: revoked(s.tokens), Grants: s.grants}
 }
 
 // view returns a View whose table is as of the last call to publish.

@@ -86,6 +86,8 @@ type Table struct {
 	Index    uint64 // grows with every change
 	Clusters map[ClusterName]Cluster
 	Revoked  []string // sorted ids of the tokens that every node rejects
+	// Grants has the rights of sites, sorted by token id. A site has only the parts that concern it.
+	Grants []Grant
 }
 
 // Names returns the names of all clusters, sorted.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -27,6 +28,7 @@ type tableContent struct {
 	Index    uint64                        `json:"index"`
 	Clusters map[ClusterName]clusterOnDisk `json:"clusters"`
 	Revoked  []string                      `json:"revoked,omitempty"` // sorted
+	Grants   []Grant                       `json:"grants,omitempty"`  // sorted
 }
 
 type clusterOnDisk struct {
@@ -38,7 +40,7 @@ type clusterOnDisk struct {
 // The output is deterministic. It returns ErrBadTable for a table that DecodeTable would reject
 // because a cluster or collector is invalid or misplaced.
 func EncodeTable(t Table) ([]byte, error) {
-	content := tableContent{Index: t.Index, Clusters: make(map[ClusterName]clusterOnDisk, len(t.Clusters)), Revoked: t.Revoked}
+	content := tableContent{Index: t.Index, Clusters: make(map[ClusterName]clusterOnDisk, len(t.Clusters)), Revoked: t.Revoked, Grants: t.Grants}
 	for name, c := range t.Clusters {
 		content.Clusters[name] = clusterOnDisk{clusterRecordOf(c), append([]Collector{}, c.Collectors...)} // encodes as [], never null
 	}
@@ -86,8 +88,8 @@ func decodeTable(b []byte) (Table, error) {
 
 // table validates the content and converts it to a Table. The result does not depend on map order.
 func (content tableContent) table() (Table, error) {
-	t := Table{Index: content.Index, Clusters: make(map[ClusterName]Cluster, len(content.Clusters)), Revoked: content.Revoked}
-	if err := CheckRevoked(t.Revoked); err != nil {
+	t := Table{Index: content.Index, Clusters: make(map[ClusterName]Cluster, len(content.Clusters)), Revoked: content.Revoked, Grants: content.Grants}
+	if err := cmp.Or(CheckRevoked(t.Revoked), CheckGrants(t.Grants)); err != nil {
 		return Table{}, err
 	}
 	seen := map[CollectorID]bool{}

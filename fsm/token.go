@@ -18,7 +18,7 @@ type Token struct {
 }
 
 // TokenPut records a token that a node has created, and drops the records of tokens that expired
-// more than 30 days ago. It returns ErrInvalid if the token has expired at the command's time, and
+// more than 30 days ago and are not being renewed. It returns ErrInvalid if the token has expired at the command's time, and
 // ErrTaken if the id is in use.
 type TokenPut struct {
 	Token Token `json:"token"`
@@ -43,6 +43,7 @@ const (
 	LevelCollectorTokens = 3 // records which token registered a collector
 	LevelHandover        = 4 // supports CollectorReplace and View.MinLevel
 	LevelFleet           = 5 // supports tunnels
+	LevelGrants          = 6 // supports GrantPut and Table.Grants
 )
 
 // Level returns the feature level required to apply the command. Every release supports level 0.
@@ -52,6 +53,8 @@ func (c Command) Level() int {
 		return LevelTokens
 	case CollectorReplace:
 		return LevelHandover
+	case GrantPut:
+		return LevelGrants
 	case CollectorPut:
 		if b.Token != "" {
 			return LevelCollectorTokens
@@ -130,7 +133,7 @@ func (s *state) tokenPut(index uint64, at time.Time, b TokenPut) (Result, error)
 	cutoff := at.Add(-tokenRetention).UnixMilli()
 	next := make([]Token, 0, len(s.tokens)+1)
 	for _, t := range s.tokens {
-		if t.ExpiresMS >= cutoff {
+		if t.ExpiresMS >= cutoff || s.isRenewing(t) {
 			next = append(next, t)
 		} else if t.Revoked {
 			s.tableIndex = index // the id leaves Table.Revoked
@@ -139,10 +142,11 @@ func (s *state) tokenPut(index uint64, at time.Time, b TokenPut) (Result, error)
 	b.Token.Revoked = false
 	i, _ := slices.BinarySearchFunc(next, b.Token.ID, tokenByID)
 	s.tokens = slices.Insert(next, i, b.Token)
+	s.dropUnrecordedGrants(index)
 	return Result{Changed: true}, nil
 }
 
-func (s *state) tokenRevoke(index uint64, b TokenRevoke) (Result, error) {
+func (s *state) tokenRevoke(index uint64, at time.Time, b TokenRevoke) (Result, error) {
 	i, found := slices.BinarySearchFunc(s.tokens, b.ID, tokenByID)
 	if !found {
 		return Result{}, fail(ErrNotFound, "there is no record of a token %.100q", b.ID)
@@ -151,7 +155,8 @@ func (s *state) tokenRevoke(index uint64, b TokenRevoke) (Result, error) {
 		return Result{}, nil
 	}
 	s.tokens = slices.Clone(s.tokens)
-	s.tokens[i].Revoked = true
+	grant, _ := findGrant(s.grants, b.ID)
+	s.tokens[i].Revoked, s.tokens[i].ExpiresMS = true, grant.lastExpiry(s.tokens[i], at) // the record must outlast all renewed tokens
 	s.tableIndex = index
 	return Result{Changed: true}, nil
 }
@@ -165,6 +170,7 @@ func (s *state) keepTokens(tokens []Token) {
 			s.tokens = slices.Insert(s.tokens, i, t)
 		}
 		s.tokens[i].Revoked = s.tokens[i].Revoked || t.Revoked
+		s.tokens[i].ExpiresMS = max(s.tokens[i].ExpiresMS, t.ExpiresMS)
 	}
 }
 

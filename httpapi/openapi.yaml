@@ -1251,6 +1251,25 @@ components:
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
+    Grant:
+      type: object
+      required: [token, scopes]
+      properties:
+        token: { type: string }
+        site: { type: string }
+        revision: { type: integer, format: int64 }
+        scopes: { type: array, items: { type: string } }
+        withdrawn: { type: array, items: { type: string } }
+        replace: { type: array, items: { type: string } }
+        subdirectories: { type: boolean }
+        lifetime_ms: { type: integer, format: int64 }
+        expires_ms: { type: integer, format: int64 }
+    GrantList:
+      description: 'The body of POST /v1/internal/grants.'
+      type: object
+      required: [grants]
+      properties:
+        grants: { type: array, items: { $ref: '#/components/schemas/Grant' }, description: 'sorted by token id' }
     Health:
       description: 'The response to GET /v1/health.'
       type: object
@@ -1622,6 +1641,8 @@ components:
         token: { type: string, description: 'id of the site''s token' }
         token_expires: { type: string, format: date-time, description: 'omitted if the site has no token' }
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
+        rights: { $ref: '#/components/schemas/SiteRights' }
+        managed: { type: string, description: 'from the site''s report' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
     SiteBeat:
@@ -1631,6 +1652,34 @@ components:
       properties:
         at: { type: string, format: date-time }
         every_ms: { type: integer, format: int64 }
+    SiteChange:
+      description: 'The body of POST /v1/sites/rights. Rights and options that it does not name stay as they are.'
+      type: object
+      required: [sites]
+      properties:
+        sites: { type: array, items: { type: string }, description: 'Has names, node ids, or patterns with *, ? and [...]. Case is ignored. Each must match a site.' }
+        send: { type: array, items: { type: string }, description: 'clusters that the sites may send to from now on' }
+        collect: { type: array, items: { type: string }, description: 'clusters that the sites may collect for from now on' }
+        stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
+        stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for' }
+        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name from now on.' }
+        stop_replace: { type: array, items: { type: string }, description: 'clusters for which that ends' }
+        subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
+        renew: { type: boolean, description: 'Switches the sites to tokens that renew themselves. A site whose token has a chosen expiry is switched only if `sites` has its name instead of a pattern.' }
+        lifetime: { type: string, example: '8760h', description: 'The lifetime of each renewed token. It needs `renew`. The default is the current one, or a year.' }
+        dry_run: { type: boolean, description: 'report the changes without making them' }
+    SiteChanged:
+      description: 'The effect of a `SiteChange` on one site.'
+      type: object
+      required: [name, changed, before, after]
+      properties:
+        name: { type: string }
+        changed: { type: boolean }
+        skipped: { type: string, description: 'Says why the change cannot be made for this site, and what to do.' }
+        before: { $ref: '#/components/schemas/SiteRights' }
+        after: { $ref: '#/components/schemas/SiteRights' }
+        removed_collectors: { type: array, items: { type: string }, description: 'Has the ids of the collectors that leave the table with a withdrawn right.' }
+        silent: { type: boolean, description: 'Set if the site is out of contact or has not joined yet. It catches up at its next contact.' }
     SiteClaim:
       description: 'Says since when a site has asked for a name without interruption.'
       type: object
@@ -1686,6 +1735,7 @@ components:
       properties:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
+        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -1695,6 +1745,18 @@ components:
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+    SiteRights:
+      description: 'Says what the network lets a site do. The cluster * stands for all clusters.'
+      type: object
+      properties:
+        send: { type: array, items: { type: string }, description: 'clusters, sorted' }
+        collect: { type: array, items: { type: string }, description: 'clusters, sorted' }
+        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name.' }
+        subdirectories: { type: boolean, description: 'its outboxes and inboxes include subdirectories' }
+        renews: { type: boolean, description: 'the site gets a new token before its token expires' }
+        lifetime: { type: string, example: '8760h0m0s', description: 'The lifetime of each token of a site that renews.' }
+        expires: { type: string, format: date-time, description: 'The hard limit of a site that does not renew.' }
+        state: { type: string, description: 'Current if the site''s token has these rights, pending if the site has yet to fetch that token, and upgrade if the site is too old to fetch tokens. Only the list of sites has it.' }
     SiteSpool:
       description: 'An outbox or inbox in a `SiteReport`.'
       type: object
@@ -1709,6 +1771,13 @@ components:
         reason: { type: string }
         remedy: { type: string }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+    SitesChanged:
+      description: 'The response to POST /v1/sites/rights.'
+      type: object
+      required: [sites]
+      properties:
+        dry_run: { type: boolean }
+        sites: { type: array, items: { $ref: '#/components/schemas/SiteChanged' }, description: 'all matching sites, sorted by name' }
     Spool:
       description: 'The state of one outbox or inbox. The numbers are current values from the spool itself, and count files unless the name says otherwise.'
       type: object
@@ -1816,6 +1885,7 @@ components:
       properties:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
+        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -1876,6 +1946,8 @@ components:
         expires: { type: string, format: date-time }
         by: { type: string, description: 'the creator: a node, or the id of another token' }
         revoked: { type: boolean }
+        site: { type: string, description: 'The name in the token. It is omitted if the network has no record of that site''s rights.' }
+        renews: { type: boolean, description: 'Set if the site fetches new tokens with this id. Expires is then the latest expiry that any of them can have.' }
         collectors: { type: array, items: { type: string }, description: 'The sorted ids of the collectors registered with this token. After the token expires or is revoked, they get no files but stay in the table, so that their queued files are not lost.' }
         token: { type: string, description: 'The secret that the holder presents. Only the response that creates the token has it.' }
     TokenList:
@@ -1892,6 +1964,9 @@ components:
         scopes: { type: array, items: { type: string }, description: 'read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster' }
         valid: { type: string, example: '720h', description: 'the token''s lifetime' }
         site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
+        renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
+        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name.' }
+        subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
     Trace:
       description: 'The response to GET /v1/trace.'
       type: object

@@ -25,6 +25,9 @@ const (
 type SiteReport struct {
 	Name    string `json:"name"` // from the configuration; a name in the token takes precedence
 	Version string `json:"version"`
+	// Managed says what the site accepts from the network: all, token (it has no base directory) or off (it has opted
+	// out of outboxes and inboxes). A site that is too old to fetch tokens omits it.
+	Managed string `json:"managed,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
@@ -53,7 +56,7 @@ type SiteSpool struct {
 // control characters, and unusable values are dropped. A report is never rejected, because the poll
 // that carries it also carries the heartbeats.
 func (r SiteReport) Bounded() SiteReport {
-	out := SiteReport{Version: boundedText(r.Version, maxSiteName), SiteState: r.bounded()}
+	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	if fsm.CheckIdent(r.Name) == nil {
 		out.Name = r.Name
 	}

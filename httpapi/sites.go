@@ -51,6 +51,10 @@ type Site struct {
 	Token        string     `json:"token,omitempty"`         // id of the site's token
 	TokenExpires *time.Time `json:"token_expires,omitempty"` // omitted if the site has no token
 	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
+	// Rights is omitted if the network has no record of the site's rights: its token has no name, or was
+	// created by an older version and not changed since.
+	Rights  *SiteRights `json:"rights,omitempty"`
+	Managed string      `json:"managed,omitempty"` // from the site's report
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes.

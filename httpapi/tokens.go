@@ -15,6 +15,14 @@ type TokenRequest struct {
 	// Site is the name under which a client node with this token appears. It is optional, and excludes
 	// the scope admin.
 	Site string `json:"site,omitempty"`
+
+	// The following fields need Site. They have no effect while a member is too old to record the rights of sites.
+
+	// Renew lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.
+	Renew bool `json:"renew,omitempty"`
+	// Replace has the clusters in whose inboxes a new file replaces a file of the same name.
+	Replace        []string `json:"replace,omitempty"`
+	Subdirectories bool     `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 }
 
 // Token is the record of a token.
@@ -25,6 +33,10 @@ type Token struct {
 	Expires time.Time `json:"expires"`
 	By      string    `json:"by,omitempty"` // the creator: a node, or the id of another token
 	Revoked bool      `json:"revoked,omitempty"`
+	// Site is the name in the token. It is omitted if the network has no record of that site's rights.
+	Site string `json:"site,omitempty"`
+	// Renews is set if the site fetches new tokens with this id. Expires is then the latest expiry that any of them can have.
+	Renews bool `json:"renews,omitempty"`
 	// Collectors are the sorted ids of the collectors registered with this token. After the token
 	// expires or is revoked, they get no files but stay in the table, so that their queued files
 	// are not lost.

@@ -107,6 +107,16 @@ func (c *Control) Admin() (*keyring.Guard, httpapi.Authorize) {
 // UsesToken reports whether the node is a client node that has a token instead of the network key.
 func (c *Control) UsesToken() bool { return c.client != nil }
 
+// OwnToken returns the token of a client node, and a channel that is closed when another token has taken effect.
+// A token from a member is on disk by then. On other nodes, the token is empty and the channel is nil.
+func (c *Control) OwnToken() (keyring.Token, <-chan struct{}) {
+	if c.client == nil {
+		return keyring.Token{}, nil
+	}
+	own := c.client.current.Load()
+	return own.token, own.replaced
+}
+
 // MaySend reports whether the node's own token permits sending to a cluster. It returns true on a
 // node that has no token.
 func (c *Control) MaySend(cluster string) bool {

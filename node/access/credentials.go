@@ -51,17 +51,26 @@ type clientCredentials struct {
 
 // ownToken is a client node's current token, and when its token or certificate last changed.
 type ownToken struct {
-	token keyring.Token
-	since time.Time
+	token    keyring.Token
+	since    time.Time
+	text     string
+	replaced chan struct{} // closed when another token takes effect
 }
 
 // install activates a token and its credentials. After an error nothing has changed.
 func (cc *clientCredentials) install(text string, c keyring.Credentials) error {
 	token, err := cc.UseToken(text, cc.key, c)
-	if err == nil {
-		cc.current.Store(&ownToken{token, time.Now()})
+	if err != nil {
+		return err
 	}
-	return err
+	next := &ownToken{token: token, text: text, since: time.Now(), replaced: make(chan struct{})}
+	if old := cc.current.Load(); old != nil && old.text == text {
+		next.replaced = old.replaced
+	} else if old != nil {
+		defer close(old.replaced)
+	}
+	cc.current.Store(next)
+	return nil
 }
 
 // clientFile is the content of client.json.

@@ -140,7 +140,7 @@ func (p *Peer) prepareSnapshot(b []byte, index uint64, force bool) ([]byte, fsm.
 	}
 	var changed bytes.Buffer
 	now := p.machine.View()
-	to := fsm.Target{NetworkID: ours, Index: index, Beats: p.machine.Beats(), Tokens: now.Tokens, ByToken: now.ByToken, MinLevel: now.MinLevel}
+	to := fsm.Target{NetworkID: ours, Index: index, Beats: p.machine.Beats(), Tokens: now.Tokens, Grants: now.Table.Grants, ByToken: now.ByToken, MinLevel: now.MinLevel}
 	for _, c := range now.Table.Clusters {
 		to.Collectors = append(to.Collectors, c.Collectors...)
 	}

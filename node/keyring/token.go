@@ -1,6 +1,7 @@
 package keyring
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
@@ -46,6 +47,15 @@ type Token struct {
 	Made    time.Time
 	Expires time.Time
 	Holder  string // optional human-readable name of the holder
+
+	// The following fields are set only in the token of a site. A site's tokens all have the same ID.
+
+	Revision       uint64   // counts the changes of the site's rights since its invitation
+	Renews         bool     // the site fetches its next token before this one expires
+	Replace        []string // clusters in whose inboxes a new file replaces a file of the same name
+	Subdirectories bool     // the site's outboxes and inboxes include subdirectories
+
+	Key KeyID // the network key that signed the token
 }
 
 // May reports whether the token has scope, either exactly or through the cluster wildcard *.
@@ -60,21 +70,29 @@ type payload struct {
 	Scope string `json:"scope"` // separated by spaces, as in RFC 8693
 	CA    string `json:"ca"`
 	jwt.RegisteredClaims
+
+	Revision       uint64   `json:"rev,omitempty"`
+	Renews         bool     `json:"renews,omitempty"`
+	Replace        []string `json:"replace,omitempty"`
+	Subdirectories bool     `json:"subdirs,omitempty"`
 }
 
-// Sign assigns t an ID and returns it as a signed JWT. It uses the network key with the given ID,
+// Sign sets the ID and Key of t, and returns it as a signed JWT. It uses the network key with the given ID,
 // or the newest network key if the ring has no such ID.
 func (r *Ring) Sign(t *Token, with KeyID) string {
-	m := r.find(with)
-	if m == nil {
-		m = &r.keys[0]
-	}
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
-	t.ID = fmt.Sprintf("%x", id)
+	t.ID, t.Key = fmt.Sprintf("%x", id), r.signer(with).id
+	return r.SignAgain(*t, with)
+}
+
+// SignAgain is like Sign, but keeps the token's ID.
+func (r *Ring) SignAgain(t Token, with KeyID) string {
+	m := r.signer(with)
 	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, payload{
-		Scope: strings.Join(t.Scopes, " "),
-		CA:    base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
+		Scope:    strings.Join(t.Scopes, " "),
+		CA:       base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
+		Revision: t.Revision, Renews: t.Renews, Replace: t.Replace, Subdirectories: t.Subdirectories,
 		RegisteredClaims: jwt.RegisteredClaims{
 			ID: t.ID, Subject: t.Holder, IssuedAt: jwt.NewNumericDate(t.Made), ExpiresAt: jwt.NewNumericDate(t.Expires),
 		},
@@ -85,6 +103,11 @@ func (r *Ring) Sign(t *Token, with KeyID) string {
 		panic("keyring: " + err.Error()) // only for a signing key of the wrong type
 	}
 	return text
+}
+
+// signer returns the network key with the given ID, or else the newest.
+func (r *Ring) signer(id KeyID) *ringKey {
+	return cmp.Or(r.find(id), &r.keys[0])
 }
 
 // tokenKeys holds the public keys that verify tokens, by the JWT "kid" header.
@@ -101,12 +124,14 @@ func (r *Ring) tokenKeys() tokenKeys {
 // check verifies a token at the time now. It returns ErrToken, ErrTokenKey or ErrTokenExpired.
 func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 	var p payload
+	var signer KeyID
 	_, err := jwt.NewParser(
 		jwt.WithValidMethods([]string{jwt.SigningMethodEdDSA.Alg()}), jwt.WithExpirationRequired(), jwt.WithStrictDecoding(),
 		jwt.WithLeeway(clockLeeway), jwt.WithTimeFunc(func() time.Time { return now }),
 	).ParseWithClaims(text, &p, func(t *jwt.Token) (any, error) {
 		id, _ := t.Header["kid"].(string)
 		if key, ok := keys[id]; ok {
+			signer, _ = parseKeyID(id) // the name of a known network key is valid
 			return key, nil
 		}
 		return nil, ErrTokenKey
@@ -120,11 +145,12 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 	case err != nil || p.ID == "":
 		return Token{}, ErrToken
 	}
-	return p.token(), nil
+	return p.token(signer), nil
 }
 
-func (p payload) token() Token {
-	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject}
+func (p payload) token(signer KeyID) Token {
+	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject, Key: signer}
+	t.Revision, t.Renews, t.Replace, t.Subdirectories = p.Revision, p.Renews, p.Replace, p.Subdirectories
 	if p.IssuedAt != nil {
 		t.Made = p.IssuedAt.UTC()
 	}
@@ -152,5 +178,5 @@ func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
 	if err != nil {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
-	return p.token(), id, public, nil
+	return p.token(id), id, public, nil
 }

@@ -1,0 +1,188 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Grant is the network's record of what a site may do. All tokens of the site share one id, so the grant
+// applies to each of them, and one revocation covers them all. Its slices must not be modified.
+type Grant struct {
+	Token string `json:"token"`          // id of the site's tokens
+	Site  string `json:"site,omitempty"` // the name in these tokens
+	// Revision counts the changes. It is 0 while the grant equals the site's first token.
+	Revision uint64   `json:"revision,omitempty"`
+	Scopes   []string `json:"scopes"` // of the site's next token; 1 to 100
+	// Withdrawn has the scopes that earlier tokens may list, and that no longer apply. It is sorted.
+	// [GrantPut] computes it.
+	Withdrawn []string `json:"withdrawn,omitempty"`
+	// Replace has the clusters in whose inboxes a new file replaces a file of the same name.
+	Replace        []string `json:"replace,omitempty"`
+	Subdirectories bool     `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
+
+	// Exactly one of the following fields is set.
+
+	LifetimeMS int64 `json:"lifetime_ms,omitempty"` // of each token of a site that renews its tokens
+	ExpiresMS  int64 `json:"expires_ms,omitempty"`  // the hard limit of a site that does not
+}
+
+// GrantPut creates or changes grants, all or none. It also removes the collectors that the changed tokens
+// have registered and may no longer run, so that no further files are queued for them.
+//
+// The revision of a changed grant must be its current revision plus one, and that of a new grant 0 or 1.
+// Otherwise another change came first, and the error is ErrTaken. ErrNotFound means that a token has no
+// record or was revoked. The command needs [LevelGrants].
+type GrantPut struct {
+	Grants []Grant `json:"grants"` // sorted by token id
+}
+
+func (GrantPut) kind() Kind { return KindGrantPut }
+
+// maxWithdrawn keeps a grant far below the size limit of a snapshot's record.
+const maxWithdrawn = 1000
+
+// Renews reports whether the site gets a new token before its token expires.
+func (g Grant) Renews() bool { return g.LifetimeMS > 0 }
+
+// Allows reports whether the grant has a scope, either exactly or through the cluster wildcard *.
+func (g Grant) Allows(scope string) bool {
+	kind, _, hasCluster := strings.Cut(scope, ":")
+	return slices.Contains(g.Scopes, scope) || hasCluster && slices.Contains(g.Scopes, kind+":*")
+}
+
+// Equal reports whether two grants are the same in all fields.
+func (g Grant) Equal(h Grant) bool {
+	return g.Token == h.Token && g.Site == h.Site && g.Revision == h.Revision && slices.Equal(g.Scopes, h.Scopes) &&
+		slices.Equal(g.Withdrawn, h.Withdrawn) && slices.Equal(g.Replace, h.Replace) && g.Subdirectories == h.Subdirectories &&
+		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS
+}
+
+// Grant finds the grant of a token, in logarithmic time.
+func (t Table) Grant(token string) (Grant, bool) { return findGrant(t.Grants, token) }
+
+func findGrant(grants []Grant, token string) (Grant, bool) {
+	if i, found := slices.BinarySearchFunc(grants, token, grantByToken); found {
+		return grants[i], true
+	}
+	return Grant{}, false
+}
+
+func grantByToken(g Grant, token string) int { return cmp.Compare(g.Token, token) }
+
+// CheckGrants validates the grants of a table from a file or another node. A site's table has only some
+// fields of each grant.
+func CheckGrants(grants []Grant) error {
+	for i, g := range grants {
+		if err := CheckIdent(g.Token); err != nil {
+			return fail(ErrInvalid, "token of a grant %v", err)
+		}
+		if i > 0 && grants[i-1].Token >= g.Token {
+			return fail(ErrInvalid, "grant %s is out of order after %s", g.Token, grants[i-1].Token)
+		}
+	}
+	return nil
+}
+
+// Check validates a complete grant.
+func (g Grant) Check() error {
+	if err := (Token{ID: g.Token, Scopes: g.Scopes}).check(); err != nil {
+		return err
+	}
+	if len(g.Replace) > maxScopes || len(g.Withdrawn) > maxWithdrawn {
+		return fail(ErrInvalid, "grant %s has too many clusters", g.Token)
+	}
+	for _, name := range append([]string{g.Site}, g.Replace...) {
+		if err := CheckIdent(name); err != nil {
+			return fail(ErrInvalid, "name in grant %s %v", g.Token, err)
+		}
+	}
+	if slices.Contains(g.Scopes, "admin") {
+		return fail(ErrInvalid, "grant %s has the scope admin", g.Token)
+	}
+	if g.LifetimeMS < 0 || g.ExpiresMS < 0 || g.Renews() == (g.ExpiresMS > 0) {
+		return fail(ErrInvalid, "grant %s needs either a lifetime or an expiry", g.Token)
+	}
+	return nil
+}
+
+func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error) {
+	if err := CheckGrants(b.Grants); err != nil || len(b.Grants) == 0 {
+		return Result{}, err
+	}
+	grants, tokens := slices.Clone(s.grants), slices.Clone(s.tokens)
+	for _, g := range b.Grants {
+		t, recorded := slices.BinarySearchFunc(tokens, g.Token, tokenByID)
+		if !recorded || tokens[t].Revoked {
+			return Result{}, fail(ErrNotFound, "token %s has no record or was revoked", g.Token)
+		}
+		i, exists := slices.BinarySearchFunc(grants, g.Token, grantByToken)
+		if exists && g.Revision != grants[i].Revision+1 || !exists && g.Revision > 1 {
+			return Result{}, fail(ErrTaken, "the rights of site %.100q were changed at the same time", g.Site)
+		}
+		if !exists {
+			grants = slices.Insert(grants, i, Grant{Scopes: tokens[t].Scopes})
+		}
+		old := grants[i]
+		g.Withdrawn = slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(slices.Concat(old.Withdrawn, old.Scopes), g.Allows))))
+		if err := g.Check(); err != nil {
+			return Result{}, err
+		}
+		tokens[t].ExpiresMS = max(old.lastExpiry(tokens[t], at), g.ExpiresMS)
+		grants[i] = g
+	}
+	s.grants, s.tokens, s.tableIndex = grants, tokens, index
+	for _, c := range s.collectorsWithoutRight(b.Grants) {
+		s.deleteCollector(index, c)
+	}
+	return Result{Changed: true}, nil
+}
+
+// lastExpiry returns when the last token expires that members may have issued until the given time. Renewals
+// are not in the log, so a token's record catches up with them only when its grant changes or ends.
+func (g Grant) lastExpiry(t Token, at time.Time) int64 {
+	if !g.Renews() {
+		return t.ExpiresMS
+	}
+	return max(t.ExpiresMS, at.UnixMilli()+g.LifetimeMS)
+}
+
+// collectorsWithoutRight returns the collectors whose token is among the grants and may not run them.
+func (s *state) collectorsWithoutRight(grants []Grant) (found []Collector) {
+	for name, cluster := range s.clusters {
+		for _, c := range cluster.Collectors {
+			if g, changed := findGrant(grants, c.Token); changed && !g.Allows("collect:"+string(name)) {
+				found = append(found, c)
+			}
+		}
+	}
+	SortCollectors(found)
+	return found
+}
+
+// isRenewing reports whether members still issue tokens with the id of t.
+func (s *state) isRenewing(t Token) bool {
+	g, _ := findGrant(s.grants, t.ID)
+	return g.Renews() && !t.Revoked
+}
+
+// dropUnrecordedGrants drops the grants whose tokens no longer have a record.
+func (s *state) dropUnrecordedGrants(index uint64) {
+	isUnrecorded := func(g Grant) bool { return !View{Tokens: s.tokens}.HasToken(g.Token) }
+	if slices.ContainsFunc(s.grants, isUnrecorded) {
+		s.grants, s.tableIndex = slices.DeleteFunc(slices.Clone(s.grants), isUnrecorded), index
+	}
+}
+
+// keepGrants merges grants into a snapshot's grants. The higher revision wins, so that restoring a snapshot
+// does not restore a withdrawn right.
+func (s *state) keepGrants(grants []Grant) {
+	for _, g := range grants {
+		if i, found := slices.BinarySearchFunc(s.grants, g.Token, grantByToken); !found {
+			s.grants = slices.Insert(s.grants, i, g)
+		} else if g.Revision >= s.grants[i].Revision {
+			s.grants[i] = g
+		}
+	}
+}
