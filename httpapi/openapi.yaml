@@ -873,6 +873,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Mtime' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-Hops' }
+        - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
@@ -905,6 +906,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Mtime' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-Hops' }
+        - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
@@ -966,6 +968,7 @@ components:
       { name: Repr-Digest, in: header, schema: { type: string, example: 'sha-256=:LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=:' }, description: The SHA-256 of the whole file. The collector rejects a file whose checksum differs }
     Relay-Mtime: { name: Relay-Mtime, in: header, schema: { type: string, format: date-time }, description: The modification time of the file }
     Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The destination cluster. A collector of another cluster rejects the request }
+    Relay-Sender: { name: Relay-Sender, in: header, schema: { type: string }, description: 'The name of the sender, for by_sender and RELAY_SENDER. It counts only from a member, or in a network without a network key.' }
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }

@@ -76,12 +76,12 @@ func (n *Node) openParts() (err error) {
 	}
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
-		Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
+		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
-		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
+		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend,
 	})
 	return err

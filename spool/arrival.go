@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 )
 
@@ -27,6 +26,9 @@ type Arrival struct {
 	MTime time.Time
 	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
 	Sender Sender
+	// From is the name under which the consumer knows the sender, or "" for none. The collector sets
+	// it. It is stored in the file's tag, and must pass CheckName if the inbox uses it as a directory.
+	From string
 	// Hops lists the ids of the nodes that the file has passed through, separated by commas. The sender
 	// can name any hops. They are stored in an extended attribute of the file, if the file system
 	// supports that.
@@ -160,18 +162,4 @@ func (d *Digest) UnmarshalText(text []byte) error {
 	}
 	copy(d[:], raw)
 	return nil
-}
-
-// DuplicateTag is the last line of the tag of a file that is a possible duplicate. The tag is
-// the extended attribute that an inbox sets on a published file. Its first line lists the hops.
-const DuplicateTag = "\npossible-duplicate"
-
-// PossibleDuplicate reports whether a file's tag marks it as a possible duplicate:
-// at this hop or an earlier one, another collector may have published the file too.
-func PossibleDuplicate(tag string) bool { return strings.HasSuffix(tag, DuplicateTag) }
-
-// HopsOf returns the hops in a file's tag.
-func HopsOf(tag string) string {
-	hops, _, _ := strings.Cut(tag, "\n")
-	return hops
 }

@@ -19,3 +19,17 @@ type Sender struct {
 	Name  string // the name that the token was issued for; may be empty
 	Node  string // id of the client node, if the sender presented a certificate
 }
+
+// The names of senders that have no name of their own. No node or site has a name that begins with an underscore.
+const (
+	// TokenSenderPrefix precedes the id of a token that was issued without a name.
+	TokenSenderPrefix = "_token-"
+	// NodeSenderPrefix precedes the id of a node whose name the collector does not know.
+	NodeSenderPrefix = "_node-"
+	// UnknownSender is the name of any other sender.
+	UnknownSender = "_unknown"
+)
+
+// BySenderMarker is the name of an empty file in the directory .relay of an inbox. The file exists if
+// the inbox had a directory for each sender when a node last opened it.
+const BySenderMarker = "by-sender"

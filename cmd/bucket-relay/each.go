@@ -33,6 +33,8 @@ Without {}, the file is the command's standard input. The command is run
 directly, not by a shell. Its environment has these variables:
 
   RELAY_NAME                the file's name in the inbox
+  RELAY_SENDER              the name of the site or member that sent the file;
+                            empty if it is unknown
   RELAY_ATTEMPT             the number of the attempt, starting at 1
   RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file,
                             otherwise empty
@@ -67,7 +69,8 @@ to repeat. Files are processed oldest first, except for retries and with
 With --ordered, a file starts only after the earlier files with its key are done.
 The collector needs 'numbered: true'. --key is a regular expression whose first
 group, or else whose whole match, is the key. Different keys run in parallel.
-Without --key, all files have one key and run one at a time. A failing file holds
+With --by-sender, the sender is the key, or a part of it beside --key. Without
+either flag, all files have one key and run one at a time. A failing file holds
 back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
 RELAY_NAME and the output use the name without its number.
 
@@ -78,6 +81,7 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
+  bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales {}
   bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}
   bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
   bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
@@ -98,9 +102,10 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cmd.Flags().DurationVar(&cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cmd.Flags().DurationVar(&cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
-	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories; $RELAY_NAME is then a relative path")
+	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories, as for every inbox with by_sender; $RELAY_NAME is then a relative path")
 	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
 	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
+	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
 	to.register(cmd)
 	completeFlag(cmd, "out", directories)
 	noCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
@@ -150,8 +155,8 @@ func runEach(ctx context.Context, c *call, cfg each.Config) error {
 		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.stderr)
 	}
 	cfg.OnStart = func() { fmt.Fprintf(c.stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
-	if cfg.Ordered && cfg.Key == "" && cfg.Parallel > 1 {
-		cfg.OnError(errors.New("--ordered without --key processes one file at a time, whatever --parallel says"))
+	if cfg.Ordered && cfg.Key == "" && !cfg.BySender && cfg.Parallel > 1 {
+		cfg.OnError(errors.New("--ordered without --key or --by-sender processes one file at a time, whatever --parallel says"))
 	}
 	if err := each.Run(ctx, kill, cfg); err != nil {
 		return err

@@ -56,6 +56,8 @@ func checkOffer(o link.Offer) error {
 type ClientConfig struct {
 	// NodeID, unless empty, is appended to the hops of every file to detect routing loops.
 	NodeID string
+	// Name, unless empty, is the name that the sender states. It must satisfy [fsm.CheckIdent].
+	Name string
 	// MaxIdle is the number of idle connections kept per collector; 0 means 30. It does not limit
 	// the requests in flight.
 	MaxIdle int
@@ -75,6 +77,7 @@ type ClientConfig struct {
 // concurrent use.
 type Client struct {
 	nodeID   string
+	name     string
 	access   httpapi.Access
 	timeouts timeouts
 	peers    *peers
@@ -92,7 +95,7 @@ func newClient(cfg ClientConfig, t timeouts) *Client {
 		Access: cfg.Access, Timeout: t.dial, Stall: t.stall, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: min(continueTimeout, t.firstByte),
 	}
 	known := &peers{mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
-	c := &Client{nodeID: cfg.NodeID, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
+	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
 	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
 	c.oneShot = known.transport(transport)
 	return c
@@ -243,6 +246,9 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 	}
 	req.Header.Set("User-Agent", "bucket-relay")
 	c.access.Authorize(req)
+	if c.name != "" && (method == http.MethodPut || method == http.MethodPatch || method == http.MethodPost) {
+		req.Header.Set(headerSender, c.name)
+	}
 	if to.Network != "" && to.Collector != "" {
 		req.Header.Set(headerTo, to.Network+"/"+to.Collector)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -66,6 +67,9 @@ type CollectorConfig struct {
 	KeyScope func(r *http.Request) string
 	// Identify returns the credentials of an authorized request. Nil means that no sender can authenticate.
 	Identify func(r *http.Request) spool.Sender
+	// NameSender returns [spool.Arrival.From] for a file. statedName and statedID are the name and the node id
+	// that the sender states. Each is empty or satisfies [fsm.CheckIdent]. Nil leaves senders without names.
+	NameSender func(from spool.Sender, statedName, statedID string) string
 	// Logger gets a debug line for each file. Rejections that may need an operator's attention are
 	// logged as warnings, at most once a minute per code.
 	Logger *slog.Logger
@@ -188,12 +192,27 @@ func (c *Collector) keyScope(r *http.Request) string {
 	return c.cfg.KeyScope(r)
 }
 
-// senderOf returns the credentials of an authorized request.
-func (c *Collector) senderOf(r *http.Request) spool.Sender {
-	if c.cfg.Identify == nil {
-		return spool.Sender{}
+// requestSender is the sender of all files in a request.
+type requestSender struct {
+	credentials spool.Sender
+	statedName  string
+}
+
+// senderOf returns the sender of an authorized request.
+func (c *Collector) senderOf(r *http.Request) (s requestSender, err error) {
+	if c.cfg.Identify != nil {
+		s.credentials = c.cfg.Identify(r)
 	}
-	return c.cfg.Identify(r)
+	p := headerParser{h: r.Header}
+	p.read(headerSender, func(name string) error { s.statedName = name; return fsm.CheckIdent(name) })
+	return s, p.err
+}
+
+// attribute records the sender of a file in its arrival.
+func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
+	if a.Sender = s.credentials; c.cfg.NameSender != nil {
+		a.From = c.cfg.NameSender(s.credentials, s.statedName, lastHop(a.Hops))
+	}
 }
 
 // describe writes a one-line description for a person who opens the port.

@@ -41,7 +41,11 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err := c.check(o.Offer); err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), sender: c.senderOf(r), upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
+	sender, err := c.senderOf(r)
+	if err != nil {
+		return nil, err
+	}
+	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()
@@ -92,7 +96,7 @@ type batchRun struct {
 	failed         bool // a part has been rejected
 	peer           string
 	scope          string // of the idempotency keys
-	sender         spool.Sender
+	sender         requestSender
 	results        []spool.Result // one for each part so far
 	waiting        []*delivery    // complete, but not yet published
 }
@@ -148,7 +152,8 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 		return spool.ErrBehind
 	}
 	arrival := part.arrival()
-	arrival.InOrder, arrival.Sender = b.inOrder, b.sender
+	arrival.InOrder = b.inOrder
+	b.attribute(&arrival, b.sender)
 	if part.staging, err = b.cfg.Inbox().Begin(arrival); err != nil {
 		return err
 	}

@@ -95,7 +95,12 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 		return nil, err
 	}
 	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
-	d.Name, d.Sender = name, c.senderOf(r)
+	sender, err := c.senderOf(r)
+	if err != nil {
+		return nil, err
+	}
+	d.Name = name
+	c.attribute(&d.Arrival, sender)
 	if err := d.readUpload(r.Header, r.ContentLength); err != nil {
 		return nil, err
 	}

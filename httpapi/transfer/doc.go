@@ -14,6 +14,7 @@
 //	Relay-Mtime: 2026-07-01T12:00:00.000000000Z
 //	Relay-Cluster: cluster1
 //	Relay-Hops: n1, n2
+//	Relay-Sender: hub
 //	Relay-Settled: 00c0ffee00c0ffee=28
 //	Relay-To: 8d1f…20/c1
 //
@@ -24,7 +25,8 @@
 // All of these headers are optional. A plain PUT is also a durable delivery, but at-least-once. A
 // large file may be sent with chunked encoding: Upload-Length then gives its size,
 // "Relay-Digest-Follows: ?1" is set, and Repr-Digest is a trailer. Relay-To may appear on any
-// request to a collector and names the intended network and collector.
+// request to a collector and names the intended network and collector. Relay-Sender is the name that
+// the sender states; see [CollectorConfig.NameSender].
 //
 // # Batches
 //

@@ -24,6 +24,7 @@ const (
 	headerCluster           = "Relay-Cluster"
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerHops              = "Relay-Hops"
+	headerSender            = "Relay-Sender" // applies to the whole request: the name that the sender states
 	headerSettled           = "Relay-Settled"
 	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
@@ -234,12 +235,16 @@ func parseMTime(s string) (time.Time, error) {
 // SenderOf returns the id of the node that sent a file, which is the last entry of Relay-Hops. It
 // returns "" if that entry is missing or invalid.
 func SenderOf(h http.Header) string {
-	hops := h.Get(headerHops)
+	return strings.Clone(lastHop(h.Get(headerHops))) // do not retain the whole header, which may be long
+}
+
+// lastHop returns the last entry of a list of hops, or "" if that entry is missing or invalid.
+func lastHop(hops string) string {
 	last := strings.TrimSpace(hops[strings.LastIndexByte(hops, ',')+1:])
 	if fsm.CheckIdent(last) != nil {
 		return ""
 	}
-	return strings.Clone(last) // do not retain the whole header, which may be long
+	return last
 }
 
 // parseHops reads the ids of the nodes that a file has passed, first to last, and

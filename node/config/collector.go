@@ -33,7 +33,9 @@ type Collector struct {
 	OnConflict string `setting:"on_conflict"`
 	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
 	Subdirectories bool `setting:"subdirectories"`
-	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories and
+	// BySender publishes each file in a directory that has the name of its sender.
+	BySender bool `setting:"by_sender"`
+	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
 	// any OnConflict but the default.
 	Numbered bool `setting:"numbered"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
@@ -50,6 +52,9 @@ type Collector struct {
 	ReserveBytes int64 `setting:"reserve"`
 }
 
+// HasDirectories reports whether the collector publishes files below the root of its inbox.
+func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
+
 // defaultAddress is the listen address of a collector without a configured address.
 const defaultAddress = "127.0.0.1"
 
@@ -64,6 +69,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"spool", f.path(&c.Spool)},
 			field{"on_conflict", f.text(&c.OnConflict)},
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
+			field{"by_sender", f.boolean(&c.BySender)},
 			field{"numbered", f.boolean(&c.Numbered)},
 			field{"file_mode", f.fileMode(&c.FileMode)},
 			field{"file_group", f.group(&c.FileGroup)},

@@ -110,7 +110,7 @@ func (c Config) directories() []directory {
 	}
 	for i, col := range c.Collectors {
 		path := fmt.Sprintf("collectors[%d]", i)
-		add(roleInbox, col.Spool, col.Subdirectories, c.at(path+".spool", path))
+		add(roleInbox, col.Spool, col.HasDirectories(), c.at(path+".spool", path))
 	}
 	for i, u := range c.Uploaders {
 		path := fmt.Sprintf("uploaders[%d]", i)

@@ -40,6 +40,10 @@ func checkNumbered(k checker, col Collector) {
 		k.problem("subdirectories", "remove one of the two settings",
 			"subdirectories contradicts numbered: files in different directories cannot be sorted by name")
 	}
+	if col.BySender {
+		k.problem("by_sender", "remove by_sender; `bucket-relay each --ordered --by-sender` tells the senders of a numbered inbox apart",
+			"by_sender contradicts numbered: files in different directories cannot be sorted by name")
+	}
 	if col.OnConflict == "reject" || col.OnConflict == "replace" {
 		k.problem("on_conflict", "remove on_conflict",
 			"on_conflict: %s contradicts numbered: every file gets a new name, so no name is ever in use", col.OnConflict)

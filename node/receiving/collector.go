@@ -57,7 +57,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	}
 	record := recorder{in.cfg.History, string(c.ID), httpapi.QueueName(string(c.Cluster), string(c.ID))}
 	cfg := inbox.Config{
-		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Numbered: c.Numbered,
+		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: record.published, Recovered: record.recovered,
 		Monitor: &r.monitor,

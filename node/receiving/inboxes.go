@@ -43,7 +43,7 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Backlog, Guard, Tunnels and History are required.
+// Config configures Inboxes. All fields but Backlog, Guard, Tunnels, NodeNames and History are required.
 type Config struct {
 	DataDir   string
 	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
@@ -57,9 +57,11 @@ type Config struct {
 	Mounts  *diskguard.Mounts
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
-	History  *history.Log
-	Fail     func(error) // called when a collector stops listening, so that the node cannot continue
-	Logger   *slog.Logger
+	// NodeNames returns the names of the known nodes by id.
+	NodeNames func() map[string]string
+	History   *history.Log
+	Fail      func(error) // called when a collector stops listening, so that the node cannot continue
+	Logger    *slog.Logger
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -71,6 +73,7 @@ type Inboxes struct {
 	paths   *datadir.Index[string]          // where each collector last had its inbox open, by collector id
 	saving  sync.Mutex                      // held by SaveLedgers, so that older records never replace newer ones
 	senders senders
+	names   *senderNames
 
 	mu      sync.Mutex       // guards the fields below; never held during I/O
 	roles   []*role          // copy-on-write
@@ -89,7 +92,10 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Inboxes{cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, added: make(chan struct{}), unbound: map[string]error{}}, nil
+	return &Inboxes{
+		cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, names: &senderNames{list: cfg.NodeNames},
+		added: make(chan struct{}), unbound: map[string]error{},
+	}, nil
 }
 
 // Open opens the inbox of a collector and starts to listen. former is a previous id of the
@@ -112,7 +118,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	r.server = access.NewServer(context.Background(), transfer.NewCollector(transfer.CollectorConfig{
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.cfg.Authorize),
-		Identify: in.senders.recording(in.cfg.Identify), KeyScope: keyScope, Logger: log,
+		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
 	}), log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {

@@ -25,7 +25,7 @@ func (in *Inboxes) Locate(ctx context.Context, search *trace.Search) error {
 // locate searches an inbox for a file under each name that it was published as, and among the
 // dead letters of `bucket-relay each`.
 func (r *role) locate(ctx context.Context, search *trace.Search) error {
-	names, listErr := search.NamesIn(ctx, r.cfg.Spool, r.cfg.Subdirectories)
+	names, listErr := search.NamesIn(ctx, r.cfg.Spool, r.cfg.HasDirectories())
 	last := map[string]history.Event{}
 	for _, name := range names {
 		last[name] = history.Event{}

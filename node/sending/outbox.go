@@ -62,7 +62,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 		return nil, err // it names the outbox
 	}
 	links := httplink.NewPool(httplink.Config{
-		NodeID: o.nodeID, MaxIdle: c.MaxConn, Access: o.access, Compress: compress.Mode(c.Compress).WithRate(c.Rate), Logger: log,
+		NodeID: o.nodeID, Name: o.nodeName, MaxIdle: c.MaxConn, Access: o.access, Compress: compress.Mode(c.Compress).WithRate(c.Rate), Logger: log,
 	})
 	var rate *link.RateLimit
 	open, maxConn := link.Opener(links.Open), c.MaxConn

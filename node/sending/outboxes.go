@@ -49,6 +49,7 @@ type Config struct {
 	Outboxes  []config.Uploader
 	DataDir   string
 	NodeID    string
+	NodeName  string // stated to collectors; may be empty
 	Network   Network
 	NodeNames func() map[string]string  // returns the names of the known nodes by id
 	Access    httpapi.Access            // credentials for requests to collectors
@@ -66,19 +67,20 @@ type Config struct {
 // outbox is opened or closed. A status report does not need that mutex, so a hung disk cannot block
 // the report.
 type Outboxes struct {
-	life    context.Context // ends when the node closes
-	log     *slog.Logger
-	nodeID  string
-	network Network
-	names   nameCache
-	access  httpapi.Access
-	maySend func(cluster string) bool // may be nil
-	common  delivery.Config           // settings that all uploaders share
-	pauses  *pauses
-	saved   *datadir.Index[formerRecord] // former outboxes, saved for the next start
-	moved   chan struct{}                // capacity 1: an outbox may have been replaced
-	rescans *cron.Cron
-	mounts  *diskguard.Mounts
+	life     context.Context // ends when the node closes
+	log      *slog.Logger
+	nodeID   string
+	nodeName string
+	network  Network
+	names    nameCache
+	access   httpapi.Access
+	maySend  func(cluster string) bool // may be nil
+	common   delivery.Config           // settings that all uploaders share
+	pauses   *pauses
+	saved    *datadir.Index[formerRecord] // former outboxes, saved for the next start
+	moved    chan struct{}                // capacity 1: an outbox may have been replaced
+	rescans  *cron.Cron
+	mounts   *diskguard.Mounts
 
 	changing sync.Mutex              // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
@@ -105,7 +107,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		return nil, err
 	}
 	o := &Outboxes{
-		life: life, log: cfg.Logger, nodeID: cfg.NodeID, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
+		life: life, log: cfg.Logger, nodeID: cfg.NodeID, nodeName: cfg.NodeName, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
 		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),

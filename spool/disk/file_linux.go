@@ -163,7 +163,7 @@ func (f *osFile) Stat() (Stat, error) {
 func (f *osFile) Opened() Stat { return f.opened }
 
 func (f *osFile) Tag() string {
-	var buf [1024]byte
+	var buf [2048]byte // enough for the longest hops and the longest name of a sender
 	n := 0
 	if f.use("getxattr", func(fd int) (err error) {
 		n, err = unix.Fgetxattr(fd, tagName, buf[:])

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -64,27 +63,36 @@ func (r *runner) publishOrderStatus() {
 	r.published = &s
 }
 
-// orderMagic starts the file ordered. The pattern of Config.Key follows it.
-const orderMagic = "bucket-relay each ordered 1\n"
+// One of these lines starts the file ordered. The pattern of Config.Key follows it.
+const (
+	orderMagic       = "bucket-relay each ordered 1\n"
+	senderOrderMagic = "bucket-relay each ordered 2 by-sender\n"
+)
 
-// readOrder reports whether the last runner was ordered, and returns its Config.Key.
-func readOrder(each disk.Dir) (ordered bool, pattern string, err error) {
+// readOrder reports whether the last runner was ordered, and how it derived the keys.
+func readOrder(each disk.Dir) (ordered bool, by order, err error) {
 	text, err := disk.ReadSmall(each, orderedFile, 1<<20)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, "", nil
+		return false, by, nil
 	}
-	pattern, ordered = strings.CutPrefix(string(text), orderMagic)
+	if by.pattern, by.bySender = strings.CutPrefix(string(text), senderOrderMagic); by.bySender {
+		return true, by, err
+	}
+	by.pattern, ordered = strings.CutPrefix(string(text), orderMagic)
 	if err == nil && !ordered {
 		err = fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), orderedFile, text)
 	}
-	return ordered, pattern, err
+	return ordered, by, err
 }
 
 // recordOrder durably records whether this runner is ordered, and erases the last runner's status.
 func (s *store) recordOrder(cfg Config) error {
-	was, pattern, err := readOrder(s.each)
-	if err = errors.Join(err, disk.RemoveIfExists(s.each, blockedFile)); err != nil || was == cfg.Ordered && pattern == cfg.Key {
+	was, by, err := readOrder(s.each)
+	if err = errors.Join(err, disk.RemoveIfExists(s.each, blockedFile)); err != nil || was == cfg.Ordered && by == cfg.order() {
 		return err
+	}
+	if cfg.BySender {
+		return disk.ReplaceFile(s.each, orderedFile, []byte(senderOrderMagic+cfg.Key), 0o640)
 	}
 	if cfg.Ordered {
 		return disk.ReplaceFile(s.each, orderedFile, []byte(orderMagic+cfg.Key), 0o640)
@@ -101,10 +109,10 @@ type Front struct {
 // Fronts returns a function that finds the failed file in front of a file in the inbox. It
 // reflects the journal at the time of the call, and finds nothing unless the last runner was ordered.
 func Fronts(ctx context.Context, inbox string) (find func(name string) Front, err error) {
-	var pattern *regexp.Regexp
+	var keys keyRule
 	h := newHolds()
 	find = func(name string) Front {
-		if f, ok := parseNumbered(name, pattern); ok {
+		if f, ok := parseWaiting(inbox, keys, name); ok {
 			if first, isDead := h.first(f.key); first.number < f.number {
 				return Front{first.name, isDead}
 			}
@@ -118,11 +126,25 @@ func Fronts(ctx context.Context, inbox string) (find func(name string) Front, er
 	if err != nil {
 		return find, err
 	}
-	ordered, text, err := readOrder(d.each)
+	ordered, by, err := readOrder(d.each)
 	if err == nil && ordered {
-		if pattern, err = regexp.Compile(text); err == nil { // an empty pattern gives all files one key
-			err = errors.Join(eachLaterFile(d.each, pattern, h.addLater), eachDeadFile(ctx, inbox, pattern, h.addDead))
+		if keys, err = by.compile(); err == nil {
+			err = errors.Join(eachLaterFile(d.each, keys, h.addLater), eachDeadFile(ctx, inbox, d.dead, keys, h.addDead))
 		}
 	}
 	return find, errors.Join(err, d.close())
+}
+
+// parseWaiting returns the number and the ordering key of a file in the inbox. ok is false if they are unknown.
+func parseWaiting(inbox string, keys keyRule, name string) (f numberedFile, ok bool) {
+	if !keys.bySender {
+		return keys.parse(name, "")
+	}
+	root, err := disk.Open(inbox)
+	if err != nil {
+		return f, false
+	}
+	defer func() { _ = root.Close() }()    // nothing was written
+	f, ok, _ = keys.read(root, name, name) // ok is false after an error
+	return f, ok
 }

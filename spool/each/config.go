@@ -28,7 +28,8 @@ const (
 type Config struct {
 	// Inbox is the directory whose files are processed.
 	Inbox string
-	// Subdirectories also processes files in subdirectories of the inbox.
+	// Subdirectories also processes files in subdirectories of the inbox. An inbox with a directory for
+	// each sender implies it.
 	Subdirectories bool
 	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
@@ -46,6 +47,8 @@ type Config struct {
 	// is its first group, or the whole match. Files that do not match share one key, as do all files
 	// if Key is empty.
 	Key string
+	// BySender makes the sender of a file part of its ordering key.
+	BySender bool
 	// Parallel is the number of commands that run concurrently, from 1 to 1000.
 	Parallel int
 	// Tries is the number of failures after which a file becomes a dead letter, from 1 to 100.
@@ -68,7 +71,8 @@ type Config struct {
 	// the same cause again after each retry. It is called by one goroutine at a time.
 	OnError func(error)
 
-	seams seams
+	senderDirectories bool // the inbox has a directory for each sender; set by resolve
+	seams             seams
 }
 
 // seams holds the dependencies and timings that tests replace.
@@ -118,6 +122,9 @@ func (c Config) Validate() error {
 	if c.Key != "" && !c.Ordered {
 		problem("--key has no effect without --ordered")
 	}
+	if c.BySender && !c.Ordered {
+		problem("--by-sender has no effect without --ordered; $RELAY_SENDER is always set")
+	}
 	if c.Ordered && c.Subdirectories {
 		problem("--ordered cannot be combined with --subdirectories: it needs a numbered inbox, which has no subdirectories")
 	}
@@ -147,6 +154,8 @@ func (c Config) resolve() (Config, error) {
 	if c.Inbox, err = filepath.Abs(c.Inbox); err != nil {
 		return c, err
 	}
+	c.senderDirectories = hasSenderDirectories(c.Inbox)
+	c.Subdirectories = c.Subdirectories || c.senderDirectories && !c.Ordered
 	if c.Out != "" {
 		if c.Out, err = filepath.Abs(c.Out); err != nil {
 			return c, err

@@ -27,7 +27,7 @@
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
 //	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines
-//	  ordered                     exists if that process is ordered: a version line and [Config.Key]
+//	  ordered                     exists if that process is ordered: a line with the version and [Config.BySender], then [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  retries                     its [RetryStatus] in the same form, if it has a destination
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory

@@ -1,11 +1,11 @@
 package each
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -26,10 +26,13 @@ const (
 // orderedInbox takes the files of a numbered inbox in order. It feeds a sequence from listings and
 // from file system events. The runner's goroutine owns it.
 type orderedInbox struct {
-	store   *store
-	finder  *intake.Finder // used only for its events
-	pattern *regexp.Regexp // Config.Key
-	seq     *sequence
+	store  *store
+	finder *intake.Finder // used only for its events
+	keys   keyRule
+	seq    *sequence
+	// senders has the senders of the files that are running or in backoff, by name. The outcome of an
+	// attempt must apply to the key with which it began, even if the file is gone by then.
+	senders map[string]string
 
 	horizon  uint64        // seq accounts for every file up to this number
 	stale    bool          // only a listing can bring seq up to date
@@ -42,6 +45,10 @@ type orderedInbox struct {
 // checkNumbered returns an error unless a node has marked the inbox as numbered.
 func checkNumbered(root *disk.Tree) error {
 	_, err := root.Stat(relayDir + "/" + spool.NumberedMarker)
+	if errors.Is(err, fs.ErrNotExist) && hasSenderDirectories(root.Path()) {
+		return fmt.Errorf("--ordered needs a numbered inbox, and %s has a directory for each sender: replace `by_sender: true` with `numbered: true` on its collector; "+
+			"--by-sender and $RELAY_SENDER still tell the senders apart", root.Path())
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector and start the node first", root.Path())
 	}
@@ -49,14 +56,20 @@ func checkNumbered(root *disk.Tree) error {
 }
 
 // newOrderedInbox reads the files in backoff. The journal must have been recovered.
-func newOrderedInbox(s *store, key string, lookahead int) (o *orderedInbox, err error) {
-	o = &orderedInbox{store: s, seq: newSequence(lookahead), stale: true}
-	if key != "" {
-		if o.pattern, err = regexp.Compile(key); err != nil {
-			return nil, err
-		}
+func newOrderedInbox(s *store, by order, lookahead int) (o *orderedInbox, err error) {
+	o = &orderedInbox{store: s, seq: newSequence(lookahead), senders: map[string]string{}, stale: true}
+	if o.keys, err = by.compile(); err != nil {
+		return nil, err
 	}
-	return o, eachLaterFile(s.each, o.pattern, o.seq.addLater)
+	return o, eachLaterFile(s.each, o.keys, func(f numberedFile) {
+		o.senders[f.name] = f.sender
+		o.seq.addLater(f)
+	})
+}
+
+// parseTaken returns the number and the ordering key of a file that is running or in backoff.
+func (o *orderedInbox) parseTaken(name string) (numberedFile, bool) {
+	return o.keys.parse(name, o.senders[name])
 }
 
 // refresh reads the events, and lists the inbox if that is necessary and allowed. The claim
@@ -105,8 +118,10 @@ func (o *orderedInbox) readEvents(ctx context.Context) error {
 		o.finder.Signal()
 	}
 	for _, file := range found {
-		switch f, ok := parseNumbered(file.Name, o.pattern); {
-		case !ok: // the next listing reports it
+		switch f, ok, err := o.keys.read(o.store.root, file.Name, file.Name); {
+		case err != nil: // the listing reports the error
+			o.stale, o.horizon = true, 0
+		case !ok: // the file is gone, or the next listing reports it
 		case f.number <= o.horizon && !o.seq.accountsFor(f): // a retried dead letter, or the numbers have restarted
 			o.stale, o.horizon = true, 0
 		case f.number == o.horizon+1 && !o.stale:
@@ -126,7 +141,7 @@ func (o *orderedInbox) list(ctx context.Context) (err error) {
 		return err
 	}
 	clear(o.seq.dead)
-	if err := eachDeadFile(ctx, o.store.root.Path(), o.pattern, o.seq.addDead); err != nil {
+	if err := eachDeadFile(ctx, o.store.root.Path(), o.store.dead, o.keys, o.seq.addDead); err != nil {
 		return err
 	}
 	// A listing of a growing directory can show a file and miss an earlier one. The second listing
@@ -145,10 +160,16 @@ func (o *orderedInbox) list(ctx context.Context) (err error) {
 	o.skipped = Skipped{}
 	var batch []numberedFile
 	err = disk.Each(o.store.root, func(e disk.Entry) error {
-		switch f, ok := parseNumbered(e.Name, o.pattern); {
-		case e.Name[0] == '.':
-		case !ok || !isInput(e):
-			o.skipped.add(e.Name)
+		if !isNumbered(e.Name) || !isInput(e) {
+			if e.Name[0] != '.' {
+				o.skipped.add(e.Name)
+			}
+			return ctx.Err()
+		}
+		switch f, ok, err := o.keys.read(o.store.root, e.Name, e.Name); {
+		case err != nil:
+			return err
+		case !ok: // the file is gone
 		case f.number > last: // its event or the next listing adds it
 		case o.seq.isOutside(f):
 			o.seq.omit(f)
@@ -179,6 +200,7 @@ func (o *orderedInbox) claimNew() (*input, error) {
 			return nil, err // the file stays first
 		}
 		if o.seq.start(f); err == nil {
+			o.senders[f.name] = f.sender
 			return t, nil
 		}
 		o.seq.finish(f.key)
@@ -194,7 +216,7 @@ func (o *orderedInbox) isRemoved(f numberedFile, claimErr error) bool {
 
 // awaitsResult reports whether the previous attempt of a file has yet to be recorded.
 func (o *orderedInbox) awaitsResult(t *input) bool {
-	f, ok := parseNumbered(t.path, o.pattern)
+	f, ok := o.parseTaken(t.path)
 	return ok && o.seq.running[f.key] == f.name
 }
 
@@ -202,7 +224,7 @@ func (o *orderedInbox) awaitsResult(t *input) bool {
 // earlier file has its key, which happens after a run without --ordered or with another --key. The
 // caller must then return it to the inbox.
 func (o *orderedInbox) admitRetry(t *input) bool {
-	f, ok := parseNumbered(t.path, o.pattern)
+	f, ok := o.parseTaken(t.path)
 	if !ok {
 		return true
 	}
@@ -216,21 +238,24 @@ func (o *orderedInbox) admitRetry(t *input) bool {
 
 // returned records that a file has moved from its backoff to the inbox.
 func (o *orderedInbox) returned(t *input) {
-	f, _ := parseNumbered(t.path, o.pattern)
+	f, _ := o.parseTaken(t.path)
 	o.seq.removeLater(f)
 	o.seq.lane(f.key).omit(f)
+	delete(o.senders, f.name)
 	o.stale = true
 }
 
 // record frees or blocks the key of a finished attempt.
 func (o *orderedInbox) record(res Result) {
-	f, ok := parseNumbered(res.Name, o.pattern)
+	f, ok := o.parseTaken(res.Name)
 	if !ok {
 		return
 	}
 	switch res.Outcome {
 	case Done, Gone:
+		delete(o.senders, f.name)
 	case DeadLettered:
+		delete(o.senders, f.name)
 		o.seq.addDead(f)
 	default:
 		o.seq.addLater(f)
@@ -246,31 +271,38 @@ func (o *orderedInbox) status() OrderStatus {
 }
 
 // eachLaterFile visits the numbered files in later/.
-func eachLaterFile(each disk.Dir, pattern *regexp.Regexp, visit func(numberedFile)) error {
+func eachLaterFile(each disk.Dir, keys keyRule, visit func(numberedFile)) error {
 	return eachAttemptDir(each, func(sub disk.Dir, s slot) error {
 		return disk.Each(sub, func(e disk.Entry) error {
-			if f, ok := parseNumbered(e.Name, pattern); ok && s.due != 0 && isInput(e) {
+			if s.due == 0 || !isInput(e) {
+				return nil
+			}
+			f, ok, err := keys.read(sub, e.Name, e.Name)
+			if ok {
 				visit(f)
 			}
-			return nil
+			return err
 		})
 	})
 }
 
 // eachDeadFile visits the numbered dead letters. It reads a reason file only if the name is too
 // long for the directory entry.
-func eachDeadFile(ctx context.Context, inbox string, pattern *regexp.Regexp, visit func(numberedFile)) error {
-	add := func(name string) {
-		if f, ok := parseNumbered(name, pattern); ok {
+func eachDeadFile(ctx context.Context, inbox string, dead disk.Dir, keys keyRule, visit func(numberedFile)) error {
+	var readErr error
+	add := func(d Dead) {
+		f, ok, err := keys.read(dead, d.entry(), d.Name)
+		if readErr = cmp.Or(readErr, err); ok {
 			visit(f)
 		}
 	}
-	long := DeadLetters{Inbox: inbox, Select: func(_ spool.ID, name string) bool {
-		add(name)
+	long := DeadLetters{Inbox: inbox, Select: func(id spool.ID, name string) bool {
+		add(Dead{ID: id, Name: name})
 		return name == ""
 	}}
-	return long.Each(ctx, func(d Dead) error {
-		add(d.Name)
+	err := long.Each(ctx, func(d Dead) error {
+		add(d)
 		return nil
 	})
+	return errors.Join(err, readErr)
 }

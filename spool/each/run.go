@@ -131,7 +131,7 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	ready := intake.Auto
 	if err == nil && cfg.Ordered {
 		ready = intake.Rename // only a collector creates numbered files
-		r.ordered, err = newOrderedInbox(s, cfg.Key, cfg.seams.lookahead)
+		r.ordered, err = newOrderedInbox(s, cfg.order(), cfg.seams.lookahead)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())
@@ -388,7 +388,12 @@ func (r *runner) claimDue() (*input, error) {
 // claimNew takes the next file out of the inbox.
 func (r *runner) claimNew() (*input, error) {
 	if r.ordered != nil {
-		return r.ordered.claimNew()
+		t, err := r.ordered.claimNew()
+		if t != nil && r.cfg.BySender && r.ordered.senders[t.path] == "" {
+			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
+				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", t.path), "no sender")
+		}
+		return t, err
 	}
 	for {
 		if len(r.found) == 0 {

@@ -18,6 +18,7 @@ type numberedFile struct {
 	number uint64
 	name   string // with the number
 	key    string // the ordering key
+	sender string // "" unless the ordering key depends on it
 }
 
 // parseNumbered returns the number and the ordering key of a name. The key is the first group of the

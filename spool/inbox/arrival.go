@@ -45,6 +45,9 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if err := check(a.Name); err != nil {
 		return nil, err
 	}
+	if err := in.checkSenderPath(a); err != nil {
+		return nil, err
+	}
 	if in.cfg.Numbered {
 		if err := checkNumberedName(a.Name); err != nil {
 			return nil, err
@@ -95,16 +98,17 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	case in.cfg.OnConflict == ConflictSuffix:
 		return nil
 	}
-	st, err := in.dirs.root.Stat(a.Name)
+	name := in.pathOf(a)
+	st, err := in.dirs.root.Stat(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case errors.Is(err, spool.ErrUnsafe):
-		return notADirectory(path.Dir(a.Name))
+		return notADirectory(path.Dir(name))
 	case err != nil:
 		return fmt.Errorf("%w: %w", spool.ErrIO, err)
 	case in.cfg.OnConflict == ConflictReject || st.Mode.IsDir():
-		return fmt.Errorf("%w: %q", spool.ErrNameTaken, a.Name)
+		return fmt.Errorf("%w: %q", spool.ErrNameTaken, name)
 	}
 	return nil
 }

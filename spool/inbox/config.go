@@ -35,8 +35,10 @@ type Config struct {
 	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
 	// directories.
 	Subdirectories bool
+	// BySender publishes each file in the directory that spool.Arrival.From names.
+	BySender bool
 	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
-	// Subdirectories and any OnConflict but ConflictSuffix. A name in use gets the next number.
+	// Subdirectories, BySender and any OnConflict but ConflictSuffix. A name in use gets the next number.
 	Numbered bool
 	// FileMode is the mode of published files, regardless of the umask. 0 means 0o640.
 	FileMode fs.FileMode
@@ -133,7 +135,7 @@ func (c Config) validate() error {
 	if c.Dir == "" {
 		return errors.New("inbox: no directory specified")
 	}
-	if c.Numbered && (c.Subdirectories || c.OnConflict != ConflictSuffix) {
+	if c.Numbered && (c.hasDirectories() || c.OnConflict != ConflictSuffix) {
 		return fmt.Errorf("inbox %s: a numbered inbox has no subdirectories and no conflict policy", c.Dir)
 	}
 	switch c.OnConflict {

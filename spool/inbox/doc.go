@@ -5,6 +5,7 @@
 // arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
 // name. publish.go publishes files in groups, and spare.go is the fast path for a single small
 // file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
+// sender.go puts files into the directories of their senders.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. follow.go and move.go continue in another directory.
 // provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
@@ -28,10 +29,12 @@
 //	<inbox>/
 //	  <name>                       published: complete, durable, owned by the consumer
 //	  <directory>/<name>           the same, with Subdirectories
+//	  <sender>/<name>              the same, with BySender; <name> may have directories too
 //	  .relay/
 //	    lock                       flock held by the process that has the inbox open
 //	    ledger-id                  "bucket-relay ledger 1 <uuid>\n"
 //	    numbered                   empty; exists if Config.Numbered is set
+//	    by-sender                  empty; exists if Config.BySender is set
 //	    ledger.db                  the record of published items (bbolt)
 //	    stage/
 //	      <id>                     content of an item from an outbox

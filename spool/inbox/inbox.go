@@ -113,7 +113,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
 		return err
 	}
-	if err := in.markNumbered(); err != nil {
+	if err := in.markLayout(); err != nil {
 		return err
 	}
 	dead, err := in.dirs.countDead()

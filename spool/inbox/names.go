@@ -34,7 +34,7 @@ func newNamePicker(in *Inbox) *namePicker { return &namePicker{in: in, chosen: m
 func hasDuplicateNames(group []*staging) bool {
 	seen := make(map[string]struct{}, len(group))
 	for _, s := range group {
-		seen[s.row.name] = struct{}{}
+		seen[s.row.path()] = struct{}{}
 	}
 	return len(seen) < len(group)
 }
@@ -46,23 +46,24 @@ func (n *namePicker) choose(r *row) error {
 	if n.in.cfg.Numbered {
 		return n.in.assignNumber(r)
 	}
+	wanted := r.path()
 	if n.in.cfg.OnConflict == ConflictReplace {
-		r.publishedAs = r.name // a directory of that name makes the rename fail
+		r.publishedAs = wanted // a directory of that name makes the rename fail
 		return nil
 	}
-	if !n.checkFirst && !strings.Contains(r.name, "/") {
-		r.publishedAs = r.name
-		n.chosen[r.name] = true
+	if !n.checkFirst && !strings.Contains(wanted, "/") {
+		r.publishedAs = wanted
+		n.chosen[wanted] = true
 		return nil
 	}
-	name, err := n.usablePath(r.name)
+	name, err := n.usablePath(wanted)
 	if err != nil {
 		return err
 	}
 	taken, err := n.isTaken(name)
 	n.sawConflict = n.sawConflict || taken
 	if taken && n.in.cfg.OnConflict == ConflictReject {
-		return fmt.Errorf("%w: %q", spool.ErrNameTaken, r.name)
+		return fmt.Errorf("%w: %q", spool.ErrNameTaken, wanted)
 	}
 	if taken {
 		name, err = n.numberedName(name)
@@ -70,8 +71,8 @@ func (n *namePicker) choose(r *row) error {
 	if err != nil {
 		return err
 	}
-	if name != r.name && spool.CheckPath(name) != nil {
-		return fmt.Errorf("%w: %q, and the path is too long to add a number", spool.ErrNameTaken, r.name)
+	if name != wanted && spool.CheckPath(name) != nil {
+		return fmt.Errorf("%w: %q, and the path is too long to add a number", spool.ErrNameTaken, wanted)
 	}
 	r.publishedAs = name
 	n.chosen[name] = true
@@ -268,12 +269,14 @@ type origin struct {
 	mtime time.Time
 }
 
-// tagOf returns the tag of a file. The first line lists the hops. The origin follows if the file
-// has one, and then spool.DuplicateTag if the file is a possible duplicate.
+// tagOf returns the tag of a file. See spool.SenderTag for its format.
 func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
 	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
 		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
+	}
+	if a.From != "" {
+		tag += spool.SenderTag + a.From
 	}
 	if a.PossibleDuplicate {
 		tag += spool.DuplicateTag
@@ -282,7 +285,8 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 }
 
 func originOf(tag string) (o origin, ok bool) {
-	_, line, _ := strings.Cut(strings.TrimSuffix(tag, spool.DuplicateTag), "\n")
+	_, line, _ := strings.Cut(tag, "\n")
+	line, _, _ = strings.Cut(line, "\n")
 	id, nanos, _ := strings.Cut(line, " ")
 	n, err := strconv.ParseInt(nanos, 10, 64)
 	if err != nil {

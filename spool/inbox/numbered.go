@@ -145,18 +145,21 @@ func highestNumberBelow(parent disk.Dir, name string, depth int) (uint64, error)
 	return highest, err
 }
 
-// markNumbered creates or removes spool.NumberedMarker, from which a consumer learns whether the
-// inbox is numbered. Every start repeats this, so the change need not be durable.
-func (in *Inbox) markNumbered() error {
-	relay := in.dirs.relay
-	_, err := relay.Stat(spool.NumberedMarker)
+// markLayout creates or removes the markers from which a consumer learns how the inbox names its
+// files. Every start repeats this, so the change need not be durable.
+func (in *Inbox) markLayout() error {
+	return errors.Join(setMarker(in.dirs.relay, spool.NumberedMarker, in.cfg.Numbered), setMarker(in.dirs.relay, spool.BySenderMarker, in.cfg.BySender))
+}
+
+func setMarker(relay disk.Dir, name string, wanted bool) error {
+	_, err := relay.Stat(name)
 	switch {
-	case err == nil && !in.cfg.Numbered:
-		return relay.Remove(spool.NumberedMarker)
+	case err == nil && !wanted:
+		return relay.Remove(name)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
-	case in.cfg.Numbered:
-		return disk.CreateFile(relay, spool.NumberedMarker, nil, 0o644)
+	case wanted:
+		return disk.CreateFile(relay, name, nil, 0o644)
 	}
 	return nil
 }

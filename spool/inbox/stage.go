@@ -290,7 +290,7 @@ func (s *staging) finalize() error {
 }
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
-	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.arrival.Name, size: size, digest: digest, idempotencyKey: s.arrival.Key}
+	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.in.pathOf(s.arrival), size: size, digest: digest, idempotencyKey: s.arrival.Key}
 	r.provenance = Provenance{Sender: s.arrival.Sender, Hops: s.arrival.Hops, PossibleDuplicate: s.arrival.PossibleDuplicate}
 	r.publishedAt(s.in.cfg.seams.now())
 	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
@@ -308,7 +308,7 @@ func (s *staging) hasDigest() bool {
 func (s *staging) setAttributes(f disk.File) error {
 	if tag := s.in.tagOf(s.row.key, s.arrival); tag != "" {
 		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
-			return err // other errors are ignored: only loop detection and targetIsNewer need the tag
+			return err // other errors are ignored: delivery does not depend on the tag
 		}
 	}
 	if s.in.chmod || s.in.gid >= 0 {

@@ -13,8 +13,8 @@ func TestTagOfAPossibleDuplicateKeepsHopsAndOrigin(t *testing.T) {
 		t.Fatal(err)
 	}
 	in := &Inbox{cfg: Config{OnConflict: ConflictReplace}}
-	tag := in.tagOf(k, spool.Arrival{Hops: "n1, n2", MTime: time.Unix(7, 0), PossibleDuplicate: true})
-	if o, ok := originOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || !spool.PossibleDuplicate(tag) {
+	tag := in.tagOf(k, spool.Arrival{Hops: "n1, n2", From: "shop-3", MTime: time.Unix(7, 0), PossibleDuplicate: true})
+	if o, ok := originOf(tag); !ok || o.id != k.id() || spool.HopsOf(tag) != "n1, n2" || spool.SenderOf(tag) != "shop-3" || !spool.PossibleDuplicate(tag) {
 		t.Errorf("tag %q", tag)
 	}
 }

@@ -115,7 +115,7 @@ func (in *Inbox) beginScan() error {
 		return err
 	}
 	previous := &in.scan
-	if previous.quiet && previous.changed.Equal(st.MTime) && !in.cfg.Subdirectories { // changes in subdirectories do not affect this time
+	if previous.quiet && previous.changed.Equal(st.MTime) && !in.cfg.hasDirectories() { // changes in subdirectories do not affect this time
 		return nil
 	}
 	next := inboxScan{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: in.counts.published.Load()}
@@ -135,9 +135,9 @@ func (in *Inbox) beginScan() error {
 	return err
 }
 
-// listFiles lists the inbox, recursively if Subdirectories is set.
+// listFiles lists the inbox, recursively if it has directories.
 func (in *Inbox) listFiles() (disk.Lister, error) {
-	if !in.cfg.Subdirectories {
+	if !in.cfg.hasDirectories() {
 		return in.dirs.root.List()
 	}
 	w, err := in.dirs.root.Walk(nil)

@@ -1,0 +1,52 @@
+package each
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// hasSenderDirectories reports whether a node has marked the inbox as having a directory for each sender.
+func hasSenderDirectories(inbox string) bool {
+	_, err := os.Lstat(filepath.Join(inbox, relayDir, spool.BySenderMarker))
+	return err == nil
+}
+
+// readTag returns the tag of a file, or "" if it has none.
+func readTag(dir disk.Dir, name string) (string, error) {
+	f, err := dir.Open(name)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }() // opened for reading
+	return f.Tag(), nil
+}
+
+// senderOf returns the sender of the input with a tag and a path, or "" if it is unknown. The
+// directory stands in for the tag on a file system without extended attributes.
+func (c Config) senderOf(tag, path string) string {
+	sender := spool.SenderOf(tag)
+	if dir, _, found := strings.Cut(path, "/"); sender == "" && found && c.senderDirectories {
+		return dir
+	}
+	return sender
+}
+
+// restoreTag returns its tag to an input that a failed command has replaced, as `sed -i` does. The
+// input would otherwise lose its sender, and with it its place in the order.
+func (t *input) restoreTag(tag string) {
+	if tag == "" {
+		return
+	}
+	f, err := t.dir.Open(t.name)
+	if err != nil {
+		return // the command has removed the input
+	}
+	defer func() { _ = f.Close() }() // opened for reading
+	if f.Tag() == "" && f.SetTag(tag) == nil {
+		_ = f.Sync() // the command's own changes are not durable either
+	}
+}
