@@ -1646,6 +1646,8 @@ components:
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
         managed: { type: string, description: 'from the site''s report' }
+        unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option in `rights`, because the site''s own entry wins.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
     SiteBeat:
@@ -1739,6 +1741,8 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
+        unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option of the token, because the site''s own entry wins.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -1889,6 +1893,8 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
+        unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option of the token, because the site''s own entry wins.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }

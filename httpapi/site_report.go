@@ -28,6 +28,10 @@ type SiteReport struct {
 	// Managed says what the site accepts from the network: all, token (it has no base directory) or off (it has opted
 	// out of outboxes and inboxes). A site that is too old to fetch tokens omits it.
 	Managed string `json:"managed,omitempty"`
+	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
+	Unopened []string `json:"unopened,omitempty"`
+	// Overridden has at most 16 clusters whose inbox lacks an option of the token, because the site's own entry wins.
+	Overridden []string `json:"overridden,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
@@ -57,6 +61,7 @@ type SiteSpool struct {
 // that carries it also carries the heartbeats.
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
+	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
 	if fsm.CheckIdent(r.Name) == nil {
 		out.Name = r.Name
 	}
@@ -104,4 +109,12 @@ func boundedText(text string, limit int) string {
 		}
 		return r
 	}, strings.ToValidUTF8(text, "")))
+}
+
+// boundedNames limits a list of scopes or clusters.
+func boundedNames(names []string) (out []string) {
+	for _, name := range names[:min(len(names), maxSiteSpools)] {
+		out = append(out, boundedText(name, maxSiteName))
+	}
+	return out
 }

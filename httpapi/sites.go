@@ -55,6 +55,10 @@ type Site struct {
 	// created by an older version and not changed since.
 	Rights  *SiteRights `json:"rights,omitempty"`
 	Managed string      `json:"managed,omitempty"` // from the site's report
+	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
+	Unopened []string `json:"unopened,omitempty"`
+	// Overridden has at most 16 clusters whose inbox lacks an option in Rights, because the site's own entry wins.
+	Overridden []string `json:"overridden,omitempty"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes.

@@ -43,6 +43,8 @@ type Node struct {
 	failed chan error   // capacity 1: a fatal error
 	close  func() error // runs closeAll once
 
+	reloaded chan struct{} // capacity 1: wakes rightsLoop after a reload
+
 	historyErr error // why the history could not be opened, or nil
 
 	// The parts, in the order of their construction.
@@ -79,6 +81,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 		log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{cfg: cfg, inForce: cfg, log: log, state: status.NewState(version, log), failed: make(chan error, 1)}
+	n.reloaded = make(chan struct{}, 1)
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)
 	n.reloading.Lock() // a concurrent reload waits until the node is open
@@ -99,14 +102,14 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if err := n.openAdmin(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := n.followMoves(slices.Collect(maps.Keys(n.mounts.Saved())), cfg.Collectors); err != nil {
+	if _, err := n.followMoves(slices.Collect(maps.Keys(n.mounts.Saved())), n.cfg.Collectors); err != nil {
 		return nil, err
 	}
 	if err := n.network.Open(ctx, n.Addr()); err != nil {
 		return nil, err
 	}
 	// Collectors start before uploaders, so that a node that relays to itself finds them.
-	for _, c := range receiving.NamedFirst(cfg.Collectors) {
+	for _, c := range receiving.NamedFirst(n.cfg.Collectors) {
 		if err := n.network.AddCollector(ctx, c); err != nil {
 			return nil, err
 		}
@@ -122,6 +125,9 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	n.logWarnings(ctx)
 	n.saveMounts()
 	n.loops.Go(n.directoryLoop)
+	if n.access.UsesToken() {
+		n.loops.Go(n.rightsLoop)
+	}
 	n.loops.Go(n.outboxes.SweepLoop)
 	n.state.SetPhase(status.Running)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)

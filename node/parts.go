@@ -46,6 +46,8 @@ func (n *Node) openParts() (err error) {
 	if n.access, err = access.Open(n.accessConfig()); err != nil {
 		return err
 	}
+	n.cfg = n.withRights(n.cfg)
+	n.inForce = n.cfg
 	nodeID := n.id.Get().NodeID // only now, because access.Open sets the id of a client node
 	outgoing := n.access.Outgoing()
 	if outgoing.Route, err = proxy.Route(string(n.cfg.Network.Proxy)); err != nil {
@@ -99,7 +101,7 @@ func (n *Node) connectReporting() {
 		History: n.history, HistoryErr: n.historyErr,
 	})
 	n.activity = status.NewRecorder()
-	n.network.ReportWith(siteSource{n.reporter.Sampler()})
+	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
@@ -140,12 +142,15 @@ func (n *Node) nodeNames() map[string]string {
 }
 
 // siteSource adapts the node's sampler to site.Source.
-type siteSource struct{ samples *status.Sampler }
+type siteSource struct {
+	samples *status.Sampler
+	config  func() config.Config
+}
 
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
-	return site.ReportOf(latest.Status, latest.Spools), latest.Outdated()
+	return reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config()), latest.Outdated()
 }
 
 // Refresh implements site.Source.

@@ -103,7 +103,12 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	}
 	n.access.Reload(accessSettings(next))
 	n.notifier.Configure(next.Notify)
+	next = n.withRights(next)
 	roles := n.reloadRoles(was, next)
+	select {
+	case n.reloaded <- struct{}{}:
+	default:
+	}
 	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...), Failed: slices.Concat(roles.Failed, roles.Retried)}
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
 	done.Restart = config.Differences(n.inForce, next)

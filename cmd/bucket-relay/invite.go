@@ -38,7 +38,9 @@ It contains a new token that is tied to NAME and permits only the given
 clusters. The site gets an outbox for each --send and an inbox for each
 --collect. The cluster '*' permits all clusters and creates no directory.
 CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
-override. The invitation also carries --subdirectories.
+override. With --collect CLUSTER,replace, a new file replaces an unread file of
+the same name in that inbox. The invitation also carries --subdirectories.
+To change a site's clusters later, use 'bucket-relay sites set'.
 
 A site connects to two of the members, at their advertised addresses. If it must
 use other addresses, such as public DNS names, give them with --server.
@@ -52,7 +54,7 @@ Keep an invitation as secret as a password. If standard output is a file, the
 command makes it private. To cancel a site's invitation, revoke its token.`,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
   bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
-  bucket-relay invite shop-4 --send sales --server hub1.example.com --server hub2.example.com
+  bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
   bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -60,7 +62,7 @@ command makes it private. To cancel a site's invitation, revoke its token.`,
 	spools := addSpoolFlags(cmd)
 	flags := cmd.Flags()
 	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
-	expires := flags.String("expires", "365d", "lifetime of a site's token, such as 730d or 12h")
+	expires := flags.String("expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
 	member := flags.Bool("member", false, "invite a member instead of a site")
 	path := configPathFlag(cmd, "with --member, the configuration that names the key file", false)
 	noCompletion(cmd, "server", "expires")
@@ -89,7 +91,10 @@ command makes it private. To cancel a site's invitation, revoke its token.`,
 		if *member {
 			return inviteMember(c, inv, members, path())
 		}
-		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{Scopes: spools.scopes(), Valid: valid.String(), Site: inv.Name})
+		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
+			Scopes: spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !flags.Changed("expires"),
+			Replace: clustersWith(config.OptionReplace, inv.Options), Subdirectories: inv.Subdirectories,
+		})
 	})
 }
 
@@ -146,6 +151,9 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
 	noteExistingSite(c.stderr, sites.Sites, inv.Name)
 	token, err := c.node.NewToken(ctx, req)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // release 0.4.0; join applies the options
+		token, err = c.node.NewToken(ctx, httpapi.TokenRequest{Scopes: req.Scopes, Valid: req.Valid, Site: req.Site})
+	}
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // it does not know the field site
 		return fmt.Errorf("the member at %s runs an older version that cannot invite sites; upgrade the members first", c.node.Addr())
 	}
@@ -153,8 +161,13 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 		return err
 	}
 	inv.Token = token.Text
-	fmt.Fprintf(c.stderr, "invitation for the site %s: %s, through %s, until %s\n", inv.Name, strings.Join(token.Scopes, " "),
-		strings.Join(inv.Servers, " and "), token.Expires.Local().Format(expiryLayout))
+	validity := "until " + token.Expires.Local().Format(expiryLayout)
+	if token.Renews {
+		validity = "with a token that renews itself"
+	} else if req.Renew {
+		fmt.Fprintf(c.stderr, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
+	}
+	fmt.Fprintf(c.stderr, "invitation for the site %s: %s, through %s, %s\n", inv.Name, strings.Join(token.Scopes, " "), strings.Join(inv.Servers, " and "), validity)
 	fmt.Fprintf(c.stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
 	return show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires}, nil, printInvited)
 }

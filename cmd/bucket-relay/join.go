@@ -34,6 +34,9 @@ Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
 kept below the new settings. Running the command twice does no harm.
 
+When 'bucket-relay sites set' gives a site another cluster, the site opens its
+outbox or inbox under --dir by itself. To opt out, use --unmanaged.
+
 A site uses a tunnel, so it needs no open port and connects only to the HTTP
 ports of its servers. To give a site a new token, create a new invitation with
 the same name and use --renew.`,
@@ -50,6 +53,7 @@ the same name and use --renew.`,
 	noTunnel := flags.Bool("no-tunnel", false, "connect to collectors directly, and receive files on open ports")
 	flags.BoolVar(&machine.offline, "offline", false, "do not verify the servers, for a device that is not connected yet")
 	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
+	unmanaged := flags.Bool("unmanaged", false, "do not let 'sites set' open outboxes and inboxes on this machine")
 	noCompletion(cmd, "proxy")
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		inv, err := readInvitation(ctx, c)
@@ -70,6 +74,8 @@ the same name and use --renew.`,
 		plan.Proxy = *proxy
 		if *renew {
 			plan.Existing = setup.Renew
+		} else if !inv.IsMember() {
+			plan.Management = machine.management(c, plan, *unmanaged)
 		}
 		if err := machine.verify(ctx, c, &plan); err != nil {
 			return err
@@ -79,6 +85,21 @@ the same name and use --renew.`,
 		}
 		return machine.apply(ctx, c, plan)
 	})
+}
+
+// management decides whether a site opens directories for the clusters that it gets later.
+func (m *machine) management(c *call, p setup.Plan, optOut bool) setup.Management {
+	isStandard := p.ConfigFile == serviceConfig || p.ConfigFile == userConfig()
+	switch {
+	case optOut:
+		return setup.OptedOut
+	case p.IsConfigured(): // by an earlier version, or as in the next case
+		return setup.Unmanaged
+	case m.choices.Dir == "" && !isStandard && !p.UsesDir(): // the caller may have no access to the default
+		fmt.Fprintln(c.stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")
+		return setup.Unmanaged
+	}
+	return setup.Managed
 }
 
 // verify checks the machine and the servers, and sets the servers that the node will use.
@@ -117,9 +138,9 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 	unused, reason := []string{"raft", "gossip"}, "applies only to a member, but the invitation is for a site"
 	switch {
 	case inv.IsMember():
-		unused, reason = []string{"proxy", "no-tunnel", "renew"}, "applies only to a site, but the invitation is for a member"
+		unused, reason = []string{"proxy", "no-tunnel", "renew", "unmanaged"}, "applies only to a site, but the invitation is for a member"
 	case renew:
-		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "collect", "subdirectories", "archive", "start")
+		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "collect", "subdirectories", "archive", "start", "unmanaged")
 		reason = "cannot be combined with --renew, which keeps the configuration"
 	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
 		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")

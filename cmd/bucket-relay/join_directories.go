@@ -22,14 +22,14 @@ import (
 
 // spoolFlags holds the flags with which init, invite and join describe outboxes and inboxes.
 type spoolFlags struct {
-	send, collect  []string // CLUSTER or CLUSTER=DIRECTORY
+	send, collect  []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options of an inbox
 	subdirectories bool
 }
 
 func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 	f, flags := &spoolFlags{}, cmd.Flags()
 	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory]`; can be repeated")
-	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory]`; can be repeated")
+	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,replace]`; can be repeated")
 	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
 	completeFlag(cmd, "send", completeFromNode(clusterNames))
 	completeFlag(cmd, "collect", completeFromNode(clusterNames))
@@ -40,6 +40,9 @@ func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 // cluster. The function "resolve" checks and normalizes a directory.
 func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
 	inv.Subdirectories = inv.Subdirectories || f.subdirectories
+	if err := f.takeOptions(inv); err != nil {
+		return usageError{err}
+	}
 	if err := addSpools(&inv.Send, &inv.SendDirs, f.send, resolve); err != nil {
 		return usageError{fmt.Errorf("--send %w", err)}
 	}
@@ -213,6 +216,9 @@ func accessSteps(p setup.Plan) []nextStep {
 	}
 	if len(dirs) == 0 {
 		return nil
+	}
+	for _, dir := range p.ManagedParents() { // the directories of later clusters inherit the access
+		dirs = append(dirs, shellWord(dir))
 	}
 	user := os.Getenv("SUDO_USER")
 	if user == "" || user == "root" {

@@ -23,7 +23,7 @@ const tokenWarning = 14 * 24 * time.Hour
 func newSites() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sites",
-		Short: "List the sites (client nodes), or remove one",
+		Short: "List the sites (client nodes), or change them",
 		Long: `List the sites, which are the client nodes of the network. Any member can list
 them. The figures come from each site's last report, so the command causes no
 traffic on the links to the sites.
@@ -32,6 +32,11 @@ CONTACT is the time since the site's last heartbeat. BACKLOG counts the files in
 its outboxes, and OLDEST is the age of the oldest one. TOKEN is the time until
 its token expires. STATUS is ok, waiting (recovers by itself) or stuck (an
 operator must act). A site that has missed three heartbeats is silent.
+
+RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
+has not caught up. With upgrade or no-base-dir, the site needs that one step.
+A site that has opted-out opens no directories, and at one that is overridden,
+its own configuration wins over an option. Notes below the table say more.
 
 A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
@@ -46,15 +51,18 @@ them or gives each its own token. They still send and receive files.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, ask for the name of another node, or whose token expires within 14 days")
-	cmd.AddCommand(newSitesRemove())
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, have not caught up, ask for the name of another node, or whose token expires within 14 days")
+	cmd.AddCommand(newSitesSet(), newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
 		empty := "there are no sites"
 		if *problems {
 			list.Sites, empty = slices.DeleteFunc(list.Sites, isUntroubled), "no site has a problem"
 		}
-		return show(c, list, err, func(w io.Writer, list httpapi.SiteList) { printOr(w, sitesTable(list.Sites), empty) })
+		return show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
+			printOr(w, sitesTable(list.Sites), empty)
+			printRightsNotes(w, list.Sites)
+		})
 	})
 }
 
@@ -68,18 +76,19 @@ func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error
 
 func isUntroubled(s httpapi.Site) bool {
 	sharesName := strings.Contains(s.Name, "~")
-	return s.Condition().OK() && !sharesName && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
+	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {
 	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD",
-		console.Right+"TOKEN", "STATUS")
+		console.Right+"TOKEN", "RIGHTS", "STATUS")
 	for _, s := range sites {
 		backlog, dead := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead)
 		if s.Version == "" {
 			backlog, dead = "-", "-"
 		}
-		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, oldestAge(s), dead, tokenLeft(s), conditionText(s.Condition()))
+		rights, _ := rightsState(s)
+		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, oldestAge(s), dead, tokenLeft(s), rights, conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)
 	}
 	return t

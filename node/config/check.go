@@ -28,6 +28,7 @@ func (c Config) check() Problems {
 	}
 	c.checkListeners(ps)
 	c.checkSecurity(ps)
+	c.checkManaged(ps)
 	c.checkTests(ps)
 	c.checkDirectories(ps)
 	c.checkArchives(ps)
@@ -38,12 +39,13 @@ func (c Config) check() Problems {
 // time, for example when a certificate expires.
 func (c Config) FindWarnings() Problems {
 	ps := &Problems{}
-	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 {
+	if len(c.Uploaders) == 0 && len(c.Collectors) == 0 && c.Managed.BaseDir == "" {
 		ps.add(position{file: c.File}, "add an uploaders or collectors section to relay files", "no uploaders or collectors are configured")
 	}
 	c.pathWarnings(ps)
 	c.networkWarnings(ps)
 	c.tokenWarnings(ps)
+	c.managedWarnings(ps)
 	c.certificateWarnings(ps)
 	c.webhookWarnings(ps)
 	c.ruleWarnings(ps)

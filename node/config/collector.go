@@ -50,17 +50,21 @@ type Collector struct {
 	// ReserveBytes is the free space to keep on the inbox's disk. A file that would use it is
 	// rejected. The default, 0, means 1 % of the disk, at most 256 MiB.
 	ReserveBytes int64 `setting:"reserve"`
+	// Managed is set if the inbox comes from the site's token instead of the file. See [Managed].
+	Managed bool `setting:"-"`
 }
 
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
+
+func defaultCollector() Collector { return Collector{OnConflict: "suffix", FileMode: 0o640} }
 
 // defaultAddress is the listen address of a collector without a configured address.
 const defaultAddress = "127.0.0.1"
 
 func (f fileReader) collectors(n ast.Node, path string) {
 	f.list(n, path, func(n ast.Node, path string) {
-		c := Collector{OnConflict: "suffix", FileMode: 0o640}
+		c := defaultCollector()
 		isMapping := f.mapping(n, path,
 			field{"id", f.text((*string)(&c.ID))},
 			field{"cluster", f.text((*string)(&c.Cluster))},

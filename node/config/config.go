@@ -60,6 +60,13 @@ type Config struct {
 	Uploaders []Uploader `setting:"-"`
 	// Collectors are the inboxes, in the order of the file.
 	Collectors []Collector `setting:"-"`
+	// Managed adds an outbox or inbox for each other cluster in a site's token. They follow the file's
+	// entries in Uploaders and Collectors.
+	Managed Managed `setting:"managed,reload"`
+	// Unmet lists the rights in a site's token that have no outbox or inbox, sorted by scope.
+	Unmet []Unmet `setting:"-"`
+	// Overridden lists the clusters whose entry in the file lacks an inbox option of the token.
+	Overridden []string `setting:"-"`
 	// Clusters lists the clusters of the clusters section, in the order of the file. The node
 	// creates each of them, without collectors, if the network lacks it. Existing clusters are not
 	// changed.
@@ -160,6 +167,7 @@ func (f fileReader) read(doc ast.Node) {
 		field{"network", f.network},
 		field{"uploaders", f.uploaders},
 		field{"collectors", f.collectors},
+		field{"managed", f.managed},
 		field{"clusters", f.clusters},
 		field{"notify", f.notify},
 		field{"tests", f.tests},

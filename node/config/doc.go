@@ -8,6 +8,8 @@
 // validation: network.go, uploader.go, collector.go, clusters.go, and routetests.go for the tests
 // section. config.go has the top-level settings, and static.go reads the table of a static network.
 //
+// managed.go adds the outboxes and inboxes that a site derives from its token.
+//
 // The package starts no part of a node and writes no files, apart from a temporary file with which
-// it tests an archive on a network or FUSE file system.
+// it tests an archive on a network or FUSE file system. Only [Config.CreateManaged] creates directories.
 package config

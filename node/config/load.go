@@ -150,6 +150,7 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 	if len(r.problems) > 0 {
 		return Config{}, r.problems.sorted(path)
 	}
+	c = c.WithRights(c.rights())
 	c.source.warnings = r.warnings
 	c.Warnings = c.FindWarnings()
 	c.source.reload = func() (Config, error) { return Load(path, env, flags) }

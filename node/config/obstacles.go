@@ -33,9 +33,13 @@ func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func
 // checkAccess tests the calling thread's access to every configured directory. subject names
 // the user, and hint completes the remedy.
 func (c Config) checkAccess(ps *Problems, subject, hint string) {
+	c.checkManagedAccess(ps, subject)
+	known := c.knownDirectories()
 	for _, u := range c.directories() {
 		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.role != roleDataDir {
-			ps.add(u.at, "mount, restore or create it; the node waits for it", "%s %s does not exist", u.role, u.path)
+			if known[u.path] || !c.isManaged(u.path) { // the node creates a new managed directory
+				ps.add(u.at, "mount, restore or create it; the node waits for it", "%s %s does not exist", u.role, u.path)
+			}
 			continue
 		}
 		for _, path := range managedPaths(u) {

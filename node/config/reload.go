@@ -55,7 +55,12 @@ func Differences(before, after Config) []string {
 	if !reflect.DeepEqual(before.Network, after.Network) {
 		before.Table = after.Table // a table change is part of the network change
 	}
-	return slices.Concat(changedSettings(before, after),
+	return slices.Concat(changedSettings(before, after), SpoolDifferences(before, after))
+}
+
+// SpoolDifferences is the part of [Differences] that concerns outboxes and inboxes.
+func SpoolDifferences(before, after Config) []string {
+	return slices.Concat(
 		spoolDifferences("outbox", before.Uploaders, after.Uploaders, func(u Uploader) string { return u.Spool }),
 		spoolDifferences("inbox", before.Collectors, after.Collectors, func(c Collector) string { return c.Spool }))
 }

@@ -75,6 +75,8 @@ type Uploader struct {
 	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
 	// "always".
 	Compress string `setting:"compress"`
+	// Managed is set if the outbox comes from the site's token instead of the file. See [Managed].
+	Managed bool `setting:"-"`
 }
 
 // minRate is the lowest rate. Below it, headers would be a large part of the traffic.

@@ -129,6 +129,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		return s
 	}
 	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
+	s.Managed, s.Unopened, s.Overridden = r.Managed, slices.Clone(r.Unopened), slices.Clone(r.Overridden)
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
 	}

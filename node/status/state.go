@@ -87,6 +87,13 @@ func (s *State) Reloaded(restart, failures []string) {
 	s.loaded, s.loadErr, s.restart, s.failures = time.Now(), "", restart, failures
 }
 
+// SetFailures records the failures of a change of outboxes and inboxes that was no reload.
+func (s *State) SetFailures(failures []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failures = failures
+}
+
 // NotReloaded records why a configuration could not be loaded. A nil err clears the record.
 func (s *State) NotReloaded(err error) {
 	s.mu.Lock()
@@ -181,6 +188,11 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	if s.loadErr != "" {
 		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
 			"correct the file until `bucket-relay check` reports no errors, then reload")))
+	}
+	for _, u := range s.cfg.Unmet {
+		if u.Failed() {
+			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(u.Problem.Message, u.Problem.Remedy)))
+		}
 	}
 	for _, reason := range s.failures {
 		all = append(all, node.Issue("reload: "+reason, spool.Stuck(reason,

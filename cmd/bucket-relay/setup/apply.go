@@ -212,6 +212,9 @@ func (in *installer) makeDirs(p Plan) error {
 			return err
 		}
 	}
+	if err := in.makeManagedParents(p); err != nil {
+		return err
+	}
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
 		mode := fs.FileMode(0o755)
 		if slices.Contains(p.SendDirs, s) || slices.Contains(p.CollectDirs, s) {

@@ -56,6 +56,8 @@ type Invitation struct {
 	SendDirs       []Spool `json:"send_dirs,omitempty"`
 	CollectDirs    []Spool `json:"collect_dirs,omitempty"`
 	Subdirectories bool    `json:"subdirectories,omitempty"`
+	// Options has the names of the [config.InboxOptions] for clusters in Collect.
+	Options map[string][]string `json:"options,omitempty"`
 	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.
 	Fallbacks map[string][]string `json:"fallbacks,omitempty"`
 }
@@ -143,9 +145,17 @@ func (inv Invitation) IsMember() bool { return inv.Keys != "" }
 // CheckNames validates the names of the node and the clusters. Cluster names become directory names.
 func (inv Invitation) CheckNames() error {
 	for _, name := range slices.Concat([]string{inv.Name}, inv.Send, inv.Collect) {
-		if fsm.CheckIdent(name) != nil {
-			return fmt.Errorf("%.100q is not a valid name; use 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit", name)
+		if err := CheckName(name); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// CheckName validates the name of a node or cluster.
+func CheckName(name string) error {
+	if fsm.CheckIdent(name) != nil {
+		return fmt.Errorf("%.100q is not a valid name; use 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit", name)
 	}
 	return nil
 }

@@ -111,6 +111,7 @@ func (p Plan) ForeignPaths() (paths []string) {
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
 		paths = append(paths, filepath.Join(s.Path, ".relay"))
 	}
+	paths = append(paths, p.ManagedParents()...)
 	return slices.DeleteFunc(paths, func(path string) bool { return !exists(path) })
 }
 

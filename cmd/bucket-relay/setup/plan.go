@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // Plan is an invitation together with the choices that belong to this machine.
@@ -27,6 +29,8 @@ type Plan struct {
 	Advertise string
 	Tunnel    bool   // only for a site
 	Proxy     string // only for a site; a URL or "env"
+
+	Management Management // only for a site
 
 	Existing Policy
 }
@@ -103,7 +107,8 @@ func (p Plan) configuration() string {
 	} else {
 		p.writeSite(&y)
 	}
-	for i, s := range p.Outboxes() {
+	p.writeManaged(&y)
+	for i, s := range p.listedOutboxes() {
 		if i == 0 {
 			y.line("uploaders:")
 		}
@@ -114,13 +119,18 @@ func (p Plan) configuration() string {
 		}
 		p.writeSubdirectories(&y)
 	}
-	for i, s := range p.Inboxes() {
+	for i, s := range p.listedInboxes() {
 		if i == 0 {
 			y.line("collectors:")
 		}
 		y.setting("  - cluster", s.Cluster)
 		y.setting("    spool", s.Path)
 		y.setting("    address", p.collectorAddress())
+		for _, option := range config.InboxOptions() {
+			if slices.Contains(p.optionsOf(s.Cluster), option.Name) {
+				y.line("    " + option.Setting)
+			}
+		}
 		p.writeSubdirectories(&y)
 	}
 	return y.String()

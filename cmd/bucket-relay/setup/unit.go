@@ -48,8 +48,8 @@ func (p Plan) dropIn() string {
 
 // SandboxPaths returns the node's directories to which the packaged unit alone cannot write.
 func (p Plan) SandboxPaths() []string {
-	dirs := []string{p.DataDir, p.Archive}
-	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+	dirs := append([]string{p.DataDir, p.Archive}, p.ManagedParents()...)
+	for _, s := range slices.Concat(p.listedOutboxes(), p.listedInboxes()) {
 		dirs = append(dirs, s.Path)
 	}
 	return slices.DeleteFunc(dirs, func(dir string) bool { return dir == "" || isBelow(dir, "/srv", "/var/lib/bucket-relay") })

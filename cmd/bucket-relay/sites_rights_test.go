@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func TestCutInboxOptions(t *testing.T) {
+	for value, want := range map[string]string{
+		"prices":                "prices []",
+		"replace":               "replace []",
+		"prices,replace":        "prices [replace]",
+		"prices=/a,b":           "prices=/a,b []",
+		"prices=/a,b,replace":   "prices=/a,b [replace]",
+		"prices=/a,replace/":    "prices=/a,replace/ []",
+		"prices,replace=/a":     "put the options after the directory",
+		"prices,alarms":         "repeat --collect",
+		"prices,alarms,replace": "repeat --collect",
+		"*,replace":             "needs the name of one cluster",
+	} {
+		rest, options, err := cutInboxOptions(value, []string{"replace"})
+		if got := fmt.Sprint(rest, " ", options, " ", err); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", value, got, want)
+		}
+	}
+}
+
+func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
+	current, pending := &httpapi.SiteRights{State: httpapi.RightsCurrent}, &httpapi.SiteRights{State: httpapi.RightsPending}
+	for _, tc := range []struct {
+		site httpapi.Site
+		want string
+		lags bool
+	}{
+		{httpapi.Site{}, "-", false},
+		{httpapi.Site{Verified: true}, "upgrade", false},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll}, "current", false},
+		{httpapi.Site{Rights: pending, Managed: httpapi.ManagedAll}, "pending", true},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll, Unopened: []string{"send:a"}}, "pending", true},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedToken}, "no-base-dir", false},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedToken, Unopened: []string{"send:a"}}, "no-base-dir", true},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedOff, Unopened: []string{"send:a"}}, "opted-out", false},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll, Overridden: []string{"b"}}, "overridden", false},
+	} {
+		tc.site.Token = "1"
+		if got, _ := rightsState(tc.site); got != tc.want || lagsBehind(tc.site) != tc.lags {
+			t.Errorf("%+v: got %s and %v, want %s and %v", tc.site, got, lagsBehind(tc.site), tc.want, tc.lags)
+		}
+	}
+}

@@ -1,0 +1,340 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+)
+
+// The subdirectories of [Managed.BaseDir]. Each has one directory per cluster.
+const (
+	OutDir = "out"
+	InDir  = "in"
+)
+
+// Managed configures the outboxes and inboxes that a site derives from its token: one for each cluster that
+// the token names and the file does not. The token supplies only cluster names and inbox options. Every
+// path comes from these settings.
+type Managed struct {
+	// Off is set by "managed: false". The site then has only the outboxes and inboxes of its file.
+	Off bool
+	// BaseDir is the absolute path of an existing directory. If it is empty, the site derives nothing.
+	BaseDir string
+	// Archive and Subdirectories are the settings of the same names in [Uploader] and [Collector].
+	// The token can also turn Subdirectories on.
+	Archive        string
+	Subdirectories bool
+}
+
+// Unmet is a right in a site's token for which the site has no outbox or inbox.
+type Unmet struct {
+	Scope string // such as send:sales
+	// Problem says why the directory cannot be used. It is zero if the site has no base directory or has opted out.
+	Problem Problem
+}
+
+// Failed reports whether the site should have opened a directory and could not.
+func (u Unmet) Failed() bool { return u.Problem.Message != "" }
+
+func (f fileReader) managed(n ast.Node, path string) {
+	m := &f.c.Managed
+	if b, ok := n.(*ast.BoolNode); ok {
+		if m.Off = !b.Value; b.Value {
+			f.problems.add(f.at(n), "use managed: { base_dir: /srv/relay }", "managed needs a base directory")
+		}
+		return
+	}
+	isMapping := f.mapping(n, path,
+		field{"base_dir", f.path(&m.BaseDir)},
+		field{"archive", f.path(&m.Archive)},
+		field{"subdirectories", f.boolean(&m.Subdirectories)},
+	)
+	if isMapping && !f.positions.given(join(path, "base_dir")) {
+		f.problems.add(f.at(n), "add base_dir: /srv/relay, or use managed: false", "managed.base_dir is missing")
+	}
+}
+
+// checkManaged validates the settings. It ignores the token's rights, so that no change at the centre can
+// keep a site from starting.
+func (c Config) checkManaged(ps *Problems) {
+	if c.Managed.BaseDir == "" {
+		return
+	}
+	if c.Kind() != KindClient || c.Security.TokenFile == "" {
+		ps.add(c.at("managed"), "remove it, and list the directories under uploaders and collectors", "managed applies only to a site with network.token_file")
+		return
+	}
+	known := c.knownDirectories()
+	checkExists(ps, directory{role: "managed.base_dir", path: c.Managed.BaseDir, at: c.at("managed.base_dir")}, len(known) > 0)
+	if c.Managed.Archive != "" {
+		checkExists(ps, directory{role: roleArchive, path: c.Managed.Archive, at: c.at("managed.archive")}, len(known) > 0)
+	}
+}
+
+// rights returns the content of the node's token, or the zero Token if it has none.
+func (c Config) rights() keyring.Token {
+	_, token, _ := keyring.FromToken(string(c.Security.Token)) // loadToken has reported an invalid token
+	return token
+}
+
+// WithRights returns the configuration with the managed outboxes and inboxes of a token. It inspects
+// directories but changes nothing; see [Config.CreateManaged].
+func (c Config) WithRights(token keyring.Token) Config {
+	if token.ID == "" {
+		return c
+	}
+	c.Uploaders = slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool { return u.Managed })
+	c.Collectors = slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool { return col.Managed })
+	c.Unmet, c.Overridden = nil, nil
+	d := derivation{Config: &c, token: token, taken: c.directories(), subdirectories: c.Managed.Subdirectories || token.Subdirectories}
+	for _, scope := range slices.Compact(slices.Sorted(slices.Values(token.Scopes))) {
+		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok && cluster != "*" {
+			d.addOutbox(fsm.ClusterName(cluster))
+		} else if cluster, ok := strings.CutPrefix(scope, keyring.ScopeCollect); ok && cluster != "*" {
+			d.addInbox(fsm.ClusterName(cluster))
+		}
+	}
+	return c
+}
+
+// isManaged reports whether a path is that of a managed outbox or inbox.
+func (c Config) isManaged(path string) bool {
+	return slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return u.Managed && u.Spool == path }) ||
+		slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Managed && col.Spool == path })
+}
+
+// derivation adds the managed outboxes and inboxes to a Config.
+type derivation struct {
+	*Config
+	token          keyring.Token
+	taken          []directory // the directories that have a role so far
+	subdirectories bool
+}
+
+func (c *derivation) addOutbox(cluster fsm.ClusterName) {
+	if slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), cluster) }) {
+		return
+	}
+	path, ok := c.reserve(roleOutbox, cluster)
+	if !ok {
+		return
+	}
+	u := defaultUploader()
+	u.Name, u.Spool, u.Managed, u.Archive, u.Subdirectories = path, path, true, c.Managed.Archive, c.subdirectories
+	u.Nexthop, _ = routing.NewRules(routing.Rule{Match: regexp.MustCompile(""), Clusters: []fsm.ClusterName{cluster}}) // reserve has checked the name
+	c.Uploaders = append(c.Uploaders, u)
+}
+
+func (c *derivation) addInbox(cluster fsm.ClusterName) {
+	options := OptionsIn(c.token, string(cluster))
+	if i := slices.IndexFunc(c.Collectors, func(col Collector) bool { return col.Cluster == cluster }); i >= 0 {
+		if own := c.Collectors[i]; own.withOptions(options) != own {
+			c.Overridden = append(c.Overridden, string(cluster))
+		}
+		return
+	}
+	path, ok := c.reserve(roleInbox, cluster)
+	if !ok {
+		return
+	}
+	col := defaultCollector().withOptions(options)
+	col.Cluster, col.Spool, col.Managed, col.Subdirectories = cluster, path, true, c.subdirectories
+	switch {
+	case c.Network.Tunnel:
+		col.Address = defaultAddress
+	case net.ParseIP(c.Advertise).IsLoopback():
+		col.Address = c.Advertise
+	default:
+		col.Address = "0.0.0.0"
+	}
+	c.Collectors = append(c.Collectors, col)
+}
+
+// reserve returns the directory of a cluster and adds it to taken. If there is no usable directory, it
+// records the right as unmet.
+func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string, ok bool) {
+	scope, parent := keyring.ScopeSend+string(cluster), OutDir
+	if role == roleInbox {
+		scope, parent = keyring.ScopeCollect+string(cluster), InDir
+	}
+	if c.Managed.BaseDir == "" {
+		c.Unmet = append(c.Unmet, Unmet{Scope: scope})
+		return "", false
+	}
+	// An identifier has no separator and no leading dot. Windows also reserves some names, and drops a final dot.
+	if name := string(cluster); fsm.CheckIdent(name) != nil || !filepath.IsLocal(name) || os.PathSeparator != '/' && strings.HasSuffix(name, ".") {
+		c.refuse(scope, fmt.Sprintf("%s is not a valid name for a directory", quote(name)), "use another cluster")
+		return "", false
+	}
+	path = filepath.Join(c.Managed.BaseDir, parent, string(cluster))
+	u := locate(resolve(path))
+	u.role, u.path, u.recursive = role, path, c.subdirectories
+	if message, remedy := c.unusable(u, c.taken); message != "" {
+		c.refuse(scope, message, remedy)
+		return "", false
+	}
+	c.taken = append(c.taken, u)
+	return path, true
+}
+
+// unusable returns why a managed directory must not be opened, or "".
+func (c Config) unusable(u directory, taken []directory) (message, remedy string) {
+	const ownEntry = "at the site, give the cluster another directory under uploaders or collectors"
+	if info, err := os.Lstat(u.path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
+		return u.path + " is a symbolic link or a file", "at the site, move it away"
+	}
+	if c.Managed.Archive != "" {
+		archive := locate(resolve(c.Managed.Archive))
+		archive.role, archive.path = roleArchive, c.Managed.Archive
+		taken = append(slices.Clip(taken), archive)
+	}
+	for _, v := range taken {
+		if message, _ := collision(u, v); message != "" {
+			return message, ownEntry
+		}
+		if message, _ := collision(v, u); message != "" {
+			return message, ownEntry
+		}
+		if v.role == roleDataDir && within(u, v) && !within(locate(resolve(c.Managed.BaseDir)), v) {
+			return u.path + " is inside data_dir", ownEntry
+		}
+	}
+	for _, file := range c.configFiles() {
+		if within(locate(filepath.Dir(resolve(absolute("", file)))), u) {
+			return fmt.Sprintf("%s contains the node's file %s", u.path, file), ownEntry
+		}
+	}
+	var ps Problems
+	if u.role == roleInbox {
+		checkInboxFileSystem(&ps, u)
+	}
+	if len(ps) > 0 {
+		return ps[0].Message, ps[0].Remedy
+	}
+	return "", ""
+}
+
+func (c *Config) refuse(scope, message, remedy string) {
+	kind := "outbox"
+	if strings.HasPrefix(scope, keyring.ScopeCollect) {
+		kind = "inbox"
+	}
+	_, cluster, _ := strings.Cut(scope, ":")
+	var ps Problems
+	ps.add(c.at("managed.base_dir"), remedy, "cannot open an %s for cluster %s: %s", kind, cluster, message)
+	c.Unmet = append(slices.Clip(c.Unmet), Unmet{Scope: scope, Problem: ps[0]})
+}
+
+// CreateManaged creates the managed directories that the node has never opened. It returns the
+// configuration without those that it could not create, which are added to Unmet. A directory that the
+// node has opened before is not created again, because its file system may not be mounted yet.
+func (c Config) CreateManaged() Config {
+	if c.Managed.BaseDir == "" {
+		return c
+	}
+	known := c.knownDirectories()
+	failed := func(scope, path string) bool {
+		if known[path] {
+			return false
+		}
+		err := c.createManaged(path, known)
+		if errors.Is(err, errBaseMissing) {
+			c.refuse(scope, err.Error(), "at the site, mount or restore "+ShellWord(c.Managed.BaseDir))
+		} else if err != nil {
+			c.refuse(scope, err.Error(), "at the site, let the node's user create directories in "+ShellWord(filepath.Dir(path))+
+				"; under systemd, a directory outside /srv also needs ReadWritePaths")
+		}
+		return err != nil
+	}
+	uploaders := slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool {
+		return u.Managed && failed(keyring.ScopeSend+filepath.Base(u.Spool), u.Spool)
+	})
+	collectors := slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool {
+		return col.Managed && failed(keyring.ScopeCollect+string(col.Cluster), col.Spool)
+	})
+	c.Uploaders, c.Collectors = uploaders, collectors
+	return c
+}
+
+var errBaseMissing = errors.New("the base directory or its content is missing")
+
+func (c Config) createManaged(path string, known map[string]bool) error {
+	parent := filepath.Dir(path)
+	if !exists(parent) {
+		for other := range known { // the base directory may be an empty mount point
+			if filepath.Dir(filepath.Dir(other)) == c.Managed.BaseDir && !exists(filepath.Dir(other)) {
+				return errBaseMissing
+			}
+		}
+		if err := makeShared(parent); errors.Is(err, fs.ErrNotExist) {
+			return errBaseMissing
+		} else if err != nil {
+			return err
+		}
+	}
+	return makeShared(path)
+}
+
+// makeShared durably creates a directory unless it exists. Its mode is 0755 whatever the umask, as with join.
+// If the parent has a default ACL, as after grant, that decides instead, because a chmod would limit its users.
+func makeShared(path string) error {
+	if exists(path) {
+		return nil
+	}
+	if err := os.Mkdir(path, 0o775); err != nil {
+		return err
+	}
+	if !hasDefaultACL(path) {
+		if err := os.Chmod(path, 0o755); err != nil {
+			return err
+		}
+	}
+	parent, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	if os.PathSeparator == '/' { // Windows cannot sync a directory
+		err = parent.Sync()
+	}
+	return errors.Join(err, parent.Close())
+}
+
+// managedWarnings reports the managed directories that cannot be used.
+func (c Config) managedWarnings(ps *Problems) {
+	for _, u := range c.Unmet {
+		if u.Failed() {
+			*ps = append(*ps, u.Problem)
+		}
+	}
+}
+
+// checkManagedAccess tests whether the calling thread could create the directory of a new cluster.
+func (c Config) checkManagedAccess(ps *Problems, subject string) {
+	if c.Managed.BaseDir == "" {
+		return
+	}
+	for _, name := range []string{OutDir, InDir} {
+		dir := filepath.Join(c.Managed.BaseDir, name)
+		tested := dir
+		if !exists(dir) {
+			tested = c.Managed.BaseDir
+		}
+		if err := checkWritable(tested); err != nil {
+			ps.add(c.at("managed.base_dir"), "give it to the node's user, as with: sudo install -d -o bucket-relay -g bucket-relay "+ShellWord(dir),
+				"%s cannot create the directories of new clusters in %s: %v", subject, dir, cause(err))
+			(*ps)[len(*ps)-1].Inaccessible = dir
+		}
+	}
+}

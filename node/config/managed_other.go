@@ -1,0 +1,5 @@
+//go:build !linux
+
+package config
+
+func hasDefaultACL(string) bool { return false }

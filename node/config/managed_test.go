@@ -1,0 +1,135 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// mustLoadSite loads a site with a token and further settings. Its directory has srv and own.
+func mustLoadSite(t *testing.T, token keyring.Token, settings string, dirs ...string) (c Config, dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	for _, name := range append(dirs, "srv", "own", "data") {
+		if err := os.MkdirAll(filepath.Join(dir, name), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	token.Expires = time.Now().Add(time.Hour)
+	for name, text := range map[string]string{
+		"token":      keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{}),
+		"relay.yaml": "data_dir: data\nnetwork: { servers: ['https://127.0.0.1:1'], token_file: token, tunnel: true }\n" + settings,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := Load(filepath.Join(dir, "relay.yaml"), func(string) string { return "" }, Overrides{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, dir
+}
+
+// describeSpools lists the outboxes, inboxes and unmet rights, with paths relative to dir.
+func describeSpools(c Config, dir string) string {
+	var all []string
+	relative := func(path string) string { return filepath.ToSlash(strings.TrimPrefix(path, dir))[1:] }
+	for _, u := range c.Uploaders {
+		all = append(all, fmt.Sprint(relative(u.Spool), u.Nexthop.Clusters()))
+	}
+	for _, col := range c.Collectors {
+		all = append(all, fmt.Sprintf("%s<%s,%s", relative(col.Spool), col.Cluster, col.OnConflict))
+	}
+	for _, u := range c.Unmet {
+		all = append(all, fmt.Sprintf("unmet(%s,%v)", u.Scope, u.Failed()))
+	}
+	for _, cluster := range c.Overridden {
+		all = append(all, "overridden("+cluster+")")
+	}
+	return strings.Join(all, " ")
+}
+
+const withBaseDir = "managed: { base_dir: srv }\n"
+
+func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
+	token := keyring.Token{Scopes: []string{"send:a", "collect:b", "send:*", "read"}, Replace: []string{"b"}}
+	for name, tc := range map[string]struct{ settings, want string }{
+		"base directory": {withBaseDir, "srv/out/a[a] srv/in/b<b,replace"},
+		"no setting":     {"", "unmet(collect:b,false) unmet(send:a,false)"},
+		"opted out":      {"managed: false\n", "unmet(collect:b,false) unmet(send:a,false)"},
+		"own outbox":     {withBaseDir + "uploaders: [{spool: own, nexthop: [{match: x, cluster: a}]}]", "own[a] srv/in/b<b,replace"},
+		"own inbox":      {withBaseDir + "collectors: [{spool: own, cluster: b}]", "srv/out/a[a] own<b,suffix overridden(b)"},
+		"test of the only own outbox": {
+			withBaseDir + "uploaders: [{spool: own, nexthop: [{match: x, cluster: c}]}]\ntests: [{name: x, cluster: c}]", "own[c] srv/out/a[a] srv/in/b<b,replace",
+		},
+	} {
+		c, dir := mustLoadSite(t, token, tc.settings)
+		if got := describeSpools(c, dir); got != tc.want || len(RunTests(c)) > 0 {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+		if entries, _ := os.ReadDir(filepath.Join(dir, "srv")); len(entries) > 0 {
+			t.Errorf("%s: Load created %v", name, entries)
+		}
+	}
+}
+
+// No right may expose a directory that has another purpose, or keep the site from starting.
+func TestRightsCannotReachOtherDirectories(t *testing.T) {
+	for name, tc := range map[string]struct{ cluster, settings string }{
+		"parent":         {"..", withBaseDir},
+		"separator":      {"a/../../../own", withBaseDir},
+		"hidden":         {".relay", withBaseDir},
+		"empty":          {"", withBaseDir},
+		"another outbox": {"a", withBaseDir + "uploaders: [{spool: srv/out/a, nexthop: [{match: x, cluster: c}]}]"},
+		"an inbox":       {"a", withBaseDir + "collectors: [{spool: srv/out/a, cluster: c}]"},
+		"the archive":    {"a", "managed: { base_dir: srv, archive: srv/out/a/sub }"},
+		"above an inbox": {"a", "managed: { base_dir: srv, subdirectories: true }\ncollectors: [{spool: srv/out/a/sub, cluster: c}]"},
+	} {
+		c, dir := mustLoadSite(t, keyring.Token{Scopes: []string{"send:" + tc.cluster}}, tc.settings, "srv/out/a/sub")
+		if slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return u.Managed }) || len(c.Unmet) != 1 || !slices.Contains(c.Warnings, c.Unmet[0].Problem) {
+			t.Errorf("%s: got %s and the warnings %v", name, describeSpools(c, dir), c.Warnings)
+		}
+	}
+	c, dir := mustLoadSite(t, keyring.Token{}, withBaseDir, "srv/out/keys")
+	c.Security.TokenFile = filepath.Join(dir, "srv/out/keys/token")
+	if err := os.Symlink(filepath.Join(dir, "own"), filepath.Join(dir, "srv/out/link")); err != nil {
+		t.Skip(err)
+	}
+	c = c.WithRights(keyring.Token{ID: "1", Scopes: []string{"send:keys", "send:link"}})
+	if got := describeSpools(c, dir); got != "unmet(send:keys,true) unmet(send:link,true)" {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestCreateManagedCreatesOnlyNewDirectories(t *testing.T) {
+	c, dir := mustLoadSite(t, keyring.Token{Scopes: []string{"send:a", "collect:b"}}, withBaseDir)
+	if obstacles := c.ObstaclesFor(t.Context(), nil, func() bool { return true }); len(obstacles) > 0 {
+		t.Errorf("a directory that the node will create is an obstacle: %v", obstacles)
+	}
+	outbox := c.CreateManaged().Uploaders[0].Spool
+	if info, err := os.Stat(outbox); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o755 {
+		t.Fatalf("got %v, %v", info, err)
+	}
+	// The file system of the base directory is not mounted.
+	known := fmt.Sprintf(`{"directories": {%q: {}}}`, outbox)
+	if err := os.WriteFile(filepath.Join(c.DataDir, "directories.json"), []byte(known), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{OutDir, InDir} {
+		if err := os.RemoveAll(filepath.Join(dir, "srv", name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := describeSpools(c.CreateManaged(), dir)
+	if entries, _ := os.ReadDir(filepath.Join(dir, "srv")); got != "srv/out/a[a] unmet(collect:b,true)" || len(entries) > 0 {
+		t.Errorf("got %s, and created %v", got, entries)
+	}
+}
