@@ -100,10 +100,7 @@ func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 // change checks the flags and converts them to a request without sites.
 func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 	change := httpapi.SiteChange{Send: f.send, StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
-	known := inboxOptionNames()
-	for _, name := range inboxOptionNames() {
-		known = append(known, "no-"+name)
-	}
+	known := []string{config.OptionReplace, "no-" + config.OptionReplace} // the options that a token carries
 	options := map[string][]string{}
 	for _, value := range f.collect {
 		cluster, named, err := cutInboxOptions(value, known)
