@@ -840,6 +840,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-In-Order' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-To' }
+        - { $ref: '#/components/parameters/Relay-Sender' }
       requestBody:
         required: true
         description: Uploaders use the compact format if a response lists it in `Accept-Post`. The Go package `httpapi/transfer` documents that format and its response
