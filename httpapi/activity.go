@@ -12,6 +12,8 @@ type Activity struct {
 	StepS   int              `json:"step_s"`  // length of an interval in seconds
 	Samples []ActivitySample `json:"samples"` // oldest first; the last interval may be incomplete
 	Rates   []ActivityRate   `json:"rates"`   // only for routes that carried files in the last minute
+	// Senders divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.
+	Senders []SenderRate `json:"senders"`
 }
 
 // ActivitySample describes one interval. A file that goes to several collectors is sent several
@@ -37,6 +39,15 @@ type ActivityRate struct {
 	Collector string  `json:"collector"`
 	FilesPerS float64 `json:"files_per_s"`
 	BytesPerS float64 `json:"bytes_per_s,omitempty"` // outbox only
+}
+
+// SenderRate is the average rate of the last minute from one sender into one inbox.
+type SenderRate struct {
+	Collector string  `json:"collector"`
+	Node      string  `json:"node,omitempty"` // id of the sending node, if it is known
+	Site      string  `json:"site,omitempty"` // the name that the sender's token was issued for
+	FilesPerS float64 `json:"files_per_s"`
+	BytesPerS float64 `json:"bytes_per_s,omitempty"`
 }
 
 // Activity returns the node's traffic in the last hour. An older node returns ErrNotFound.

@@ -1044,12 +1044,13 @@ components:
     Activity:
       description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
       type: object
-      required: [time, step_s, samples, rates]
+      required: [time, step_s, samples, rates, senders]
       properties:
         time: { type: string, format: date-time, description: 'when the response was made, by the node''s clock' }
         step_s: { type: integer, description: 'length of an interval in seconds' }
         samples: { type: array, items: { $ref: '#/components/schemas/ActivitySample' }, description: 'oldest first; the last interval may be incomplete' }
         rates: { type: array, items: { $ref: '#/components/schemas/ActivityRate' }, description: 'only for routes that carried files in the last minute' }
+        senders: { type: array, items: { $ref: '#/components/schemas/SenderRate' }, description: 'Divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.' }
     ActivityRate:
       description: 'The average rate of the last minute, from an outbox to one collector or into an inbox.'
       type: object
@@ -1620,6 +1621,16 @@ components:
         done: { type: boolean }
         error: { type: string, description: 'why the resend stopped before it had tried all files' }
         until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted. It omits the unarchived files that have entered the archive since then.' }
+    SenderRate:
+      description: 'The average rate of the last minute from one sender into one inbox.'
+      type: object
+      required: [collector, files_per_s]
+      properties:
+        collector: { type: string }
+        node: { type: string, description: 'id of the sending node, if it is known' }
+        site: { type: string, description: 'the name that the sender''s token was issued for' }
+        files_per_s: { type: number }
+        bytes_per_s: { type: number }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object

@@ -76,9 +76,10 @@ func (n *Node) openParts() (err error) {
 	if n.mounts, err = diskguard.OpenMounts(dir); err != nil {
 		return err
 	}
+	n.activity = status.NewRecorder()
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
-		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Fail: n.fail, Logger: n.log,
+		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 	}); err != nil {
 		return err
 	}
@@ -100,7 +101,6 @@ func (n *Node) connectReporting() {
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr,
 	})
-	n.activity = status.NewRecorder()
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},

@@ -59,7 +59,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	cfg := inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: record.published, Recovered: record.recovered,
+		Published: in.publishedFunc(record), Recovered: record.recovered,
 		Monitor: &r.monitor,
 	}
 	if former != "" {

@@ -60,7 +60,8 @@ type Config struct {
 	// NodeNames returns the names of the known nodes by id.
 	NodeNames func() map[string]string
 	History   *history.Log
-	Fail      func(error) // called when a collector stops listening, so that the node cannot continue
+	Arrived   func(Arrival) // called for each published file; may be nil, and must not block
+	Fail      func(error)   // called when a collector stops listening, so that the node cannot continue
 	Logger    *slog.Logger
 }
 

@@ -23,6 +23,7 @@ type Recorder struct {
 	counters map[route]counter
 	readings []reading // at most rateReadings, oldest first
 	samples  []httpapi.ActivitySample
+	arrived  map[source]amount // since the last reading
 }
 
 // route identifies the deliveries from an outbox to one collector, or into an inbox.
@@ -44,11 +45,12 @@ type counter struct {
 type reading struct {
 	seconds float64
 	traffic map[route]amount // without idle routes
+	arrived map[source]amount
 }
 
 // NewRecorder returns a Recorder for a node whose counters are zero.
 func NewRecorder() *Recorder {
-	return &Recorder{last: time.Now(), counters: map[route]counter{}}
+	return &Recorder{last: time.Now(), counters: map[route]counter{}, arrived: map[source]amount{}}
 }
 
 // Observe reads the counters in a snapshot.
@@ -66,15 +68,15 @@ func (r *Recorder) Activity() httpapi.Activity {
 	defer r.mu.Unlock()
 	return httpapi.Activity{
 		Time: time.Now().UTC(), StepS: int(step.Seconds()),
-		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(),
+		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(), Senders: r.senderRatesLocked(),
 	}
 }
 
 func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	latest := reading{seconds: now.Sub(r.last).Seconds(), traffic: r.trafficLocked(now, spools)}
-	r.last = now
+	latest := reading{seconds: now.Sub(r.last).Seconds(), traffic: r.trafficLocked(now, spools), arrived: r.arrived}
+	r.last, r.arrived = now, map[source]amount{}
 	r.readings = append(r.readings[max(0, len(r.readings)-rateReadings+1):], latest)
 
 	s := r.sampleLocked(now)

@@ -1,0 +1,25 @@
+package receiving
+
+import "github.com/bucket-relay/bucket-relay/spool/inbox"
+
+// Arrival describes a published file for [Config.Arrived].
+type Arrival struct {
+	Collector string
+	Node      string // id of the sending node; "" if it is unknown
+	Site      string // the name that the sender's token was issued for; may be empty
+	Bytes     int64
+}
+
+// publishedFunc returns the function for inbox.Config.Published. It records the files in the history, and
+// reports each to [Config.Arrived].
+func (in *Inboxes) publishedFunc(record recorder) func([]inbox.Publication) {
+	if in.cfg.Arrived == nil {
+		return record.published
+	}
+	return func(all []inbox.Publication) {
+		record.published(all)
+		for _, p := range all {
+			in.cfg.Arrived(Arrival{Collector: record.collector, Node: record.eventOf(p).Peer, Site: p.Sender.Name, Bytes: p.Size})
+		}
+	}
+}
