@@ -64,14 +64,10 @@ func TestPageLayouts(t *testing.T) {
 	} {
 		b.Visit(c.network.serve(t, nil), 1280, 800)
 		b.Want("the verdict", text("#verdict", c.verdict)+` && `+drawn)
-		if len(c.network.sites) > 0 {
-			press(b, ".tabs", "Sites")
-			b.Want("the sites", `document.querySelector('#sites details')`)
-		}
 		for device, width := range map[string]int64{"desktop": 1280, "phone": 360} {
 			b.Run(chromedp.EmulateViewport(width, 800))
 			b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= innerWidth`)
-			b.Want("problems in the first screen", `document.querySelector('#problems').getBoundingClientRect().top + scrollY < 150`)
+			b.Want("problems in the first screen", `document.querySelector('#problems').getBoundingClientRect().top + scrollY < 200`)
 			b.Want("a chart of an hour", `document.querySelector('#traffic .line').getBoundingClientRect().width / document.querySelector('#traffic').clientWidth > 0.75`)
 			for _, colours := range []string{"light", "dark"} {
 				b.Scheme(colours, "reduce")
@@ -90,7 +86,7 @@ func TestPageShowsAllFiguresOfASite(t *testing.T) {
 	const figures = `stuck\s+van\s+3 h ago\s+v9.8.7\s+4,321 files queued, oldest 5 h\s+in 4 d\s+no route`
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
-	press(b, ".tabs", "Sites")
+	click(b, "#view-sites")
 	b.Want("the figures in the list", text("#sites", figures))
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'prices.csv'; document.querySelector('#search button').click()`))
 	b.Want("the figures in the trace", text("#trace-sites", figures))
@@ -108,13 +104,13 @@ func TestPageWithAThousandSites(t *testing.T) {
 	b.Visit(addr, 1280, 800)
 	press(b, "#problems", "List all 27")
 	b.Want("the silent sites with relative times", text(".members", `Site depot-259 is silent.*last contact 4 h ago`))
-	press(b, ".tabs", "Sites")
+	click(b, "#view-sites")
 	b.Want("one page of sites", text("#sites", `1 to 50 of 1,000`))
 	b.Want("a small document", `document.querySelectorAll('*').length < 3000`)
 	press(b, "#sites .groups", "shop-")
 	b.Want("one group", text("#sites", `1 to 50 of 300`))
-	b.Run(chromedp.SendKeys("#details input.names", "truck-404"))
-	b.Want("one site", `document.querySelectorAll('#sites details').length === 1 && document.querySelectorAll('.lanes > .lane').length === 2`)
+	b.Run(chromedp.SendKeys("#site-search", "truck-404"))
+	b.Want("one site", `document.querySelectorAll('#sites details').length === 1`)
 	b.Want("the local time as a tooltip", `document.querySelector('#sites time').title === new Date(document.querySelector('#sites time').dateTime).toLocaleString()`)
 	click(b, "#sites summary")
 	b.Want("the site's last report", text("#sites .inner", `free space on the disk.*outbox positions`))
@@ -124,6 +120,10 @@ func TestPageWithAThousandSites(t *testing.T) {
 	press(b, "#sites", "Query the site")
 	b.Want("the site's pool", text("#sites .inner", `pool of tracking.*77 files queued`))
 	b.Shot("fleet-site")
+	click(b, "#view-overview")
+	b.Want("the overview", `document.querySelector('#details').checkVisibility()`)
+	b.Run(chromedp.SendKeys("#details input.names", "truck-404"))
+	b.Want("the lanes of one site", `document.querySelectorAll('.lanes > .lane').length === 2`)
 	press(b, ".members", "Remove")
 	press(b, "#dialog", "Remove the site")
 	wantChange(t, b, s, "remove site259")
@@ -145,7 +145,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	const awaitsWindow = `.problem[data-id="queue archive@vault"]`
 	b.Want("no move for files that wait for a window", text(awaitsWindow, `send window.*Details`)+` && !`+text(awaitsWindow, `Move`))
 	const stuckQueue = `.problem[data-id^="queue"]`
-	b.Want("the stuck queue", text(stuckQueue, `images_b are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
+	b.Want("the stuck queue", text(stuckQueue, `images on n3 are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
 	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 in the pool`))
 	b.Want("a rate in the diagram", text(`.lane[data-id="images"]`, `420\/min`))
 	b.Want("a local time in the reason", `document.querySelector('#problems').innerText.includes(new Date('2001-02-03T04:05:06Z').toLocaleTimeString('en-GB')) && !`+text("#problems", "06Z"))
@@ -153,13 +153,13 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	press(b, "#dialog", "Skip the file")
 	wantChange(t, b, s, "skip 2026/a.jpg in images@images_b of camera")
 	press(b, stuckQueue, "Move")
-	b.Want("the destinations", text("#to", `any collector of archive.*images_a on n1`))
+	b.Want("the destinations", text("#to", `any collector of archive.*images on n1`))
 	b.Want("the files that the rules cannot move", text("#dialog", `4 files would stay, because`))
 	press(b, "#dialog", "Move 200 files")
 	wantChange(t, b, s, "move images@images_b to ")
 
 	press(b, stuckQueue, "Details")
-	b.Want("the worst queue is first", text("#clusters .row", `images_b.*243 files`))
+	b.Want("the worst queue is first", text("#clusters .row", `images on n3.*243 files`))
 	b.Shot("network-queues-light")
 	press(b, "#clusters .row", "Drain")
 	b.Want("the number of affected files", text("#dialog", `The 243 files already queued`))
@@ -168,7 +168,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	press(b, "#clusters .row", "Pause")
 	press(b, "#dialog", "Pause")
 	wantChange(t, b, s, "pause queue images@images_b")
-	b.Want("the pause", text("#problems", `queue images@images_b is paused on n3.*the web page on n1`))
+	b.Want("the pause", text("#problems", `queue for images on n3 is paused on n3.*the web page on n1`))
 	press(b, "#problems", "Resume")
 	wantChange(t, b, s, "resume queue images@images_b")
 	press(b, "#clusters .inner", "Set mode")
@@ -272,10 +272,12 @@ func TestHostileNamesOnThePage(t *testing.T) {
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
 	b.Want("the clusters", drawn)
-	for _, tab := range []string{"nodes", "sites"} {
-		click(b, "#tab-"+tab)
+	for tab, link := range map[string]string{"nodes": "#tab-nodes", "sites": "#view-sites"} {
+		click(b, "#view-overview")
+		click(b, link)
 		b.Want("the name as text", `['#`+tab+`', '#problems', '#diagram'].every((id) => document.querySelector(id).textContent.includes('<b>n1</b>'))`)
 	}
+	click(b, "#view-overview")
 	press(b, "#problems", "Review")
 	b.Want("the file as text", `document.querySelector('.letters').textContent.includes('<b>n1</b>')`)
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = '<img src=x>'; document.querySelector('#search button').click()`))

@@ -19,8 +19,9 @@ type ClusterRow struct {
 	Key        string   `json:"key"`
 	Collectors int      `json:"collectors"`
 	Reachable  int      `json:"reachable"`
-	Files      int      `json:"files"`
-	Pool       int      `json:"pool"` // the part of Files that may go to any collector
+	Files      int      `json:"files"`    // queued files, including those at sites
+	AtSites    int      `json:"at_sites"` // the part of Files that sites have reported
+	Pool       int      `json:"pool"`     // the part of Files that may go to any collector
 	OldestS    float64  `json:"oldest_s"`
 	spool.Condition
 
@@ -40,6 +41,7 @@ func (c ClusterRow) matches(f filter) bool {
 type QueueRow struct {
 	httpapi.Queue
 
+	Name  string    `json:"name"`  // the destination, such as "prices on shop-4" or "cluster prices"
 	Node  string    `json:"node"`  // name of the node that runs the collector
 	State fsm.State `json:"state"` // empty for a pool, and if the collector is not in the table
 	// Unreachable explains why the collector receives no files. It is empty if the collector is
@@ -59,10 +61,10 @@ type OutboxQueue struct {
 	NodeName string `json:"node_name"`
 }
 
-func newQueueRow(cluster, collector string) *QueueRow {
+func newQueueRow(cluster, collector string, names collectorNames) *QueueRow {
 	return &QueueRow{
 		Queue: httpapi.Queue{Queue: httpapi.QueueName(cluster, collector), Cluster: cluster, Collector: collector, Status: httpapi.StatusOK},
-		In:    []OutboxQueue{}, Nodes: []string{},
+		Name:  names.ofQueue(cluster, collector), In: []OutboxQueue{}, Nodes: []string{},
 	}
 }
 
@@ -81,11 +83,11 @@ func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 	r.Files, r.OldestS = files, oldest
 }
 
-func (r QueueRow) matches(f filter) bool { return f.matches(r.Cluster, r.Collector, r.Node) }
+func (r QueueRow) matches(f filter) bool { return f.matches(r.Cluster, r.Collector, r.Node, r.Name) }
 
-// compareQueues sorts the worst queue first, and then the queue with the oldest file.
+// compareQueues sorts the worst queue first, and otherwise by name.
 func compareQueues(a, b QueueRow) int {
-	return cmp.Or(worseFirst(a.Condition().Status, b.Condition().Status), cmp.Compare(b.OldestS, a.OldestS), httpapi.CompareNames(a.Queue.Queue, b.Queue.Queue))
+	return cmp.Or(worseFirst(a.Condition().Status, b.Condition().Status), httpapi.CompareNames(a.Name, b.Name))
 }
 
 // queueRows returns, by cluster, a row for each collector in the table and for each other queue or
@@ -95,7 +97,7 @@ func (s *survey) queueRows() map[string][]QueueRow {
 	for _, n := range s.nodes {
 		for _, q := range n.Queues {
 			if rows[q.Queue] == nil && q.Files > 0 {
-				rows[q.Queue] = newQueueRow(q.Cluster, q.Collector)
+				rows[q.Queue] = newQueueRow(q.Cluster, q.Collector, s.names)
 			}
 			if row := rows[q.Queue]; row != nil {
 				row.add(n, q)
@@ -117,15 +119,18 @@ func (s *survey) queueRows() map[string][]QueueRow {
 
 // collectorRows returns an empty row for each collector in the table, by queue name.
 func (s *survey) collectorRows() map[string]*QueueRow {
-	names, failing := s.nodeNames(), s.failingCollectors()
+	names, failing, lockedOut := s.nodeNames(), s.failingCollectors(), s.lockedOutSites()
 	rows := map[string]*QueueRow{}
 	for name, cluster := range s.clusters.Clusters {
 		for _, c := range cluster.Collectors {
-			row := newQueueRow(name, c.ID)
+			row := newQueueRow(name, c.ID, s.names)
 			row.Node, row.nodeID, row.State = cmp.Or(names[c.Node], c.Address), c.Node, c.State
 			row.Unreachable = failing[row.Queue.Queue]
 			if !c.Alive {
-				row.Unreachable = fmt.Sprintf("collector %s on %s is unreachable", c.ID, row.Node)
+				row.Unreachable = fmt.Sprintf("collector %s is unreachable", row.Name)
+			}
+			if why := lockedOut[c.Node]; why != "" { // the table lists it as alive until it misses heartbeats
+				row.Unreachable = fmt.Sprintf("collector %s receives no files, because %s", row.Name, why)
 			}
 			rows[row.Queue.Queue] = row
 		}
@@ -145,7 +150,7 @@ func (s *survey) failingCollectors() map[string]string {
 				queue := httpapi.QueueName(t.Cluster, t.Collector)
 				switch {
 				case t.State == httpapi.TargetBackoff:
-					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to collector "+t.Collector+" fail")
+					failing[queue] = cmp.Or(failing[queue], t.Reason, "deliveries to collector "+s.names.ofCollector(t.Collector)+" fail")
 				case rates[route{sp.Kind, sp.Name, queue}].FilesPerS > 0: // an idle outbox has not tested the collector
 					working[queue] = true
 				}
@@ -168,16 +173,44 @@ func (s *survey) newClusterRows() []ClusterRow {
 			rows = append(rows, newClusterRow(name, httpapi.Cluster{}, queues))
 		}
 	}
+	queued := s.queuedOnNodes()
+	for i, row := range rows {
+		rows[i].Files = queued[row.Name]
+	}
+	rows = s.addSiteBacklogs(rows)
 	slices.SortFunc(rows, func(a, b ClusterRow) int {
 		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
 	})
 	return rows
 }
 
+// addSiteBacklogs adds the files that sites have queued to the rows of their clusters. It adds a row for
+// a cluster that only such files name.
+func (s *survey) addSiteBacklogs(rows []ClusterRow) []ClusterRow {
+	index := map[string]int{}
+	for i, row := range rows {
+		index[row.Name] = i
+	}
+	for _, site := range s.sites {
+		for _, q := range site.sends {
+			files := site.queuedFor(q)
+			if files == 0 {
+				continue
+			}
+			if _, listed := index[q.Cluster]; !listed {
+				index[q.Cluster], rows = len(rows), append(rows, newClusterRow(q.Cluster, httpapi.Cluster{}, nil))
+			}
+			row := &rows[index[q.Cluster]]
+			row.Files, row.AtSites, row.OldestS = row.Files+files, row.AtSites+files, max(row.OldestS, site.OldestS)
+		}
+	}
+	return rows
+}
+
 func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow {
 	row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), queues: queues}
 	for _, q := range queues {
-		row.Files, row.OldestS = row.Files+q.Files, max(row.OldestS, q.OldestS)
+		row.OldestS = max(row.OldestS, q.OldestS)
 		if q.Collector == "" {
 			row.Pool = q.Files
 		}

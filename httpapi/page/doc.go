@@ -8,7 +8,7 @@
 //
 //	GET /page/network.json?filter             a View: problems, totals, the diagram and the chart
 //	GET /page/rows.json?list&of&filter&from   one page of a list
-//	GET /page/sites.json?filter&by&group&from the groups of sites, and one page of sites
+//	GET /page/sites.json?filter&by&group&from the groups of sites, and one page of sites; also sort&reverse
 //	GET /page/site.json?of                    the outboxes and inboxes of a site, which is queried now
 //
 // All viewers share one survey of the members, which is cached. Lists are paginated, and the diagram

@@ -42,21 +42,23 @@ type Lane struct {
 
 // End is an outbox, a site or an inbox, or a group of them, with the edge to its cluster.
 type End struct {
-	Kind     httpapi.Kind `json:"kind"`           // empty for a group of outboxes and sites
-	Name     string       `json:"name"`           // empty for a group without a common name
-	Node     string       `json:"node,omitempty"` // name; empty for a group and a site
-	Count    int          `json:"count"`
-	Status   spool.Status `json:"status"`   // the worst in a group
-	Troubled int          `json:"troubled"` // members whose status is not ok
-	Reason   string       `json:"reason,omitempty"`
+	Kind      httpapi.Kind `json:"kind"`                // empty for a group of outboxes and sites
+	Name      string       `json:"name"`                // empty for a group without a common name
+	Node      string       `json:"node,omitempty"`      // name; empty for a group and a site
+	Collector string       `json:"collector,omitempty"` // id; only for a single inbox
+	Count     int          `json:"count"`
+	Status    spool.Status `json:"status"`   // the worst in a group
+	Troubled  int          `json:"troubled"` // members whose status is not ok
+	Reason    string       `json:"reason,omitempty"`
 
-	Files     int     `json:"files"` // backlog on the edge
+	Files     int     `json:"files"` // backlog on the edge; a group of inboxes counts a file once for each
 	OldestS   float64 `json:"oldest_s"`
 	FilesPerS float64 `json:"files_per_s"`
 	BytesPerS float64 `json:"bytes_per_s"`
-	// Measured is false if no node has measured the rate. Sites and older nodes report none.
+	// Measured is false if no node has measured the rate, as for files from site to site.
 	Measured bool `json:"measured"`
-	// Estimated is set if FilesPerS is the cluster's rate minus the rates of all other senders.
+	// Estimated is set if FilesPerS lacks the files for some collectors, or is the cluster's rate minus
+	// the rates of all other senders.
 	Estimated bool `json:"estimated,omitempty"`
 	Unread    int  `json:"unread,omitempty"` // files in an inbox that no consumer has taken
 	Dead      int  `json:"dead,omitempty"`   // dead letters; they do not affect Status, because other files still flow
@@ -64,7 +66,7 @@ type End struct {
 	Sending bool `json:"sending,omitempty"`
 }
 
-func (e End) matches(f filter) bool { return f.matches(e.Name, e.Node) }
+func (e End) matches(f filter) bool { return f.matches(e.Name, e.Node, e.Collector) }
 
 // worsen applies a condition if it is worse than the end's status.
 func (e *End) worsen(c spool.Condition) {
@@ -109,8 +111,9 @@ func newFlow(all []Lane, f filter) Flow {
 	return flow
 }
 
-// estimateSites groups the lane's sites into one end, if they are its only senders without a
-// measured rate and belong to one family. That end gets the rest of the cluster's rate.
+// estimateSites serves members that report no rates by sender. It groups the lane's sites into one
+// end, if they are its only senders without a measured rate and belong to one family. That end gets
+// the rest of the cluster's rate.
 func (l *Lane) estimateSites() {
 	var sites, others []End
 	rest := l.FilesPerS
@@ -118,7 +121,7 @@ func (l *Lane) estimateSites() {
 		switch {
 		case e.Kind != kindSite && e.Measured:
 			others, rest = append(others, e), rest-e.FilesPerS
-		case e.Kind != kindSite, len(sites) > 0 && familyOf(e.Name) != familyOf(sites[0].Name):
+		case e.Kind != kindSite, e.Measured, len(sites) > 0 && familyOf(e.Name) != familyOf(sites[0].Name):
 			return
 		default:
 			sites = append(sites, e)

@@ -32,9 +32,9 @@ func wantSketch(t *testing.T, flow Flow, want ...string) {
 func TestEdgesHaveRatesAndBacklogs(t *testing.T) {
 	t.Parallel()
 	wantSketch(t, viewOf(t, newStuckNetwork(), "").Flow,
-		"exports@n1×1:ok 0.0/0 > archive:ok pool 0 > vault@n3×1:ok 0.0/0",
-		"camera@n1×1:stuck 7.0/231, camera@n2×1:stuck 2.5/12 > images:stuck pool 0 > images_a@n1×1:ok 9.5/0, images_b@n3×1:stuck 0.0/243",
-		"checkout@n3×1:waiting 0.0/38 > orders:down pool 38 > erp@n2×1:down 0.0/0")
+		"exports@n1×1:ok 0.0/0 > archive:ok pool 0 > archive on n3@n3×1:ok 0.0/0",
+		"camera@n1×1:stuck 7.0/231, camera@n2×1:stuck 2.5/12 > images:stuck pool 0 > images on n1@n1×1:ok 9.5/0, images on n3@n3×1:stuck 0.0/243",
+		"checkout@n3×1:waiting 0.0/38 > orders:down pool 38 > orders on n2@n2×1:down 0.0/0")
 }
 
 func TestFileInFlightIsCountedAndDrawn(t *testing.T) {
@@ -63,11 +63,11 @@ func TestDiagramGroupsAndFiltersSites(t *testing.T) {
 		t.Fatalf("%d lanes and %d hidden clusters", len(all.Lanes), all.Hidden)
 	}
 	wantSketch(t, Flow{Lanes: all.Lanes[4:]},
-		"truck-*@×600:stuck 40.0/2748 > tracking:ok pool 0 > tracking_a@n1×1:ok 21.0/0, tracking_b@n2×1:ok 19.0/0",
+		"truck-*@×600:stuck 40.0/2748 > tracking:ok pool 0 > tracking on n1@n1×1:ok 21.0/0, tracking on n2@n2×1:ok 19.0/0",
 		"dispatch@n3×1:ok 5.0/0 > truck-*:down pool 0 > @×16:down 0.0/0, @×584:ok 4.9/0")
 	wantSketch(t, viewOf(t, s, "filter=truck-404").Flow,
-		"truck-404@×1:stuck 0.0/1212 > tracking:ok pool 0 > tracking_a@n1×1:ok 21.0/0, tracking_b@n2×1:ok 19.0/0",
-		"dispatch@n3×1:ok 0.0/0 > truck-404:ok pool 0 > truck-404@truck-404×1:ok 0.0/0")
+		"truck-404@×1:stuck 0.0/1212 > tracking:ok pool 0 > tracking on n1@n1×1:ok 21.0/0, tracking on n2@n2×1:ok 19.0/0",
+		"dispatch@n3×1:ok 0.0/0 > truck-404:ok pool 0 > truck-404 on truck-404@truck-404×1:ok 0.0/0")
 }
 
 // The outboxes of a node that is down stay in the diagram, and its samples stay in the chart.
@@ -79,7 +79,7 @@ func TestNodeThatIsDownStaysVisible(t *testing.T) {
 	get(t, h, "/page/network.json", &before)
 	s.nodes[0] = NodeReport{Name: "n1", NodeID: "id0", Error: "timeout"}
 	get(t, h, "/page/network.json?filter=archive", &after)
-	wantSketch(t, after.Flow, "exports@n1×1:down 0.0/0 > archive:ok pool 0 > vault@n3×1:ok 0.0/0")
+	wantSketch(t, after.Flow, "exports@n1×1:down 0.0/0 > archive:ok pool 0 > archive on n3@n3×1:ok 0.0/0")
 	if last := before.Chart.Points[len(before.Chart.Points)-1]; !slices.Contains(after.Chart.Points, last) {
 		t.Errorf("the chart has lost the point %+v", last)
 	}

@@ -132,7 +132,8 @@ func (h *handler) sites(r *http.Request) (SiteList, error) {
 	if err != nil {
 		return SiteList{}, err
 	}
-	return newSiteList(matching(s.sites, filterOf(r)), r.FormValue("by"), r.FormValue("group"), offset(r)), nil
+	rows := sortedSites(matching(s.sites, filterOf(r)), r.FormValue("sort"), r.FormValue("reverse") != "")
+	return newSiteList(rows, r.FormValue("by"), r.FormValue("group"), offset(r)), nil
 }
 
 // site queries one site. The page calls it only on the operator's request, because the site's link
@@ -146,7 +147,11 @@ func (h *handler) site(r *http.Request) (List[SpoolRow], error) {
 		}
 		return List[SpoolRow]{}, p
 	}
-	rows := report.spoolRows()
+	s, err := h.currentSurvey(r.Context())
+	if err != nil {
+		return List[SpoolRow]{}, err
+	}
+	rows := report.spoolRows(s.names)
 	return List[SpoolRow]{Rows: append([]SpoolRow{}, rows...), Total: len(rows), Size: len(rows)}, nil
 }
 

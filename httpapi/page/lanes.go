@@ -24,6 +24,7 @@ func (n NodeReport) rates() map[route]httpapi.ActivityRate {
 
 // laneParts collects the ends of all lanes from the nodes' reports.
 type laneParts struct {
+	table   httpapi.Clusters
 	senders map[string][]End   // by cluster
 	inboxes map[string]End     // by queue name; only inboxes of surveyed nodes
 	sent    map[string]float64 // files per second that the outboxes deliver, by queue name
@@ -32,15 +33,16 @@ type laneParts struct {
 // newLanes returns a lane for each cluster, with all of its ends. Outboxes that have a problem and
 // no cluster get a lane without a name.
 func (s *survey) newLanes() []Lane {
-	parts := laneParts{senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}}
+	parts := laneParts{table: s.clusters, senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}}
 	for _, n := range s.nodes {
 		if n.isDown() {
 			n.Spools, n.Activity = s.lastSeen[n.id()].Spools, httpapi.Activity{}
 		}
 		parts.addNode(n)
 	}
+	arrivals := s.newArrivals()
 	for _, site := range s.sites {
-		parts.addSite(site)
+		parts.addSite(site, arrivals)
 	}
 	var lanes []Lane
 	for _, c := range s.clusterRows {
@@ -104,7 +106,11 @@ func (p laneParts) addOutbox(blank End, sp httpapi.Spool, rates map[route]httpap
 	if len(ends) == 0 && blank.Troubled > 0 {
 		add("", sp.Queued, sp.OldestS, spool.Condition{Status: spool.StatusOK})
 	}
+	queued := queuedByCluster(sp, p.table)
 	for cluster, e := range ends {
+		if cluster != "" {
+			e.Files = queued[cluster]
+		}
 		p.senders[cluster] = append(p.senders[cluster], *e)
 	}
 }
@@ -130,7 +136,7 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		if !end.Measured {
 			end.FilesPerS, end.Measured = p.sent[q.Queue.Queue], true
 		}
-		end.Name, end.Files, end.OldestS = q.Collector, q.Files, q.OldestS
+		end.Name, end.Collector, end.Files, end.OldestS = q.Name, q.Collector, q.Files, q.OldestS
 		if q.Unreachable != "" {
 			end.worsen(spool.Condition{Status: statusDown, Reason: cmp.Or(q.Reason, q.Unreachable)})
 		}

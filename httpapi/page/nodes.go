@@ -31,15 +31,17 @@ type DeadRow struct {
 	Node  string `json:"node"` // id
 	Name  string `json:"name"` // name of the node
 	Spool string `json:"spool"`
+	Label string `json:"label"` // the outbox or inbox with its node
 	Files int    `json:"files"`
 }
 
-func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool) }
+func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool, d.Label) }
 
 // SpoolRow is an outbox or inbox of a node.
 type SpoolRow struct {
 	ID       string       `json:"id"`
 	Name     string       `json:"name"`
+	Label    string       `json:"label"` // the name for display
 	Kind     httpapi.Kind `json:"kind"`
 	Path     string       `json:"path"`
 	Files    int          `json:"files"` // queued files; for an inbox, unread files
@@ -83,12 +85,12 @@ func (s *survey) newDeadRows() []DeadRow {
 	for _, n := range s.nodes {
 		for _, sp := range n.Spools {
 			if files := deadLetters(sp); files > 0 {
-				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Files: files})
+				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files})
 			}
 		}
 	}
 	slices.SortFunc(rows, func(a, b DeadRow) int {
-		return cmp.Or(cmp.Compare(b.Files, a.Files), httpapi.CompareNames(a.Name, b.Name), httpapi.CompareNames(a.Spool, b.Spool))
+		return cmp.Or(cmp.Compare(b.Files, a.Files), httpapi.CompareNames(a.Name, b.Name), httpapi.CompareNames(a.Label, b.Label))
 	})
 	return rows
 }
@@ -101,15 +103,15 @@ func deadLetters(sp httpapi.Spool) int {
 	return sp.Dead
 }
 
-func (n NodeReport) spoolRows() []SpoolRow {
+func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	var rows []SpoolRow
 	for _, sp := range n.Spools {
 		row := SpoolRow{
-			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
+			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Label: names.ofCollector(sp.Name), Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
 			Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {
-			row.Queues = n.queuesOf(sp.Name)
+			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)
 			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name })
 		}
 		if sp.Inbox != nil {
@@ -128,11 +130,11 @@ func (n NodeReport) spoolRows() []SpoolRow {
 }
 
 // queuesOf returns one page of an outbox's queues and pools that have files.
-func (n NodeReport) queuesOf(outbox string) []QueueRow {
+func (n NodeReport) queuesOf(outbox string, names collectorNames) []QueueRow {
 	var rows []QueueRow
 	for _, q := range n.Queues {
 		if q.Spool == outbox && q.Files > 0 {
-			row := newQueueRow(q.Cluster, q.Collector)
+			row := newQueueRow(q.Cluster, q.Collector, names)
 			row.add(n, q)
 			rows = append(rows, *row)
 		}

@@ -19,9 +19,11 @@ type Problem struct {
 	ID    string `json:"id"`
 	Title string `json:"title"`
 	spool.Condition
-	Files   int     `json:"files,omitempty"` // affected files
-	OldestS float64 `json:"oldest_s,omitempty"`
-	Members int     `json:"members,omitempty"` // for a group, the number of problems in it
+	Files int `json:"files,omitempty"` // affected files
+	// Deliveries replaces Files for a group of queues, which may share their files.
+	Deliveries int     `json:"deliveries,omitempty"`
+	OldestS    float64 `json:"oldest_s,omitempty"`
+	Members    int     `json:"members,omitempty"` // for a group, the number of problems in it
 
 	Cluster string    `json:"cluster,omitempty"`
 	Node    string    `json:"node,omitempty"` // name
@@ -40,6 +42,7 @@ type PauseRow struct {
 	httpapi.Pause
 
 	Nodes []string `json:"nodes"` // ids
+	Label string   `json:"label"` // the kind and name for display
 }
 
 // findProblems returns everything that is not ok, worst first. A node and its spools repeat the
@@ -69,6 +72,9 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 			if p.Remedy != first.Remedy {
 				group.Remedy = cmp.Or(first.advice, "list them to see the remedy for each")
 			}
+		}
+		if first.Queue != nil {
+			group.Files, group.Deliveries = 0, group.Files
 		}
 		group.Reason = firstFew(subjects, 4, ", ")
 		listed, members[group.ID] = append(listed, group), similar
@@ -118,7 +124,7 @@ func (n NodeReport) repeatsSpool() bool {
 }
 
 func (s *survey) clusterProblems() (all []Problem) {
-	silent := s.silentSites()
+	absent := s.absentSites()
 	for _, c := range s.clusterRows {
 		whole := Problem{ID: "cluster " + c.Name, Cluster: c.Name, Condition: c.availability(), subject: c.Name}
 		var queues []Problem
@@ -129,12 +135,13 @@ func (s *survey) clusterProblems() (all []Problem) {
 				if whole.Files, whole.OldestS = whole.Files+q.Files, max(whole.OldestS, q.OldestS); whole.Queue == nil && q.Files > 0 {
 					whole.Queue = &q
 				}
-			case q.Files > 0 || !silent[q.nodeID] && !s.node(q.nodeID).isDown(): // the entry of its node covers an idle collector
+			case q.Files > 0 || !absent[q.nodeID] && !s.node(q.nodeID).isDown(): // the entry of its node covers an idle collector
 				queues = append(queues, queueProblem(q))
 			}
 		}
+		whole.Files = min(whole.Files, c.Files-c.AtSites) // queues may share their files
 		switch {
-		case whole.Status == statusDown && whole.Files == 0 && c.Collectors == 1 && silent[c.queues[0].nodeID]: // the site's entry covers it
+		case whole.Status == statusDown && whole.Files == 0 && c.Collectors == 1 && absent[c.queues[0].nodeID]: // the site's entry covers it
 		case whole.Status == statusDown:
 			whole.Title, whole.similar = "Cluster "+c.Name+" has no reachable collector", "clusters have no reachable collector"
 			all = append(all, whole)
@@ -147,13 +154,13 @@ func (s *survey) clusterProblems() (all []Problem) {
 	return all
 }
 
-// silentSites returns the ids of the sites that are silent.
-func (s *survey) silentSites() map[string]bool {
-	silent := map[string]bool{}
+// absentSites returns the ids of the sites that are silent or have no valid token.
+func (s *survey) absentSites() map[string]bool {
+	absent := map[string]bool{}
 	for _, site := range s.sites {
-		silent[site.ID] = site.Silent
+		absent[site.ID] = site.Silent || site.lockedOut != ""
 	}
-	return silent
+	return absent
 }
 
 // isPaused reports whether a pause explains why all files of a queue wait.
@@ -170,13 +177,12 @@ func covers(p httpapi.Pause, q httpapi.Queue) bool {
 }
 
 func queueProblem(q QueueRow) Problem {
-	destination := cmp.Or(q.Collector, "cluster "+q.Cluster)
 	p := Problem{
 		ID: "queue " + q.Queue.Queue, Cluster: q.Cluster, Queue: &q, Files: q.Files, OldestS: q.OldestS, Condition: conditionOf(q.Condition()),
-		Title: fmt.Sprintf("Files for %s are %s", destination, q.Status), subject: destination, similar: "queues are " + q.Status,
+		Title: fmt.Sprintf("Files for %s are %s", q.Name, q.Status), subject: q.Name, similar: "queues are " + q.Status,
 	}
 	if q.Files == 0 {
-		p.Title, p.similar = fmt.Sprintf("Collector %s of cluster %s is unreachable", q.Collector, q.Cluster), "collectors are unreachable"
+		p.Title, p.similar = fmt.Sprintf("Collector %s is unreachable", q.Name), "collectors are unreachable"
 		p.Remedy = "start the collector's node, or check the network path to it"
 	}
 	return p
@@ -185,7 +191,7 @@ func queueProblem(q QueueRow) Problem {
 func (s *survey) spoolProblems() (all []Problem) {
 	for _, n := range s.nodes {
 		for _, sp := range n.Spools {
-			subject, files, oldestS := sp.Name+" on "+n.Name, 0, 0.0
+			subject, files, oldestS := s.names.ofSpool(sp, n.Name), 0, 0.0
 			if sp.Kind == httpapi.KindOutbox {
 				files, oldestS = sp.Queued+sp.InFlight, sp.OldestS
 			}
@@ -236,7 +242,7 @@ func stuckUnclaimed(sp httpapi.Spool) (all []spool.Condition) {
 
 func (s *survey) deadProblems() (all []Problem) {
 	for _, d := range s.deadRows {
-		subject := d.Spool + " on " + d.Name
+		subject := d.Label
 		title := number(d.Files) + " dead letters in " + subject
 		if d.Files == 1 {
 			title = "1 dead letter in " + subject
@@ -261,19 +267,25 @@ func (s *survey) pauseProblems() (all []Problem) {
 		}
 	}
 	for _, same := range groupBy(pauses, func(p nodePause) string { return p.Kind + " " + p.Name }) {
-		row := &PauseRow{Pause: same[0].Pause}
-		p := Problem{ID: "pause " + row.Kind + " " + row.Name, Pause: row, subject: row.Name, similar: "pauses are set"}
+		row := &PauseRow{Pause: same[0].Pause, Label: s.names.ofPause(same[0].Pause)}
+		p := Problem{ID: "pause " + row.Kind + " " + row.Name, Pause: row, subject: row.Label, similar: "pauses are set"}
 		var names []string
 		for _, one := range same {
 			row.Nodes, names = append(row.Nodes, one.node.id()), append(names, one.node.Name)
+			held := map[string]int{} // by outbox
 			for _, q := range one.node.Queues {
 				if covers(one.Pause, q) {
-					p.Files, p.OldestS = p.Files+q.Files, max(p.OldestS, q.OldestS)
+					held[q.Spool], p.OldestS = held[q.Spool]+q.Files, max(p.OldestS, q.OldestS)
+				}
+			}
+			for _, sp := range one.node.Spools {
+				if sp.Kind == httpapi.KindOutbox {
+					p.Files += min(held[sp.Name], sp.Queued+sp.InFlight) // queues may share their files
 				}
 			}
 		}
 		slices.SortFunc(names, httpapi.CompareNames)
-		p.Title = fmt.Sprintf("The %s %s is paused on %s", row.Kind, row.Name, firstFew(names, 3, ", "))
+		p.Title = fmt.Sprintf("The %s is paused on %s", row.Label, firstFew(names, 3, ", "))
 		p.Condition = spool.Condition{Status: spool.StatusWaiting, Reason: row.Why, Since: row.Since}
 		all = append(all, p)
 	}

@@ -20,7 +20,7 @@ func titles(problems []Problem) []string {
 func TestProblemsAreListedOnceWorstFirst(t *testing.T) {
 	t.Parallel()
 	problems := viewOf(t, newStuckNetwork(), "filter=nothing").Problems.Rows
-	want := []string{"down: Cluster orders has no reachable collector", "stuck: Files for images_b are stuck", "stuck: 250 dead letters in camera on n2"}
+	want := []string{"down: Cluster orders has no reachable collector", "stuck: Files for images on n3 are stuck", "stuck: 250 dead letters in camera on n2"}
 	if !slices.Equal(titles(problems), want) {
 		t.Fatalf("got %q, want %q", titles(problems), want)
 	}
@@ -43,7 +43,7 @@ func TestProblems(t *testing.T) {
 		"none": {func(*fakeNetwork) {}, nil},
 		"one of two collectors is unreachable": {
 			func(s *fakeNetwork) { s.table.Clusters["images"].Collectors[0].Alive = false },
-			[]string{"waiting: Collector images_a of cluster images is unreachable"},
+			[]string{"waiting: Collector images on n1 is unreachable"},
 		},
 		"a stopped node": {
 			func(s *fakeNetwork) { s.nodes[2].Error, s.nodes[2].Stopped = "the node is stopped", true },
@@ -67,27 +67,27 @@ func TestProblems(t *testing.T) {
 				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
 				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
 			},
-			[]string{"stuck: Files for images_a are stuck", "waiting: Node n1 has a failing webhook"},
+			[]string{"stuck: Files for images on n1 are stuck", "waiting: Node n1 has a failing webhook"},
 		},
 		"an outbox behind a worse queue": {
 			func(s *fakeNetwork) {
 				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
 				s.nodes[0].Spools[0].Rejected = []httpapi.Waiting{{Status: httpapi.StatusStuck, Reason: "the name is too long", Files: 1}}
 			},
-			[]string{"stuck: Files for images_a are stuck", "stuck: Outbox camera on n1 is stuck"},
+			[]string{"stuck: Files for images on n1 are stuck", "stuck: Outbox camera on n1 is stuck"},
 		},
 		"a stopped fetcher behind a stuck queue": {
 			func(s *fakeNetwork) {
 				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
 				s.nodes[0].Spools[0].Fetchers = []httpapi.Fetcher{{Status: httpapi.StatusOK}, {Status: httpapi.StatusStuck, Reason: "it is not running"}}
 			},
-			[]string{"stuck: Files for images_a are stuck", "stuck: Outbox camera on n1 is stuck"},
+			[]string{"stuck: Files for images on n1 are stuck", "stuck: Outbox camera on n1 is stuck"},
 		},
 		"a blocked consumer": {
 			func(s *fakeNetwork) {
 				s.nodes[2].Spools[1].Each = &httpapi.EachCounts{Blocked: "the bucket does not exist", Remedy: "create it"}
 			},
-			[]string{"stuck: Inbox images_b on n3 is stuck"},
+			[]string{"stuck: Inbox images on n3 is stuck"},
 		},
 		"a pool without a cluster": {
 			func(s *fakeNetwork) {

@@ -3,6 +3,8 @@ package page
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -32,15 +34,19 @@ type SiteRow struct {
 	TokenExpires *time.Time `json:"token_expires,omitempty"`
 	TokenSoon    bool       `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
 	Collectors   []string   `json:"collectors,omitempty"`
+	Revoked      bool       `json:"revoked,omitempty"`
+	Sends        []string   `json:"sends"`    // clusters
+	Collects     []string   `json:"collects"` // clusters
 	spool.Condition
 
-	sends  []httpapi.SiteQueue
-	spools []httpapi.Spool
+	lockedOut string // why the network rejects the site's token; empty if it is valid
+	sends     []httpapi.SiteQueue
+	spools    []httpapi.Spool
 }
 
 func (r SiteRow) matches(f filter) bool {
-	return f.matches(r.Name, r.Version, string(r.Status), r.Address) || f.matches(r.Collectors...) ||
-		slices.ContainsFunc(r.sends, func(q httpapi.SiteQueue) bool { return f.matches(q.Cluster) })
+	return f.matches(r.Name, r.Version, string(r.Status), r.Address) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
+		r.Revoked && f.matches("revoked")
 }
 
 // SiteList is the response to GET /page/sites.json.
@@ -58,7 +64,13 @@ type SiteGroup struct {
 }
 
 // newSiteRows returns the rows of the sites, worst first.
-func newSiteRows(sites []httpapi.Site, now time.Time) []SiteRow {
+func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []SiteRow {
+	collects := map[string][]string{} // by node id
+	for _, name := range slices.Sorted(maps.Keys(table.Clusters)) {
+		for _, c := range table.Clusters[name].Collectors {
+			collects[c.Node] = append(collects[c.Node], name)
+		}
+	}
 	rows := make([]SiteRow, 0, len(sites))
 	for _, site := range sites {
 		row := SiteRow{
@@ -66,6 +78,15 @@ func newSiteRows(sites []httpapi.Site, now time.Time) []SiteRow {
 			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
 			TokenExpires: site.TokenExpires, TokenSoon: site.TokenExpires != nil && site.TokenExpires.Sub(now) < tokenWarning,
 			Condition: conditionOf(site.Condition()), sends: site.Sends, spools: site.Spools,
+		}
+		row.Collects = slices.Compact(collects[site.NodeID])
+		for _, q := range site.Sends {
+			row.Sends = append(row.Sends, q.Cluster)
+		}
+		if _, row.Revoked = slices.BinarySearch(table.Revoked, site.Token); row.Revoked {
+			row.lockedOut = "the site's token was revoked"
+		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
+			row.lockedOut = "the site's token has expired"
 		}
 		if site.Oldest != nil {
 			row.OldestS = max(0, now.Sub(*site.Oldest).Seconds())
@@ -79,6 +100,51 @@ func newSiteRows(sites []httpapi.Site, now time.Time) []SiteRow {
 		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
 	})
 	return rows
+}
+
+// lockedOutSites returns why the network rejects a site's token, by the site's id.
+func (s *survey) lockedOutSites() map[string]string {
+	reasons := map[string]string{}
+	for _, site := range s.sites {
+		if site.lockedOut != "" {
+			reasons[site.ID] = site.lockedOut
+		}
+	}
+	return reasons
+}
+
+// siteOrders has the orders of the list of sites. Each but the name starts with the sites that are most
+// likely to need attention.
+var siteOrders = map[string]func(a, b SiteRow) int{
+	"status":  func(a, b SiteRow) int { return worseFirst(a.Status, b.Status) },
+	"name":    func(a, b SiteRow) int { return httpapi.CompareNames(a.Name, b.Name) },
+	"contact": func(a, b SiteRow) int { return a.LastContact.Compare(b.LastContact) },
+	"version": func(a, b SiteRow) int { return httpapi.CompareNames(a.Version, b.Version) },
+	"backlog": func(a, b SiteRow) int { return cmp.Compare(b.Files, a.Files) },
+	"token":   func(a, b SiteRow) int { return cmp.Compare(a.expiry(), b.expiry()) },
+}
+
+// expiry returns the Unix time at which the site's token expires. A site without a token is last.
+func (r SiteRow) expiry() int64 {
+	if r.TokenExpires == nil {
+		return math.MaxInt64
+	}
+	return r.TokenExpires.Unix()
+}
+
+// sortedSites returns the rows in one of siteOrders. Equal rows keep their order, and so do all rows if
+// the order is unknown.
+func sortedSites(rows []SiteRow, order string, reverse bool) []SiteRow {
+	compare := siteOrders[order]
+	if compare == nil {
+		return rows
+	}
+	return slices.SortedStableFunc(slices.Values(rows), func(a, b SiteRow) int {
+		if reverse {
+			return compare(b, a)
+		}
+		return compare(a, b)
+	})
 }
 
 // newSiteList groups the rows by name, version or status. If group is not empty, it lists only the
@@ -118,6 +184,9 @@ func (s *survey) siteProblems() (all []Problem) {
 		case isTroubled(site.Status):
 			p.Title, p.similar = fmt.Sprintf("Site %s is %s", site.Name, site.Status), "sites are "+string(site.Status)
 			p.Condition, p.Files, p.OldestS = site.Condition, site.Files, site.OldestS
+			if site.Revoked {
+				p.Title, p.similar = "Site "+site.Name+" is revoked", "sites are revoked"
+			}
 			if site.Status == statusSilent {
 				p.advice = "check the power and the link of these sites, and remove those that are retired"
 			}
@@ -133,12 +202,13 @@ func (s *survey) siteProblems() (all []Problem) {
 }
 
 // addSite adds the site to each cluster that it sends to.
-func (p laneParts) addSite(site SiteRow) {
+func (p laneParts) addSite(site SiteRow, rates arrivals) {
 	for _, q := range site.sends {
-		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: q.Queued}
+		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: site.queuedFor(q)}
 		if q.Queued > 0 {
 			end.OldestS = site.OldestS
 		}
+		rates.measure(&end, site, q.Cluster)
 		end.worsen(site.Condition)
 		p.senders[q.Cluster] = append(p.senders[q.Cluster], end)
 	}

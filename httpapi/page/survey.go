@@ -79,6 +79,7 @@ type survey struct {
 	// node that is down.
 	lastSeen map[string]seenReport
 
+	names         collectorNames
 	queues        map[string][]QueueRow // by cluster
 	clusterRows   []ClusterRow
 	nodeRows      []NodeRow
@@ -107,7 +108,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 		return nil, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
 	}
 	s.at = time.Now()
-	s.sites = newSiteRows(network.Sites(), s.at)
+	s.sites = newSiteRows(network.Sites(), table, s.at)
 	for i, n := range s.nodes {
 		if n.Error == "" {
 			s.nodes[i].inferCodes()
@@ -119,6 +120,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 			s.lastSeen[n.id()] = seen
 		}
 	}
+	s.names = s.newCollectorNames()
 	s.queues = s.queueRows()
 	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())
@@ -140,10 +142,10 @@ func (s *survey) node(id string) NodeReport {
 func (s *survey) spoolRows(id string) []SpoolRow {
 	for _, site := range s.sites {
 		if site.ID == id {
-			return NodeReport{Spools: site.spools}.spoolRows()
+			return NodeReport{Spools: site.spools}.spoolRows(s.names)
 		}
 	}
-	return s.node(id).spoolRows()
+	return s.node(id).spoolRows(s.names)
 }
 
 // nodeNames returns the names of the nodes and sites by id.

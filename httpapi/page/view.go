@@ -28,7 +28,8 @@ type Summary struct {
 	Sites    int     `json:"sites"`
 	SitesOK  int     `json:"sites_ok"`
 	Clusters int     `json:"clusters"`
-	Files    int     `json:"files"` // queued files, including those at sites
+	Files    int     `json:"files"`    // queued files, including those at sites
+	AtSites  int     `json:"at_sites"` // the part of Files that sites have reported
 	OldestS  float64 `json:"oldest_s"`
 	Dead     int     `json:"dead"`
 	// FilesPerS is the rate of deliveries to all clusters.
@@ -67,6 +68,7 @@ func (s *survey) summary() Summary {
 			f.SitesOK++
 		}
 		f.Files, f.OldestS, f.Dead = f.Files+site.Files, max(f.OldestS, site.OldestS), f.Dead+site.Dead
+		f.AtSites += site.Files
 	}
 	for _, d := range s.deadRows {
 		f.Dead += d.Files

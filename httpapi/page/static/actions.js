@@ -49,19 +49,19 @@ export function queueButtons(q, { brief = false } = {}) {
   const isDraining = q.state === 'draining';
   const awaitsWindow = q.reason_code === 'send-window'; // the window applies to every destination
   return [
-    blocked && ['Skip the file …', () => skip(blocked), 'main'],
+    blocked && ['Skip the file …', () => skip(blocked, q.name), 'main'],
     q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
     q.state && !state.view.static && (!brief || (q.unreachable && !isDraining)) && [isDraining ? 'Stop draining …' : 'Drain …', () => drain(q)],
-    !brief && q.nodes.length && ['Pause …', () => pause({ kind: 'queue', name: q.queue, nodes: q.nodes }, q.files)],
+    !brief && q.nodes.length && ['Pause …', () => pause({ kind: 'queue', name: q.queue, label: `the queue for ${q.name}`, nodes: q.nodes }, q.files)],
   ];
 }
 
 // skip makes the first file of an ordered queue a dead letter. The request names the file, so the node rejects it if
 // another file has become the first.
-function skip({ node, node_name: nodeName, spool, queue, blocked_by: name, files: total }) {
+function skip({ node, node_name: nodeName, spool, queue, blocked_by: name, files: total }, destination) {
   confirm({
     title: `Skip ${name}?`, button: 'Skip the file',
-    body: [p(`The file blocks the ordered queue ${queue} of outbox ${spool} on ${nodeName}. It becomes a dead letter, and the ${files(total - 1)} behind it can be delivered.`),
+    body: [p(`The file blocks the ordered queue for ${destination} in outbox ${spool} on ${nodeName}. It becomes a dead letter, and the ${files(total - 1)} behind it can be delivered.`),
       p('If you retry the dead letter later, it arrives out of order.')],
   }, async () => {
     await call('v1/queues/skip', { node }, { spool, queue, name });
@@ -73,12 +73,12 @@ function drain(row) {
   const undo = row.state === 'draining';
   const path = `v1/clusters/${encodeURIComponent(row.cluster)}/collectors/${encodeURIComponent(row.collector)}/drain`;
   confirm({
-    title: undo ? `Stop draining ${row.collector}?` : `Drain ${row.collector}?`,
+    title: undo ? `Stop draining ${row.name}?` : `Drain ${row.name}?`,
     body: [p(undo ? 'The collector will receive new files again.' : `The collector will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`)],
     button: undo ? 'Stop draining' : 'Drain',
   }, async () => {
     await change('POST', undo ? `${path}?undo` : path);
-    notify(undo ? `${row.collector} receives new files again.` : `${row.collector} is draining and receives no new files.`);
+    notify(undo ? `${row.name} receives new files again.` : `${row.name} is draining and receives no new files.`);
   });
 }
 
@@ -105,7 +105,7 @@ function move(row) {
   addDestinations(to, row).catch((err) => notify(`Cannot list the destinations: ${err.message}`, true));
   const status = p('Counting …');
   let counted = [];
-  const submit = confirm({ title: `Move the files queued for ${row.collector || `any collector of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
+  const submit = confirm({ title: `Move the files queued for ${row.collector ? row.name : `any collector of ${row.cluster}`}`, body: [el('p', {}, el('label', { htmlFor: 'to' }, 'To'), to), status], button: 'Move' }, async () => {
     let done = 0, left = 0;
     for (const c of counted) {
       const got = await call('v1/queues/move', { node: c.node }, { ...c.change, before: c.time });
@@ -142,7 +142,7 @@ function move(row) {
 async function addDestinations(select, row) {
   const [queues, clusters] = await Promise.all([loadAll({ list: 'queues', of: row.cluster }), loadAll({ list: 'clusters' })]);
   const options = [
-    ...queues.filter((q) => q.state).map((q) => [q.queue, `${q.collector} on ${q.node}${q.unreachable ? ' (unreachable)' : ''}`]),
+    ...queues.filter((q) => q.state).map((q) => [q.queue, `${q.name}${q.unreachable ? ' (unreachable)' : ''}`]),
     ...clusters.filter((c) => c.mode).map((c) => [`${c.name}@`, `any collector of ${c.name}`]),
   ];
   options.sort((a, b) => a[1].localeCompare(b[1], 'en', { numeric: true }));
@@ -157,29 +157,30 @@ async function loadAll(parameters) {
   return [first, ...rest].flatMap((list) => list.rows);
 }
 
-// pause holds files in their queues. target has the kind and name of the pause, and the nodes on which to apply it.
-// waiting is the number of files that are queued now.
+// pause holds files in their queues. target has the kind and name of the pause, the nodes on which to apply it,
+// and optionally a label. waiting is the number of files that are queued now.
 export function pause(target, waiting) {
+  const label = target.label || `${target.kind} ${target.name}`;
   const by = `the web page on ${state.view.node}`;
   const time = el('select', { id: 'for' }, ...[['1h', '1 hour'], ['4h', '4 hours'], ['24h', '1 day'], ['', 'until resumed']]
     .map(([value, text]) => el('option', { value }, text)));
   const why = el('input', { id: 'why', maxLength: 200, autocomplete: 'off' });
   confirm({
-    title: `Pause ${target.kind} ${target.name}?`,
+    title: `Pause ${label}?`,
     body: [p(`Delivery stops, and the ${files(waiting)} now queued will wait. New files are still added to the queue.`),
       el('p', {}, el('label', { htmlFor: 'for' }, 'Duration'), time), el('p', {}, el('label', { htmlFor: 'why' }, 'Reason'), why)],
     button: 'Pause',
   }, async () => {
     for (const node of target.nodes) await call('v1/pause', { node }, { kind: target.kind, name: target.name, for: time.value, by, why: why.value });
-    notify(`${target.kind} ${target.name} is paused on ${count(target.nodes.length, 'node', 'nodes')}.`);
+    notify(`Paused ${label} on ${count(target.nodes.length, 'node', 'nodes')}.`);
   });
 }
 
 // resume ends a pause. target has the same fields as for pause.
-export async function resume({ kind, name, nodes }) {
+export async function resume({ kind, name, label = `${kind} ${name}`, nodes }) {
   try {
     for (const node of nodes) await call('v1/resume', { node }, { kind, name });
-    notify(`${kind} ${name} is resumed.`);
+    notify(`Resumed the ${label}.`);
   } catch (err) {
     notify(err.message, true);
   }

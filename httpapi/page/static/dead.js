@@ -42,11 +42,11 @@ export class DeadLetters {
   }
 
   // show updates the heading and returns the element.
-  show({ node, name, spool, files: total }) {
+  show({ node, spool, label, files: total }) {
     Object.assign(this, { node, spool });
     this.element.dataset.name = spool;
     this.element.classList.toggle('editable', state.view.operate);
-    setChildren(this.element.firstChild, el('b', {}, spool), el('span', { className: 'soft' }, `on ${name}`), el('span', {}, count(total, 'dead letter')));
+    setChildren(this.element.firstChild, el('b', {}, label), el('span', {}, count(total, 'dead letter')));
     return this.element;
   }
 

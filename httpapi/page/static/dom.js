@@ -76,7 +76,7 @@ export function syncList(parent, items, id, make, update) {
 
 // pager returns the page controls of a list. Its method show(list) updates them, and hides them if the list fits on
 // one page. They call turn with the index of the first row of the requested page.
-export function pager(turn) {
+export function pager(turn, order = ', worst first') {
   const previous = el('button', { type: 'button' }, 'Previous'), next = el('button', { type: 'button' }, 'Next'), text = el('span');
   const bar = el('p', { className: 'pager', hidden: true }, previous, text, next);
   bar.show = (list) => {
@@ -84,7 +84,7 @@ export function pager(turn) {
     bar.hidden = list.total <= list.rows.length;
     Object.assign(previous, { disabled: list.from === 0, onclick: () => turn(Math.max(0, list.from - list.size)) });
     Object.assign(next, { disabled: to >= list.total, onclick: () => turn(to) });
-    setText(text, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}, worst first`);
+    setText(text, `${number(list.from + 1)} to ${number(to)} of ${number(list.total)}${order}`);
   };
   return bar;
 }

@@ -2,7 +2,7 @@
 // the same height, so the edges are drawn without measuring the page.
 
 import { el, setChildren, setText, svg, syncList } from './dom.js';
-import { count, duration, join, localize, number, rate, size } from './format.js';
+import { count, deliveries, duration, join, localize, number, rate, size } from './format.js';
 
 const NOUNS = { outbox: ['outbox', 'outboxes'], inbox: ['inbox', 'inboxes'], site: ['site', 'sites'], '': ['sender', 'senders'] };
 const STOPPED = ['stuck', 'down', 'silent'];
@@ -93,11 +93,11 @@ function drawBox(box, end, lane, select) {
   const [one, many] = NOUNS[end.kind];
   const isGroup = end.count > 1;
   const title = end.name || count(end.count, one, many);
-  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name ? `on ${end.node}` : one;
+  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name && !end.collector ? `on ${end.node}` : one;
   const trouble = end.troubled && (end.troubled < end.count ? `${number(end.troubled)} not ok` : end.status);
   const details = join(place, end.unread && `${number(end.unread)} unread`);
   box.className = `box ${colour(end, end.count)}`;
-  box.title = [join(title, place), localize(end.reason || '')].filter(Boolean).join('\n');
+  box.title = [join(title, place), end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
   setChildren(box, el('b', {}, shortPath(title)), el('small', {}, details && `${details} `, trouble && el('span', { className: 'alert' }, `${trouble} `),
     end.dead && el('span', { className: 'alert stuck' }, count(end.dead, 'dead letter'))));
   if (!select) return;
@@ -112,6 +112,7 @@ function drawLabel(label, end) {
   const extra = (text) => text && el('span', { className: 'extra' }, ` · ${text}`);
   const stillness = isSending(end) ? 'sending' : end.measured ? !end.files && 'idle' : 'rate unknown';
   const speed = end.files_per_s ? `${end.estimated ? '≈ ' : ''}${rate(end.files_per_s)}` : colour(end, end.count) !== 'down' && stillness;
+  const waiting = end.kind === 'inbox' && end.count > 1 ? deliveries(end.files) : `${number(end.files)} queued`;
   setChildren(label, el('span', { className: 'rate' }, speed, extra(end.bytes_per_s >= 1000 && `${size(end.bytes_per_s)}/s`)),
-    el('span', { className: 'backlog' }, end.files && `${number(end.files)} queued`, extra(end.files && end.oldest_s >= 5 && duration(end.oldest_s))));
+    el('span', { className: 'backlog' }, end.files && waiting, extra(end.files && end.oldest_s >= 5 && duration(end.oldest_s))));
 }

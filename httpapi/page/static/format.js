@@ -29,6 +29,9 @@ export const rate = (perSecond) => `${number(Math.round(60 * perSecond))}/min`;
 // backlog describes queued files, or returns '' if there are none.
 export const backlog = (n, oldest) => (n ? `${files(n)} queued${oldest >= 1 ? `, oldest ${duration(oldest)}` : ''}` : '');
 
+// deliveries describes the sum of several queues, in which a file counts once for each collector.
+export const deliveries = (n) => `${count(n, 'delivery', 'deliveries')} due`;
+
 // senders names the outboxes that have files in a queue.
 export function senders({ in: queues }) {
   if (queues.length > 2) return `from ${count(queues.length, 'outbox', 'outboxes')}`;

@@ -5,15 +5,15 @@ import { badge, el, message, pager, setChildren, setText, syncList } from './dom
 
 export class PagedList {
   // query returns the parameters of the request. id, make and update are the arguments of syncList. empty is the
-  // text for a list without rows. received is called with each response.
-  constructor({ path = 'page/rows.json', query, id, make, update, empty = '', heading, received }) {
-    Object.assign(this, { path, query, id, make, update, empty, heading, received, from: 0, sequence: 0 });
+  // text for a list without rows. received is called with each response. order is the argument of pager.
+  constructor({ path = 'page/rows.json', query, id, make, update, empty = '', heading, received, order }) {
+    Object.assign(this, { path, query, id, make, update, empty, heading, received, from: 0, sequence: 0, noMatch: 'Nothing matches the filter.' });
     this.rows = el('div', { className: 'rows' });
     this.note = el('p', { className: 'empty', hidden: true });
     this.pager = pager((from) => {
       this.from = from;
       this.load();
-    });
+    }, order);
     this.element = el('div', {}, heading, this.rows, this.note, this.pager);
   }
 
@@ -34,7 +34,7 @@ export class PagedList {
     }
     if (sequence < this.shown) return; // the response to a newer request has arrived
     this.shown = sequence;
-    this.show(list, parameters.filter ? 'Nothing matches the filter.' : this.empty);
+    this.show(list, parameters.filter ? this.noMatch : this.empty);
   }
 
   show(list, empty = this.empty) {

@@ -5,23 +5,24 @@ import { Chart } from './chart.js';
 import { deadList } from './dead.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
 import { drawFlow } from './flow.js';
-import { count, duration, number, rate, relative, setNodeTime, size, timestamp } from './format.js';
+import { count, duration, join, number, rate, relative, setNodeTime, size, timestamp } from './format.js';
 import { drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
 import { storedSession } from './session.js';
-import { siteList } from './sites.js';
+import { siteView } from './sites.js';
 import { show, state } from './state.js';
 import { recentList } from './trace.js';
 
 const REFRESH_MS = 2500;
 const STALE_MS = 10000; // a banner appears when the data is this old
 
-const tabs = { clusters: clusterList(), nodes: nodeList(), sites: siteList(), dead: deadList(), recent: recentList() };
+const tabs = { clusters: clusterList(), nodes: nodeList(), dead: deadList(), recent: recentList() };
+const sites = siteView($('sites'));
 let tab = 'clusters', loadedAt = 0, failure = '';
 
 const whole = (value) => number(Math.round(value));
 const traffic = new Chart($('traffic'), { format: whole, series: [{ name: 'received by inboxes', area: true }, { name: 'sent by outboxes' }] });
-const queued = new Chart($('queued'), { format: whole, series: [{ name: 'on nodes', area: true, colour: 3 }, { name: 'at sites', colour: 4 }] });
+const queued = new Chart($('queued'), { format: whole, series: [{ name: 'queued', area: true, colour: 3 }, { name: 'of them at sites', colour: 4 }] });
 
 async function load() {
   try {
@@ -35,7 +36,7 @@ async function load() {
   if (failure) return;
   setNodeTime(state.view.time);
   draw(state.view);
-  await tabs[tab].load();
+  await (showsSites() ? sites : tabs[tab]).load();
 }
 
 // drawBanner warns about old data. It also runs on a timer, because a request may hang.
@@ -60,9 +61,28 @@ function draw(view) {
   drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first collector registers.' });
   drawCharts(view);
   for (const time of document.querySelectorAll('time')) setText(time, relative(time.dateTime)); // also in lists that do not reload
-  const totals = { clusters: view.summary.clusters, nodes: view.summary.nodes, sites: view.summary.sites, dead: view.summary.dead };
+  const totals = { clusters: view.summary.clusters, nodes: view.summary.nodes, dead: view.summary.dead };
   for (const [name, total] of Object.entries(totals)) setText($(`tab-${name}`).lastChild, number(total));
-  $('tab-sites').hidden = !totals.sites && tab !== 'sites';
+  drawViews(view);
+}
+
+const showsSites = () => location.hash === '#sites';
+
+// drawViews updates the links to the two views. A static network has no sites.
+function drawViews({ summary, static: isStatic }) {
+  const [total, troubled] = $('view-sites').children;
+  $('views').hidden = isStatic && !showsSites();
+  setText(total, number(summary.sites));
+  setText(troubled, `${number(summary.sites - summary.sites_ok)} not ok`);
+  troubled.hidden = summary.sites_ok === summary.sites;
+}
+
+// selectView shows the view that the URL names, so that bookmarks and the browser's history work.
+function selectView() {
+  $('sites').hidden = !showsSites();
+  document.body.classList.toggle('sites', showsSites());
+  $('view-sites').ariaCurrent = showsSites() ? 'page' : null;
+  $('view-overview').ariaCurrent = showsSites() ? null : 'page';
 }
 
 function drawSummary(f) {
@@ -71,7 +91,7 @@ function drawSummary(f) {
   const leader = f.no_leader ? 'no leader' : f.leader && `leader: ${f.leader}`;
   const tiles = [
     ['Delivered', 'clusters', rate(f.files_per_s), 'files in the last minute'],
-    ['Queued', 'clusters', number(f.files), f.files ? `oldest ${duration(f.oldest_s)}` : 'no files wait'],
+    ['Queued', 'clusters', number(f.files), f.files ? join(f.at_sites && `${number(f.at_sites)} of them at sites`, `oldest ${duration(f.oldest_s)}`) : 'no files wait'],
     ['Dead letters', 'dead', number(f.dead), f.dead ? 'not delivered' : 'nothing to review', f.dead && 'stuck'],
     ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
     f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : 'all in contact', f.sites_ok < f.sites && 'waiting'],
@@ -83,12 +103,14 @@ function drawSummary(f) {
   });
 }
 
-// drawCharts shows the last hour, or at least ten minutes if the nodes started more recently.
-function drawCharts({ chart, summary }) {
+// drawCharts shows the last hour, or at least ten minutes if the nodes started more recently. The queued
+// files end with the current totals instead of the last sample, so that the legend agrees with the rest of the page.
+function drawCharts({ chart, summary, time }) {
   const axis = { gap: 2500 * chart.step_s, span: 600000 };
   const points = (values) => chart.points.map((p) => ({ t: 1000 * p.t, values: values(p) }));
   traffic.show(points((p) => [p.received, p.sent]), axis);
-  queued.show(points((p) => (summary.sites ? [p.queued, p.at_sites] : [p.queued])), axis);
+  const split = (total, atSites) => (summary.sites ? [total, atSites] : [total]);
+  queued.show([...points((p) => split(p.queued + p.at_sites, p.at_sites)), { t: Date.parse(time), values: split(summary.files, summary.at_sites) }], axis);
 }
 
 function selectTab(name) {
@@ -116,6 +138,7 @@ for (const [name, list] of Object.entries(tabs)) {
   });
 }
 selectTab(tab);
+selectView();
 
 const refresh = poll(load, REFRESH_MS);
 addEventListener('storage', () => hasSession() && !storedSession() && location.replace('login')); // another tab has logged out
@@ -123,12 +146,29 @@ setInterval(drawBanner, 2000);
 for (const input of document.querySelectorAll('input.names')) input.addEventListener('input', () => setFilter(input.value));
 $('logout').addEventListener('click', logOut);
 document.addEventListener('changed', refresh);
+addEventListener('hashchange', () => {
+  selectView();
+  scrollTo(0, 0);
+  refresh();
+});
 document.addEventListener('show', async ({ detail }) => {
+  const filter = !detail.name || detail.name.endsWith('*') ? detail.name : `"${detail.name}"`;
+  const openRow = () => {
+    const row = [...$(detail.tab).querySelectorAll('details')].find((e) => e.dataset.name === detail.name);
+    if (row) row.open = true;
+  };
+  if (detail.tab === 'sites') {
+    location.hash = 'sites';
+    selectView();
+    await sites.search(filter);
+    openRow();
+    $('sites').focus({ preventScroll: true });
+    return;
+  }
   selectTab(detail.tab);
-  setFilter(!detail.name || detail.name.endsWith('*') ? detail.name : `"${detail.name}"`);
+  setFilter(filter);
   await tabs[tab].load();
-  const row = [...$(tab).querySelectorAll('details')].find((e) => e.dataset.name === detail.name);
-  if (row) row.open = true;
+  openRow();
   $('details').scrollIntoView();
   $(`tab-${tab}`).focus({ preventScroll: true });
 });

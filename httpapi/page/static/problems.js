@@ -2,7 +2,7 @@
 
 import { queueButtons, removeSite, resume } from './actions.js';
 import { $, badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
-import { backlog, count, number, senders, timestamp } from './format.js';
+import { backlog, count, deliveries, number, senders, timestamp } from './format.js';
 import { PagedList } from './list.js';
 import { show, state } from './state.js';
 
@@ -44,7 +44,7 @@ function facts(p) {
   const { pause, site } = p;
   return [
     p.queue && senders(p.queue),
-    backlog(p.files, p.oldest_s),
+    p.deliveries ? deliveries(p.deliveries) : backlog(p.files, p.oldest_s),
     site?.silent && site.last_contact ? ['last contact ', when(site.last_contact)] : p.since && ['began ', when(p.since)],
     site?.token_soon && ['token expiry ', when(site.token_expires)],
     pause && `${pause.until ? `until ${timestamp(pause.until)}` : 'until resumed'}${pause.by ? `, by ${pause.by}` : ''}`,

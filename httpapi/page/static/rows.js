@@ -12,7 +12,7 @@ export function clusterList() {
     id: (c) => c.name,
     make: () => expandable(clusterBody),
     update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', `${number(c.reachable)} of ${number(c.collectors)} reachable`,
-      backlog(c.files, c.oldest_s), c.pool ? `${files(c.pool)} for any collector` : '')),
+      join(backlog(c.files, c.oldest_s), c.at_sites && `${number(c.at_sites)} of them at sites`), c.pool ? `${files(c.pool)} for any collector` : '')),
     heading: heading('Cluster', 'Mode', 'Collectors', 'Backlog', 'Pool'),
     empty: 'No clusters yet. A cluster is created when its first collector registers.',
   });
@@ -40,11 +40,12 @@ function describe(row, item, name, ...details) {
     message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy));
 }
 
-const queueName = (q) => q.collector || `pool of ${q.cluster}`;
+const queueName = (q) => (q.collector ? q.name : `pool of ${q.cluster}`);
 
 function updateQueue(row, q) {
-  const place = q.collector ? (q.state ? `on ${q.node}` : 'no longer in the table') : 'for any collector';
+  const place = q.collector ? !q.state && 'no longer in the table' : 'for any collector';
   describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q)));
+  row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));
 }
 
@@ -75,7 +76,7 @@ export function spoolList(nodeID, mayOperate) {
   const update = (e, s) => {
     const [row, queues] = e.children;
     const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
-    describe(row, s, `${s.kind} ${s.name}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+    describe(row, s, `${s.kind} ${s.label}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
       s.last_file && ['last file ', when(s.last_file)]);
     const target = { kind: 'outbox', name: s.name, nodes: [nodeID()] };
     setButtons(row.lastChild, [mayOperate() && s.kind === 'outbox' && (s.paused ? ['Resume', () => resume(target)] : ['Pause …', () => pause(target, s.files)])]);

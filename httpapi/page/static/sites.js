@@ -1,52 +1,90 @@
-// The list of sites. It shows their last reports, and queries a site only on request, because its link may be metered.
+// The view of the sites. It shows their last reports, and queries a site only on request, because its link may be metered.
 
 import { removeSite } from './actions.js';
 import { call } from './api.js';
 import { DeadLetters } from './dead.js';
-import { el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
+import { badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
 import { backlog, count, join, number, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
 import { state } from './state.js';
 
 const STATUSES = ['stuck', 'silent', 'waiting', 'ok'];
+const FEW_SITES = 10; // a list of this length needs no groups
 
-export const siteHeading = () => heading('Site', 'Last contact', 'Version', 'Backlog', 'Token expiry');
+// The columns, with the parameter sort of page/sites.json.
+const COLUMNS = [['Status', 'status'], ['Site', 'name'], ['Clusters'], ['Last contact', 'contact'], ['Version', 'version'], ['Backlog', 'backlog'], ['Token expiry', 'token']];
+
+export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => title));
 
 // siteCells returns the cells of a row of page/sites.json.
-export const siteCells = (s) => cells(s, s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
-  join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
-  s.token_expires ? el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires)) : '');
+export function siteCells(s) {
+  const clusters = (verb, names) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '));
+  const all = cells(s, [clusters('sends', s.sends), clusters('collects', s.collects)],
+    s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
+    join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+    s.token_expires && !s.revoked ? el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires)) : '');
+  if (s.revoked) all[0].replaceChildren(badge('stuck', 'revoked'));
+  return all;
+}
 
-export function siteList() {
-  let group = '';
+// siteView fills parent with the view. Its method search(text) fills in the search field and loads the list.
+export function siteView(parent) {
+  let group = '', reverse = false;
+  const reload = () => {
+    list.reset();
+    return list.load();
+  };
   const choose = (name) => {
     group = name;
-    list.reset();
-    list.load();
+    return reload();
   };
+  const sortBy = (key, reversed) => {
+    [sort.value, reverse] = [key, reversed];
+    for (const button of titles.querySelectorAll('button')) button.dataset.order = button.value !== key ? '' : reverse ? 'reverse' : 'forward';
+  };
+  const onSort = (key, reversed) => {
+    sortBy(key, reversed);
+    reload();
+  };
+  const field = el('input', {
+    id: 'site-search', type: 'search', 'aria-label': 'Search the sites', placeholder: 'Name, cluster, version or status', autocomplete: 'off', spellcheck: false, oninput: () => choose(''),
+  });
+  const sort = el('select', { id: 'sort-by', onchange: () => onSort(sort.value, false) },
+    ...COLUMNS.filter(([, key]) => key).map(([title, value]) => el('option', { value }, value === 'status' ? 'problems first' : value === 'name' ? value : title.toLowerCase())));
+  const titles = el('div', { className: 'cells titles' }, ...COLUMNS.map(([title, value]) => el('span', {},
+    value ? el('button', { type: 'button', value, title: 'Sort by this column', onclick: () => onSort(value, sort.value === value && !reverse) }, title) : title)));
   const by = el('select', { id: 'group-by', onchange: () => choose('') }, ...['name', 'status', 'version'].map((value) => el('option', { value }, value)));
-  const groups = el('div', { className: 'groups' });
+  const grouping = el('p', { className: 'choice' }, el('label', { htmlFor: 'group-by' }, 'Group by'), by);
+  const groups = el('div', { className: 'groups' }), total = el('p', { className: 'soft' }), buttons = el('p', { className: 'buttons' });
   const list = new PagedList({
     path: 'page/sites.json',
-    query: () => ({ filter: state.filter, by: by.value, group }),
+    query: () => ({ filter: field.value.trim(), by: by.value, group, sort: sort.value, reverse: reverse ? 'yes' : '' }),
     id: (s) => s.id,
     make: () => expandable(siteBody),
     update: (e, s) => e.show(s, ...siteCells(s)),
-    heading: siteHeading(),
-    empty: 'No sites.',
+    heading: titles,
+    order: '',
+    empty: 'No sites yet. A site appears here when it has joined with an invitation.',
     received(response) {
       if (group && !response.total) choose(''); // the group no longer exists
+      const { sites } = state.view.summary;
+      setText(total, response.total < sites ? `${number(response.total)} of ${count(sites, 'site')}` : count(sites, 'site'));
+      grouping.hidden = sites <= FEW_SITES;
+      groups.hidden = grouping.hidden || (response.groups.length < 2 && !group);
       syncList(groups, response.groups, (g) => g.name, (g) => el('button', { type: 'button', className: 'group', onclick: () => choose(group === g.name ? '' : g.name) }),
         (e, g) => drawGroup(e, g, g.name === group));
     },
   });
+  list.noMatch = 'No site matches the search.';
+  sortBy('status', false);
+  parent.append(el('div', { className: 'heading' }, el('h2', { id: 'sites-title' }, 'Sites'), total, buttons),
+    el('div', { className: 'toolbar' }, field, el('p', { className: 'choice' }, el('label', { htmlFor: 'sort-by' }, 'Sort by'), sort), grouping), groups, list.element);
   return {
-    element: el('div', {}, el('p', { className: 'group-by' }, el('label', { htmlFor: 'group-by' }, 'Group by'), by), groups, list.element),
     load: () => list.load(),
-    reset() {
-      group = '';
-      list.reset();
+    search(text) {
+      field.value = text;
+      return choose('');
     },
   };
 }
@@ -76,7 +114,7 @@ function siteBody(row) {
       const list = await call('page/site.json', { of: site.name });
       queriedAt = new Date();
       spools.show(list);
-      dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, name: site.name, spool: s.name, files: s.dead })));
+      dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, spool: s.name, label: s.kind === 'inbox' ? s.label : `${s.name} on ${site.name}`, files: s.dead })));
       setText(status, `As the site responded at ${timestamp(queriedAt)}.`);
     } catch (err) {
       setText(status, `Cannot query the site: ${err.message}`);

@@ -8,5 +8,5 @@ export const state = {
 // changed makes the page reload its data.
 export const changed = () => document.dispatchEvent(new Event('changed'));
 
-// show switches to a tab, filters it by name, and opens the row with that name.
+// show switches to a tab or to the sites, filters it by name, and opens the row with that name.
 export const show = (tab, name = '') => document.dispatchEvent(new CustomEvent('show', { detail: { tab, name } }));

@@ -62,7 +62,7 @@ async function find(name) {
 // siteLine draws a site of a trace like a row in the list of sites.
 function siteLine(s) {
   const status = s.silent && s.status !== 'stuck' ? 'silent' : s.status;
-  return el('div', { className: 'cells' }, ...siteCells({ ...s, status, files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
+  return el('div', { className: 'cells' }, ...siteCells({ ...s, status, sends: s.sends?.map((q) => q.cluster), files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
 }
 
 // traceNotes describes what a trace omits.

@@ -1,0 +1,122 @@
+package page
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func TestEdgesFromSitesHaveTheRatesOfTheReceivers(t *testing.T) {
+	t.Parallel()
+	s := newShopsNetwork(5)
+	s.addInbox(1, "sales@second", 0.2)
+	s.nodes[1].Activity.Senders = []httpapi.SenderRate{{Collector: "second", Site: "shop-1", FilesPerS: 0.2}} // a sender without a certificate
+	flow := viewOf(t, s, `filter="sales"`).Flow
+	wantSketch(t, flow, "shop-1@×1:ok 0.3/0, shop-2@×1:silent 0.0/0, shop-3@×1:ok 0.1/30, shop-4@×1:stuck 0.0/0, shop-5@×1:ok 0.1/0"+
+		" > sales:ok pool 0 > sales on n1@n1×1:ok 0.3/0, sales on n2@n2×1:ok 0.2/0")
+	if from := flow.Lanes[0].From; slices.ContainsFunc(from, func(e End) bool { return !e.Measured || e.Estimated }) {
+		t.Errorf("a rate is unknown or estimated: %+v", from)
+	}
+
+	s.nodes[1].Activity.Senders = nil // an older member
+	if from := viewOf(t, s, `filter="sales"`).Flow.Lanes[0].From; !from[0].Estimated || from[1].Measured {
+		t.Errorf("partial rates count as exact: %+v", from)
+	}
+}
+
+// The table lists the collector as alive, and no delivery has failed.
+func TestIdleInboxOfASiteWithoutAValidTokenIsUnreachable(t *testing.T) {
+	t.Parallel()
+	for why, change := range map[string]func(*fakeNetwork){
+		"revoked": func(s *fakeNetwork) { s.table.Revoked = []string{"token1"} },
+		"expired": func(s *fakeNetwork) { s.sites[0].TokenExpires = new(time.Now().Add(-time.Hour)) },
+	} {
+		s := newShopsNetwork(1)
+		change(s)
+		s.sites[0].SetCondition(spool.Stuck(why, "invite it"))
+		v := viewOf(t, s, `filter="prices"`)
+		if lane := v.Flow.Lanes[0]; lane.Reachable != 0 || lane.Status != statusDown || lane.To[0].Status != statusDown || !strings.Contains(lane.To[0].Reason, why) {
+			t.Errorf("%s: %+v", why, lane)
+		}
+		if v.Problems.Total != 1 || v.Problems.Rows[0].Site == nil {
+			t.Errorf("%s: want only the site's problem, got %q", why, titles(v.Problems.Rows))
+		}
+	}
+}
+
+func TestQueuedFilesAddUpEverywhere(t *testing.T) {
+	t.Parallel()
+	s := newShopsNetwork(5)
+	s.addQueue(0, "images@images_a", 12, 1, spool.Condition{Status: spool.StatusOK})
+	s.sites[0].Backlog, s.sites[0].Sends = 2, []httpapi.SiteQueue{{Cluster: "typo", Queued: 2}}
+	var clusters List[ClusterRow]
+	get(t, New(Config{Network: s}), "/page/rows.json?list=clusters", &clusters)
+	v, inList, inDiagram := viewOf(t, s, ""), 0, 0
+	for _, c := range clusters.Rows {
+		inList += c.Files
+	}
+	for _, lane := range v.Flow.Lanes {
+		inDiagram += mergeEnds(append(lane.From, End{}), "").Files
+	}
+	if v.Summary.Files != 44 || v.Summary.AtSites != 32 || inList != 44 || inDiagram != 44 {
+		t.Errorf("want 44 files, got %d in the list, %d in the diagram, and the summary %+v", inList, inDiagram, v.Summary)
+	}
+}
+
+func TestCollectorsAreNamedAndSortedByClusterAndNode(t *testing.T) {
+	t.Parallel()
+	s := newShopsNetwork(10)
+	s.addCollector("prices@extra", "site1", true)
+	var rows List[QueueRow]
+	get(t, New(Config{Network: s}), "/page/rows.json?list=queues&of=prices", &rows)
+	got := names(rows.Rows, func(r QueueRow) string { return strings.TrimPrefix(r.Name, "prices on shop-") })
+	if want := []string{"2", "4", "1 (extra)", "1 (prices-00000000270e)", "3", "5", "6", "7", "8", "9", "10"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSitesAreSortedAndSearched(t *testing.T) {
+	t.Parallel()
+	h := New(Config{Network: newShopsNetwork(5), CacheTime: time.Hour})
+	for query, want := range map[string]string{
+		"": "42135", "sort=unknown": "42135", "sort=name": "12345", "sort=name&reverse=yes": "54321", "sort=contact": "25431",
+		"sort=backlog": "34215", "sort=token": "12345", "filter=revoked": "4", "filter=%22prices%22&sort=name": "12345",
+	} {
+		var list SiteList
+		get(t, h, "/page/sites.json?"+query, &list)
+		if got := strings.Join(names(list.Rows, func(r SiteRow) string { return strings.TrimPrefix(r.Name, "shop-") }), ""); got != want {
+			t.Errorf("%q: got %s, want %s", query, got, want)
+		}
+	}
+}
+
+// A file for several collectors is in several queues, but it is one file.
+func TestBroadcastCountsAsOneQueuedFile(t *testing.T) {
+	t.Parallel()
+	s := newShopsNetwork(10)
+	s.sites[2].Backlog = 0
+	prices, n := s.table.Clusters["prices"], &s.nodes[2]
+	prices.Mode = fsm.ModeAll
+	s.table.Clusters["prices"] = prices
+	for _, c := range prices.Collectors {
+		s.addQueue(2, httpapi.QueueName("prices", c.ID), 1, 1, spool.Stuck("rejected", "allow it"))
+	}
+	for _, others := range []int{0, 7} { // files for a second cluster
+		s.addQueue(2, "orders@erp", others, 1, spool.Condition{Status: spool.StatusOK})
+		n.Spools[0].Queued = 1 + others
+		var clusters List[ClusterRow]
+		get(t, New(Config{Network: s}), `/page/rows.json?list=clusters&filter="prices"`, &clusters)
+		v := viewOf(t, s, `filter="prices"`)
+		if edge := v.Flow.Lanes[0].From[0]; v.Summary.Files != 1+others || clusters.Rows[0].Files != 1 || edge.Files != 1 {
+			t.Errorf("%d files in the summary, %d in the list and %d on the edge", v.Summary.Files, clusters.Rows[0].Files, edge.Files)
+		}
+		if !slices.ContainsFunc(v.Problems.Rows, func(p Problem) bool { return p.Deliveries == 10 && p.Files == 0 }) {
+			t.Errorf("no problem has 10 deliveries: %+v", v.Problems.Rows)
+		}
+	}
+}
