@@ -34,6 +34,9 @@ func (p *publisher) fail(cause error) {
 	if p.in.setCause(cause) {
 		p.in.log.Debug("inbox is rejecting files", "err", cause)
 	}
+	if disk.IsFull(cause) {
+		p.in.dropSmallParts() // the ledger may need more space than the reserve
+	}
 	p.signal()
 }
 

@@ -171,10 +171,11 @@ func readKept(f disk.File, size int64, h hash.Hash) error {
 	return f.Truncate(size)
 }
 
-// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned parts are removed.
+// ensureSpace returns ErrFull if a file of n bytes does not fit, even after abandoned and small parts
+// are removed.
 func (in *Inbox) ensureSpace(n int64) error {
 	shortage := spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
-	if shortage != "" && in.dropIdleParts(true) > 0 {
+	if shortage != "" && in.dropIdleParts(true)+in.dropSmallParts() > 0 {
 		shortage = spaceShortage(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
 	if shortage != "" {
@@ -192,6 +193,22 @@ func (in *Inbox) dropIdleParts(old bool) (n int) {
 			if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
 				n++
 			}
+		}
+		in.index.release(k)
+	}
+	return n
+}
+
+// dropSmallParts removes the idle parts that are cheap to send again, and returns their number. The
+// space of small files is not preallocated, so concurrent uploads can fill the disk together. Their
+// parts would then leave no space to complete any of them, and no consumer can remove a part.
+func (in *Inbox) dropSmallParts() (n int) {
+	for k, size := range in.index.partSizes() {
+		if size > in.cfg.seams.resumeFrom || !in.index.acquireIdlePart(k) {
+			continue
+		}
+		if in.removeStage(k) == nil { // otherwise it is a leftover, and a later recovery retries
+			n++
 		}
 		in.index.release(k)
 	}

@@ -106,6 +106,43 @@ func TestAbandonedPartialsAreRemovedToFreeSpace(t *testing.T) {
 	mustPut(t, in, testID(2), "b", "x")
 }
 
+// inboxWithParts returns an inbox with two small parts and a large one.
+func inboxWithParts(t *testing.T) (*Inbox, *disktest.Disk, string) {
+	t.Helper()
+	dir, fd := disktest.MemDir(t), disktest.New(t)
+	in := mustFaultInbox(t, dir, fd, func(c *Config) { c.seams.resumeFrom = 20 })
+	for i, size := range []int{20, 20, 21} {
+		keepHalf(t, in, arrival(testID(uint64(i+1)), "a", longText), longText, size)
+	}
+	return in, fd, dir
+}
+
+func TestSmallPartsDoNotKeepTheDiskFull(t *testing.T) {
+	in, fd, dir := inboxWithParts(t)
+	fd.SetSpace(func(sp disk.Space) disk.Space {
+		if in.Stats().Partials > 1 {
+			sp.FreeBytes = 0
+		}
+		return sp
+	})
+	mustPut(t, in, testID(4), "b", "x")
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{testID(3)})
+}
+
+// The file fits, but the ledger cannot grow.
+func TestSmallPartsDoNotKeepTheLedgerFull(t *testing.T) {
+	in, fd, _ := inboxWithParts(t)
+	fd.FailWhen(func(op disktest.Op) error {
+		if _, _, parts := in.index.count(); op.Kind == "commit" && parts > 1 {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	_, err := put(in, arrival(testID(4), "b", "x"), "x")
+	wantErr(t, "put", err, spool.ErrFull)
+	mustPut(t, in, testID(4), "b", "x")
+}
+
 // A settled partial upload is removed when space is short, even before its watermark is committed.
 // The watermark would be committed with the next file, which does not fit until the partial upload
 // is gone.
