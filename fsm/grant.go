@@ -22,6 +22,9 @@ type Grant struct {
 	Replace        []string `json:"replace,omitempty"`
 	Subdirectories bool     `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
+	// HardLimit is set if an operator has chosen ExpiresMS.
+	HardLimit bool `json:"hard_limit,omitempty"`
+
 	// Exactly one of the following fields is set.
 
 	LifetimeMS int64 `json:"lifetime_ms,omitempty"` // of each token of a site that renews its tokens
@@ -56,7 +59,7 @@ func (g Grant) Allows(scope string) bool {
 func (g Grant) Equal(h Grant) bool {
 	return g.Token == h.Token && g.Site == h.Site && g.Revision == h.Revision && slices.Equal(g.Scopes, h.Scopes) &&
 		slices.Equal(g.Withdrawn, h.Withdrawn) && slices.Equal(g.Replace, h.Replace) && g.Subdirectories == h.Subdirectories &&
-		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS
+		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit
 }
 
 // Grant finds the grant of a token, in logarithmic time.

@@ -541,6 +541,32 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/rights:
+    post:
+      operationId: setSites
+      tags: [network]
+      x-right: operate
+      summary: Change what sites may send and collect, and whether their tokens renew themselves
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteChange' } } }
+      responses:
+        '200':
+          description: The effect on each matching site
+          content: { application/json: { schema: { $ref: '#/components/schemas/SitesChanged' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/grants:
+    post:
+      operationId: noteGrants
+      tags: [internal]
+      x-right: member
+      summary: Store the rights of sites that another node has changed
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/GrantList' } } }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/sites/{site}/leave:
     post:
       operationId: leaveSites
@@ -1023,6 +1049,7 @@ components:
       properties:
         certificate: { type: array, items: { type: string, format: byte }, description: 'DER, the leaf first' }
         keys: { type: array, items: { $ref: '#/components/schemas/PublicKey' } }
+        token: { type: string, description: "The site's next token, if one is due" }
     PublicKey:
       description: The public part of a network key.
       type: object
@@ -1127,6 +1154,7 @@ components:
         network_id: { type: string, description: 'Identifies the network, because a different node may now respond at the same address. It is empty in a static network and for a node that is in no network.' }
         clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
         revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
+        grants: { type: array, items: { $ref: '#/components/schemas/Grant' }, description: 'Has the rights of sites, sorted by token id. Only members get all of them. A site gets those of the senders that it must reject, and its own while its token is out of date.' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
         keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
     CollectorChange:
@@ -1267,6 +1295,7 @@ components:
         withdrawn: { type: array, items: { type: string } }
         replace: { type: array, items: { type: string } }
         subdirectories: { type: boolean }
+        hard_limit: { type: boolean }
         lifetime_ms: { type: integer, format: int64 }
         expires_ms: { type: integer, format: int64 }
     GrantList:
@@ -1735,6 +1764,7 @@ components:
         token: { type: string, description: 'id of the token' }
         token_name: { type: string, description: 'the name that the token was issued for' }
         token_expires: { type: string, format: date-time }
+        token_revision: { type: integer, format: int64, description: 'of the rights in the token' }
         claim: { $ref: '#/components/schemas/SiteClaim' }
         token_claim: { $ref: '#/components/schemas/SiteClaim' }
         beats: { type: object, additionalProperties: { $ref: '#/components/schemas/SiteBeat' }, description: 'by collector id' }
@@ -1927,12 +1957,14 @@ components:
         network_id: { type: string, description: 'Identifies the network, because a different node may now respond at the same address. It is empty in a static network and for a node that is in no network.' }
         clusters: { type: object, additionalProperties: { $ref: '#/components/schemas/Cluster' } }
         revoked: { type: array, items: { type: string }, description: 'ids of revoked tokens, sorted' }
+        grants: { type: array, items: { $ref: '#/components/schemas/Grant' }, description: 'Has the rights of sites, sorted by token id. Only members get all of them. A site gets those of the senders that it must reject, and its own while its token is out of date.' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
         keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
         base: { type: string, description: 'The tag of the table that the change applies to. It is set only for a request with ?site.' }
         removed_clusters: { type: array, items: { type: string } }
         removed_collectors: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Has the ids of the collectors that a remaining cluster has lost, by cluster.' }
         removed_revoked: { type: array, items: { type: string }, description: 'ids that are no longer listed as revoked' }
+        same_grants: { type: boolean, description: 'the grants are omitted because they have not changed' }
     Target:
       description: 'The state of deliveries from one outbox to one collector.'
       type: object

@@ -50,6 +50,8 @@ type Caller struct {
 	Token    string    // id of the token
 	Expires  time.Time // of the token
 	Clusters []string  // the clusters that the token's scopes name
+	Collects []string  // the clusters that the token may collect for; may have EveryCluster
+	Revision uint64    // of the site's rights in the token
 }
 
 // IsEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP

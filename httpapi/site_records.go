@@ -41,9 +41,10 @@ type SiteRecord struct {
 	Address   string    `json:"address,omitempty"`
 	Server    string    `json:"server,omitempty"`
 
-	Token        string    `json:"token,omitempty"`      // id of the token
-	TokenName    string    `json:"token_name,omitempty"` // the name that the token was issued for
-	TokenExpires time.Time `json:"token_expires,omitzero"`
+	Token         string    `json:"token,omitempty"`      // id of the token
+	TokenName     string    `json:"token_name,omitempty"` // the name that the token was issued for
+	TokenExpires  time.Time `json:"token_expires,omitzero"`
+	TokenRevision uint64    `json:"token_revision,omitempty"` // of the rights in the token
 
 	// Claim is for the name that the site asks for: the name in its token, or else in its report.
 	Claim SiteClaim `json:"claim,omitzero"`

@@ -51,8 +51,8 @@ type Site struct {
 	Token        string     `json:"token,omitempty"`         // id of the site's token
 	TokenExpires *time.Time `json:"token_expires,omitempty"` // omitted if the site has no token
 	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
-	// Rights is omitted if the network has no record of the site's rights: its token has no name, or was
-	// created by an older version and not changed since.
+	// Rights is omitted if the site's token has no name. For a token from an older version, a member outside raft
+	// also omits it until the rights are changed.
 	Rights  *SiteRights `json:"rights,omitempty"`
 	Managed string      `json:"managed,omitempty"` // from the site's report
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.

@@ -18,10 +18,13 @@ type Clusters struct {
 	// It is empty in a static network and for a node that is in no network.
 	NetworkID string             `json:"network_id,omitempty"`
 	Clusters  map[string]Cluster `json:"clusters"`
-	Revoked   []string           `json:"revoked,omitempty"`    // ids of revoked tokens, sorted
-	HasLeader *bool              `json:"has_leader,omitempty"` // whether the node knows a leader; omitted in a static network
-	Keys      []string           `json:"keys,omitempty"`       // public names of a member's network keys, the active one first
-	Absents   uint64             `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
+	Revoked   []string           `json:"revoked,omitempty"` // ids of revoked tokens, sorted
+	// Grants has the rights of sites, sorted by token id. Only members get all of them. A site gets those of the
+	// senders that it must reject, and its own while its token is out of date.
+	Grants    []fsm.Grant `json:"grants,omitempty"`
+	HasLeader *bool       `json:"has_leader,omitempty"` // whether the node knows a leader; omitted in a static network
+	Keys      []string    `json:"keys,omitempty"`       // public names of a member's network keys, the active one first
+	Absents   uint64      `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
 }
 
 // Cluster is one cluster of the table.
@@ -69,7 +72,7 @@ func (c Cluster) Failover() string {
 // NewClusters converts a table to its wire format. alive reports whether a collector's node is
 // reachable. If alive is nil, all collectors count as alive.
 func NewClusters(table fsm.Table, alive func(fsm.Collector) bool) Clusters {
-	out := Clusters{Index: table.Index, Clusters: make(map[string]Cluster, len(table.Clusters)), Revoked: table.Revoked}
+	out := Clusters{Index: table.Index, Clusters: make(map[string]Cluster, len(table.Clusters)), Revoked: table.Revoked, Grants: table.Grants}
 	for name, c := range table.Clusters {
 		out.Clusters[string(name)] = newCluster(c, alive)
 	}
@@ -145,8 +148,8 @@ const (
 // returns ErrBadTable if it is invalid.
 func (c Clusters) Table() (fsm.Table, error) {
 	read := tableReader{seen: map[fsm.CollectorID]bool{}, keys: map[string]*regexp.Regexp{}}
-	t := fsm.Table{Index: c.Index, Clusters: make(map[fsm.ClusterName]fsm.Cluster, len(c.Clusters)), Revoked: c.Revoked}
-	if err := fsm.CheckRevoked(c.Revoked); err != nil {
+	t := fsm.Table{Index: c.Index, Clusters: make(map[fsm.ClusterName]fsm.Cluster, len(c.Clusters)), Revoked: c.Revoked, Grants: c.Grants}
+	if err := errors.Join(fsm.CheckRevoked(c.Revoked), fsm.CheckGrants(c.Grants)); err != nil {
 		return fsm.Table{}, fmt.Errorf("%w: %w", ErrBadTable, err)
 	}
 	for name, cluster := range c.Clusters {

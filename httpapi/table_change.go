@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
 // TableChange is the response to POST /v1/watch. Without Base, it is a complete table. With Base, it
@@ -16,6 +18,7 @@ type TableChange struct {
 	// RemovedCollectors has the ids of the collectors that a remaining cluster has lost, by cluster.
 	RemovedCollectors map[string][]string `json:"removed_collectors,omitempty"`
 	RemovedRevoked    []string            `json:"removed_revoked,omitempty"` // ids that are no longer listed as revoked
+	SameGrants        bool                `json:"same_grants,omitempty"`     // the grants are omitted because they have not changed
 }
 
 // changedTable lets TableChange embed Clusters without hiding the field of the same name.
@@ -26,6 +29,9 @@ type changedTable = Clusters
 func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, worthwhile bool) {
 	change = TableChange{changedTable: c, Base: tag, RemovedCollectors: map[string][]string{}}
 	change.Revoked, change.RemovedRevoked = without(c.Revoked, base.Revoked), without(base.Revoked, c.Revoked)
+	if len(c.Grants) > 0 && slices.EqualFunc(c.Grants, base.Grants, fsm.Grant.Equal) {
+		change.Grants, change.SameGrants = nil, true
+	}
 	change.Clusters = map[string]Cluster{}
 	listed, removed := 0, 0
 	for name, cluster := range c.Clusters {
@@ -78,6 +84,9 @@ func changedCollectors(before, after []ClusterCollector) (changed []ClusterColle
 func (c TableChange) applyTo(base Clusters) Clusters {
 	out := c.changedTable
 	out.Revoked = slices.Sorted(slices.Values(append(without(base.Revoked, c.RemovedRevoked), c.Revoked...)))
+	if c.SameGrants {
+		out.Grants = base.Grants
+	}
 	out.Clusters = make(map[string]Cluster, len(base.Clusters))
 	maps.Copy(out.Clusters, base.Clusters)
 	for _, name := range c.RemovedClusters {

@@ -85,6 +85,8 @@ var api = []Route{
 
 	{"GET /v1/sites", httpapi.RightRead, consensus},
 	{"DELETE /v1/sites/{site}?force", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/sites/rights", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/internal/grants", httpapi.RightMember, consensus},
 	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},
 

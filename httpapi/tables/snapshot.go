@@ -34,11 +34,12 @@ func digestOf(parts ...[]byte) digest {
 // snapshot is an immutable table with the digests of its parts. All polls share it, so the cost of a
 // poll depends on the size of its view, not on the size of the table.
 type snapshot struct {
-	httpapi.Clusters
-	changed <-chan struct{} // closed when the table is out of date
+	httpapi.Clusters // without its grants
+	grants           *grantIndex
+	changed          <-chan struct{} // closed when the table is out of date
 
-	head       digest            // of everything but the index and the clusters
-	whole      digest            // of everything but the index
+	head       digest            // of everything but the index, the grants and the clusters
+	whole      digest            // of everything but the index and the grants
 	settings   map[string]digest // of each cluster without its collectors
 	clusters   map[string]digest // of each cluster with its collectors
 	collectors map[string]digest // by id
@@ -52,8 +53,10 @@ func newSnapshot(table httpapi.Clusters, changed <-chan struct{}) (*snapshot, er
 	if table.Clusters == nil {
 		table.Clusters = map[string]httpapi.Cluster{}
 	}
+	grants := newGrantIndex(table.Grants)
+	table.Grants = nil
 	s := &snapshot{
-		Clusters: table, changed: changed,
+		Clusters: table, changed: changed, grants: grants,
 		settings: map[string]digest{}, clusters: map[string]digest{}, collectors: map[string]digest{}, owned: map[clusterNode][]httpapi.ClusterCollector{},
 		encoded: sync.OnceValues(func() (*admin.Encoded, error) { return admin.Encode(table) }),
 	}
@@ -126,7 +129,7 @@ func (s *snapshots) current(from Network, maxAge time.Duration) ([]*snapshot, er
 		return nil, err
 	}
 	older := s.recent
-	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole {
+	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole && older[0].grants.all.sum == next.grants.all.sum {
 		if older[0].changed == changed && older[0].Index == next.Index {
 			return older, nil // otherwise each waiting poll would keep its own copy of the table alive
 		}

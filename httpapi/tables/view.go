@@ -17,12 +17,21 @@ type scope struct {
 	all  bool   // the whole table
 	// complete has the visible clusters. It is false for a cluster in which a site may only collect.
 	complete map[string]bool
+
+	isMember bool
+	caller   httpapi.Caller // set only for a site
+	collects []string       // see collectedBy
 }
 
 // scopeOf returns the scope of a request. It fails if the caller's token is no longer valid.
 func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, error) {
 	sc := scope{site: site, complete: map[string]bool{}}
 	err := r.Authorize(httpapi.RightFollow, httpapi.EveryCluster)
+	if site != "" {
+		sc.caller = r.Caller()
+		sc.collects = collectedBy(sc.caller)
+	}
+	sc.isMember = err == nil && site == "" && r.Authorize(httpapi.RightMember, "") == nil
 	if sc.all = err == nil; !errors.Is(err, httpapi.ErrForbidden) {
 		return sc, err
 	}
@@ -33,7 +42,7 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 		}
 		return sc, err
 	}
-	for _, name := range r.Caller().Clusters { // far fewer than the table may have
+	for _, name := range sc.caller.Clusters { // far fewer than the table may have
 		if err := r.Authorize(httpapi.RightFollow, name); err != nil {
 			return sc, err
 		}
@@ -68,6 +77,9 @@ func (s *snapshot) viewOf(sc scope) view {
 			cluster.Collectors, cluster.Partial, next = own, true, digestOf(next[:], []byte("partial"))
 		}
 		v.table.Clusters[name], sum = cluster, digestOf(sum[:], next[:])
+	}
+	if visible := s.grants.visibleTo(sc); len(visible.grants) > 0 {
+		v.table.Grants, v.isWhole, sum = visible.grants, false, digestOf(sum[:], visible.sum[:])
 	}
 	// A site's tag omits the index, so a change outside its view does not end its poll. Other callers learn
 	// a new index only from a complete table.

@@ -33,7 +33,7 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	from.caller, from.token = "", keyring.Token{} // the previous request may have come from another client of a proxy
 	if who.Member {
 		from.caller = "a member"
-		c.requests.add(r, "")
+		c.requests.add(r, openRequest{})
 		return nil
 	}
 	if who.Client == "" && r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
@@ -49,10 +49,18 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	token, err := c.callerToken(r, text)
 	if err == nil {
 		from.caller = cmp.Or(token.Holder, "token "+token.ID)
-		err = c.admitToken(r, token.ID)
+		open := openRequest{token: token.ID}
+		if right == httpapi.RightDeliver {
+			open.deliversTo = cluster
+		}
+		err = c.admitToken(r, open)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, err)
+	}
+	table, _ := c.network.Table()
+	if token = withoutWithdrawn(token, table); text != "" {
+		from.token = token
 	}
 	if right == httpapi.RightNode && who.Client != "" && who.Client == cluster {
 		return nil
@@ -155,12 +163,12 @@ func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token
 // errRevoked is returned for a revoked token.
 var errRevoked = errors.New("the token was revoked")
 
-// admitToken rejects a revoked token. It tracks the request first, so that either this check sees a
-// concurrent revocation or TokenLoop sees the request.
-func (c *Control) admitToken(r *http.Request, id string) error {
-	c.requests.add(r, id)
-	if c.network.IsRevoked(id) {
-		return fmt.Errorf("%w: %s", errRevoked, id)
+// admitToken rejects a revoked token. It tracks the request first, so that either the checks see a
+// concurrent revocation or withdrawal, or TokenLoop sees the request.
+func (c *Control) admitToken(r *http.Request, open openRequest) error {
+	c.requests.add(r, open)
+	if c.network.IsRevoked(open.token) {
+		return fmt.Errorf("%w: %s", errRevoked, open.token)
 	}
 	return nil
 }
@@ -174,7 +182,7 @@ func (c *Control) isTokenExposed(r *http.Request) bool {
 }
 
 // usesRemovedKey reports whether a request was authenticated by a network key that has been removed.
-func (c *Control) usesRemovedKey(r *http.Request, _ string) bool {
+func (c *Control) usesRemovedKey(r *http.Request, _ openRequest) bool {
 	if c.guard.PeerOf(r.TLS) != (keyring.Peer{}) {
 		return false
 	}

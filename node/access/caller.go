@@ -17,8 +17,14 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 		return httpapi.Caller{}
 	}
 	token := peerOf(r.Context()).token
-	caller := httpapi.Caller{Node: c.guard.PeerOf(r.TLS).Client, Site: token.Holder, Token: token.ID, Expires: token.Expires}
+	caller := httpapi.Caller{Node: c.guard.PeerOf(r.TLS).Client, Site: token.Holder, Token: token.ID, Expires: token.Expires, Revision: token.Revision}
+	if token.May(keyring.ScopeAdmin) {
+		caller.Collects = []string{httpapi.EveryCluster}
+	}
 	for _, scope := range token.Scopes {
+		if cluster, found := strings.CutPrefix(scope, keyring.ScopeCollect); found {
+			caller.Collects = append(caller.Collects, cluster)
+		}
 		if _, cluster, found := strings.Cut(scope, ":"); found && cluster != "*" {
 			caller.Clusters = append(caller.Clusters, cluster)
 		}

@@ -172,8 +172,8 @@ func (c *Control) Reload(next Settings) {
 	c.network.Reconnect()
 }
 
-// TokenLoop renews the token for local commands and aborts requests that use a revoked token, until
-// ctx ends. In an open network it returns immediately.
+// TokenLoop renews the token for local commands and aborts requests that use a revoked token or a withdrawn
+// right, until ctx ends. In an open network it returns immediately.
 func (c *Control) TokenLoop(ctx context.Context) {
 	if c.guard == nil {
 		return
@@ -181,12 +181,17 @@ func (c *Control) TokenLoop(ctx context.Context) {
 	tick := time.NewTicker(localTokenRenewal)
 	defer tick.Stop()
 	var revoked []string
+	var grants []fsm.Grant
 	for {
 		table, changed := c.network.Table()
 		if !slices.Equal(table.Revoked, revoked) {
 			revoked = table.Revoked
 			c.guard.Cut()
-			c.requests.abort(func(_ *http.Request, id string) bool { return c.network.IsRevoked(id) })
+			c.requests.abort(func(_ *http.Request, open openRequest) bool { return c.network.IsRevoked(open.token) })
+		}
+		if !slices.EqualFunc(table.Grants, grants, fsm.Grant.Equal) {
+			grants = table.Grants
+			c.abortWithdrawn(table)
 		}
 		select {
 		case <-ctx.Done():

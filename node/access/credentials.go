@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,8 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/retry"
@@ -39,6 +42,9 @@ type clientCredentials struct {
 	file    *datadir.File // <data_dir>/client.json; lets the node receive after a start without members
 	key     keyring.ClientKey
 	log     *slog.Logger
+
+	tokenFile *datadir.File // <data_dir>/renewed.token; package config reads it
+	unsaved   string        // a token that tokenFile lacks; owned by CertificateLoop
 
 	tokenChanged chan struct{} // capacity 1: the token may have changed
 	current      atomic.Pointer[ownToken]
@@ -85,7 +91,8 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 	path := filepath.Join(c.DataDir, datadir.ClientFile)
 	cc := &clientCredentials{
 		Identity: new(keyring.Identity), backlog: c.Identity.Backlog(), file: datadir.NewSecretFile(path), log: c.Logger.With("component", "security"),
-		token: string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
+		tokenFile: datadir.NewSecretFile(filepath.Join(c.DataDir, config.RenewedTokenFile)),
+		token:     string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
 	}
 	raw, err := os.ReadFile(path)
 	var saved clientFile
@@ -121,6 +128,7 @@ func (cc *clientCredentials) save(issued keyring.Credentials) error {
 func (cc *clientCredentials) setToken(token string) {
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
+	token = keyring.TokenInEffect(token, cc.token, cc.Now()) // a renewal may have followed the reading of the file
 	if err := cc.install(token, cc.issued); err != nil {
 		cc.log.Error("cannot use the new token; the previous one stays in effect", "err", err)
 		return
@@ -161,16 +169,27 @@ func (cc *clientCredentials) certificateErr() error {
 	return httpapi.ProblemOf(fmt.Errorf("%w: the token %s expired at %s", httpapi.ErrNoToken, token.ID, token.Expires.UTC().Format(time.RFC3339)))
 }
 
-// renew requests a certificate from a member. After an error the node keeps its current certificate.
+// renew requests a certificate from a member, which may add the next token. After an error the node keeps both.
 func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) error {
-	var issued keyring.Credentials
-	err := server.Certificate(ctx, cc.key.Public(), &issued)
+	var got certified
+	err := server.Certificate(ctx, cc.key.Public(), &got)
+	if err == nil && got.Token != "" {
+		err = keyring.CheckRenewal(cc.current.Load().text, got.Token)
+	}
+	next, issued := cmp.Or(got.Token, cc.unsaved), got.Credentials
+	if err == nil && next != "" {
+		cc.saveToken(next)
+	}
 	cc.mu.Lock()
+	text := cc.token
+	if got.Token != "" && keyring.CheckRenewal(text, got.Token) == nil { // a reload may have replaced the token since
+		text = got.Token
+	}
 	if err == nil {
-		err = cc.install(cc.token, issued)
+		err = cc.install(text, issued)
 	}
 	if cc.renewErr = err; err == nil {
-		cc.issued = issued
+		cc.token, cc.issued = text, issued
 	}
 	cc.mu.Unlock()
 	if err != nil {
@@ -200,22 +219,28 @@ type Servers interface {
 	Resumed() <-chan struct{}
 }
 
-// CertificateLoop renews the certificate of a client node until ctx ends. On other nodes it returns
+// CertificateLoop renews the certificate and the token of a client node until ctx ends. On other nodes it returns
 // immediately.
 func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 	if c.client == nil {
 		return
 	}
+	var pending retry.Backoff // between requests for a token that the table announces
 	for ctx.Err() == nil {
-		had := c.client.certificateErr() == nil
+		had, before := c.client.certificateErr() == nil, c.client.current.Load().text
+		table, _ := c.network.Table()
 		if !c.client.renewWithRetries(ctx, servers) {
 			return
 		}
 		c.guard.Cut() // close connections authenticated by a removed network key
-		if !had {
-			c.network.Reconnect() // heartbeats need a connection that presents the certificate
+		own := c.client.current.Load()
+		if own.text != before {
+			c.log.Info("token renewed", "token", own.token.ID, "scopes", own.token.Scopes, "expires", own.token.Expires)
 		}
-		c.client.awaitRenewal(ctx, servers)
+		if !had || own.text != before {
+			c.network.Reconnect() // heartbeats need a connection that presents the certificate, and the view depends on the token
+		}
+		c.awaitRenewal(ctx, servers, table, &pending)
 	}
 }
 
@@ -240,17 +265,34 @@ func (cc *clientCredentials) renewWithRetries(ctx context.Context, servers Serve
 	}
 }
 
-// awaitRenewal returns when the next renewal is due, or when ctx ends.
-func (cc *clientCredentials) awaitRenewal(ctx context.Context, servers Servers) {
+// awaitRenewal returns when the next renewal is due, or when ctx ends. A new revision of the node's rights makes it
+// due at once. If the last request failed to get the revision in asked, which was the table then, pending delays the next.
+func (c *Control) awaitRenewal(ctx context.Context, servers Servers, asked fsm.Table, pending *retry.Backoff) {
+	cc := c.client
+	var again <-chan time.Time
+	missed, hasMissed := cc.wantedRevision(asked)
+	if hasMissed {
+		again = time.After(pending.Next(retry.Rejected))
+	} else {
+		pending.Reset()
+	}
+	due := time.After(cc.checkInterval())
 	renewed := cc.Now() // not the monotonic clock, which stops while the machine is suspended
 	check := time.NewTicker(keyCheckInterval)
 	defer check.Stop()
 	for {
 		resumed := servers.Resumed()
-		if cc.Now().Sub(renewed).Abs() >= renewalInterval {
+		table, changed := c.network.Table()
+		revision, outdated := cc.wantedRevision(table)
+		if cc.Now().Sub(renewed).Abs() >= cc.checkInterval() || outdated && (again == nil || revision != missed) {
 			return
 		}
 		select {
+		case <-changed:
+		case <-again:
+			again = nil
+		case <-due:
+			return
 		case <-ctx.Done():
 			return
 		case <-cc.tokenChanged:

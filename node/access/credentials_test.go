@@ -8,8 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/retry"
 )
 
 // fakeServers never reaches a server.
@@ -29,11 +31,16 @@ func (f *fakeServers) AtServer(context.Context, func(context.Context, *httpapi.C
 func credentialsWithKey(t *testing.T, id string) *clientCredentials {
 	t.Helper()
 	ring := keyring.NewRing(keyring.NewKey(time.Now()))
-	identity, _, err := keyring.FromToken(ring.Sign(&keyring.Token{Expires: time.Now().Add(time.Hour)}, keyring.KeyID{}))
-	if err != nil {
+	cc := &clientCredentials{Identity: new(keyring.Identity), issued: keyring.Credentials{Keys: []keyring.PublicKey{{ID: id}}}}
+	if err := cc.install(ring.Sign(&keyring.Token{Expires: time.Now().Add(time.Hour)}, keyring.KeyID{}), keyring.Credentials{}); err != nil {
 		t.Fatal(err)
 	}
-	return &clientCredentials{Identity: identity, issued: keyring.Credentials{Keys: []keyring.PublicKey{{ID: id}}}}
+	return cc
+}
+
+// awaitRenewal waits for the next renewal in a network whose table never changes.
+func awaitRenewal(t *testing.T, cc *clientCredentials, servers Servers) {
+	(&Control{client: cc, network: emptyNetwork{}}).awaitRenewal(t.Context(), servers, fsm.Table{}, new(retry.Backoff))
 }
 
 func TestCertificateIsRenewedDailyOrWhenNetworkKeysMayHaveChanged(t *testing.T) {
@@ -47,7 +54,7 @@ func TestCertificateIsRenewedDailyOrWhenNetworkKeysMayHaveChanged(t *testing.T) 
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			if credentialsWithKey(t, "a").awaitRenewal(t.Context(), &fakeServers{keys: c.keys}); time.Since(began) != c.want {
+			if awaitRenewal(t, credentialsWithKey(t, "a"), &fakeServers{keys: c.keys}); time.Since(began) != c.want {
 				t.Errorf("%s: renewed after %v, want %v", name, time.Since(began), c.want)
 			}
 		})
@@ -62,7 +69,7 @@ func TestCertificateIsRenewedWhenMembersReportALaterTime(t *testing.T) {
 			cc.SetMemberTime(time.Now().AddDate(0, 0, 40))
 			servers.resumed <- struct{}{}
 		})
-		if cc.awaitRenewal(t.Context(), servers); time.Since(began) != time.Minute {
+		if awaitRenewal(t, cc, servers); time.Since(began) != time.Minute {
 			t.Errorf("renewed after %v, want a minute", time.Since(began))
 		}
 	})

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -54,20 +55,27 @@ func (p *peer) abort() {
 // concurrent use.
 type openRequests struct {
 	mu   sync.Mutex
-	open map[*http.Request]string // the token's id; "" for a member
+	open map[*http.Request]openRequest
+}
+
+// openRequest is what a request in flight depends on.
+type openRequest struct {
+	token      string // the token's id; "" for a member
+	deliversTo string // the cluster, if the request needs the right to deliver
 }
 
 // add tracks a request until it ends.
-func (s *openRequests) add(r *http.Request, id string) {
+func (s *openRequests) add(r *http.Request, open openRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.open[r]; known { // a request may need several rights
+	if old, known := s.open[r]; known { // a request may need several rights
+		s.open[r] = openRequest{old.token, cmp.Or(old.deliversTo, open.deliversTo)}
 		return
 	}
 	if s.open == nil {
-		s.open = make(map[*http.Request]string)
+		s.open = make(map[*http.Request]openRequest)
 	}
-	s.open[r] = id
+	s.open[r] = open
 	context.AfterFunc(r.Context(), func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -76,11 +84,11 @@ func (s *openRequests) add(r *http.Request, id string) {
 }
 
 // abort aborts the requests for which match returns true.
-func (s *openRequests) abort(match func(r *http.Request, id string) bool) {
+func (s *openRequests) abort(match func(r *http.Request, open openRequest) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for r, id := range s.open {
-		if match(r, id) {
+	for r, open := range s.open {
+		if match(r, open) {
 			peerOf(r.Context()).abort()
 		}
 	}

@@ -72,7 +72,7 @@ func (t Tokens) serveRevoke(w http.ResponseWriter, r *admin.Request) error {
 	return admin.Changed(w, r, "token revoked", r.PathValue("id"))
 }
 
-// serveCertificate certifies the public key of a client node.
+// serveCertificate certifies the public key of a client node. The response also has a site's next token, if one is due.
 func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error {
 	ring, err := t.ring()
 	if err != nil {
@@ -86,9 +86,12 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 	if token.ID == "" {
 		return httpapi.Problemf(httpapi.ErrInvalid, "a certificate request requires a token")
 	}
-	credentials, err := ring.Issue(req.Key, token, time.Now())
-	if err != nil {
+	var out certified
+	if next, due := t.nextToken(r.Context(), token); due {
+		token, out.Token = next, ring.SignAgain(next, next.Key)
+	}
+	if out.Credentials, err = ring.Issue(req.Key, token, time.Now()); err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
-	return admin.WriteJSON(w, credentials)
+	return admin.WriteJSON(w, out)
 }

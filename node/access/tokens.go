@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -19,6 +20,13 @@ type Records interface {
 	RevokeToken(ctx context.Context, id string) error
 	// Members lists the members with the ids of their network keys.
 	Members() (httpapi.Members, error)
+
+	// CheckGrantLevel returns an error while the network cannot record the rights of sites.
+	CheckGrantLevel() error
+	PutGrants(ctx context.Context, grants []fsm.Grant) error
+	Table() (fsm.Table, <-chan struct{})
+	// Confirm waits until the table has all acknowledged changes.
+	Confirm(ctx context.Context) error
 }
 
 // Tokens creates, lists and revokes tokens.
@@ -56,9 +64,10 @@ func (t Tokens) CA() ([]byte, error) {
 	return ring.CA(), nil
 }
 
+// The limits of a token's lifetime.
 const (
-	minValidity = time.Minute
-	maxValidity = 10 * 365 * 24 * time.Hour
+	MinValidity = time.Minute
+	MaxValidity = 10 * 365 * 24 * time.Hour
 )
 
 // MaxScopes limits the scopes of a token, which must fit into a header and a certificate.
@@ -77,8 +86,8 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 			httpapi.ErrNoToken)
 	}
 	valid, err := time.ParseDuration(req.Valid)
-	if err != nil || valid < minValidity || valid > maxValidity {
-		return out, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, minValidity, maxValidity)
+	if err != nil || valid < MinValidity || valid > MaxValidity {
+		return out, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, MinValidity, MaxValidity)
 	}
 	for _, scope := range req.Scopes {
 		if err := checkScope(scope); err != nil {
@@ -88,17 +97,27 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
 		return out, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
 	}
-	if err := checkSite(req); err != nil {
+	if err := cmp.Or(checkSite(req), checkSiteOptions(req)); err != nil {
 		return out, err
 	}
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
-	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid), Holder: req.Site}
+	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid.Truncate(time.Second)), Holder: req.Site}
+	hasGrant := req.Site != "" && !t.static && t.records.CheckGrantLevel() == nil
+	if hasGrant {
+		token.Renews, token.Replace, token.Subdirectories = req.Renew, req.Replace, req.Subdirectories
+	}
 	text := ring.Sign(&token, t.commonKey(ring))
 	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller}
 	if !t.static {
 		if err := t.records.PutToken(ctx, out); err != nil {
 			return httpapi.Token{}, err
 		}
+	}
+	if hasGrant {
+		if err := t.records.PutGrants(ctx, []fsm.Grant{firstGrant(token)}); err != nil {
+			return httpapi.Token{}, err
+		}
+		out.Site, out.Renews = req.Site, req.Renew
 	}
 	out.Text = text
 	return out, nil

@@ -24,7 +24,7 @@ type Security struct {
 	// TokenFile is the absolute path of the file with a client node's token, or empty. A client
 	// node has no network key.
 	TokenFile string `setting:"-"`
-	// Token is the content of TokenFile, or empty. A reload may change it.
+	// Token is the content of TokenFile or its renewal in the data directory, or empty. A reload may change it.
 	Token Secret `setting:"network.token_file,reload"`
 	// PlainFrom lists the addresses that may send files and registrations without encryption or a
 	// token, as bucket-relay for Node.js does. A reload may change it.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -78,8 +79,17 @@ func (c *Config) loadToken() (ps Problems) {
 		ps.add(c.at(key), remedyToken, "%s: %s does not contain a valid token", key, path)
 		return ps
 	}
-	c.Security.Token = Secret(token)
+	c.Security.Token = Secret(c.tokenInEffect(token))
 	return nil
+}
+
+// RenewedTokenFile is the file in the data directory that holds the last token that a member gave a site.
+const RenewedTokenFile = "renewed.token"
+
+// tokenInEffect returns the renewal of a token if the data directory has one, and otherwise that token.
+func (c Config) tokenInEffect(token string) string {
+	renewed, _ := os.ReadFile(filepath.Join(c.DataDir, RenewedTokenFile)) // without it, the node fetches the renewal again
+	return keyring.TokenInEffect(token, strings.TrimSpace(string(renewed)), time.Now())
 }
 
 // tokenWarnings warns about an expired token, which members reject. It is only a warning, because
@@ -89,7 +99,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 	if c.Security.Token == "" {
 		return
 	}
-	_, token, err := keyring.FromToken(string(c.Security.Token))
+	_, token, err := keyring.FromToken(c.tokenInEffect(string(c.Security.Token))) // a running node may have renewed it
 	if err != nil {
 		return // loadToken has reported it
 	}

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// The files and subdirectories of a data directory.
+// The files and subdirectories of a data directory. Package config names the file with a renewed token.
 const (
 	IdentityFile = "node.json"   // the node's Identity
 	LockFile     = "lock"        // prevents a second node from using the directory

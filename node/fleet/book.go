@@ -78,6 +78,10 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	e = b.touchLocked(c.NodeID)
 	e.EveryMS, e.Address, e.Server = c.Every.Milliseconds(), c.Address, b.server
 	e.Token, e.TokenName, e.TokenExpires = c.Caller.Token, c.Caller.Site, c.Caller.Expires
+	if e.TokenRevision != c.Caller.Revision {
+		e.TokenRevision = c.Caller.Revision
+		signal(b.urgent)
+	}
 	if c.Report != nil {
 		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
 	}

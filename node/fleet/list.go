@@ -15,7 +15,8 @@ import (
 // Surroundings is what a list of sites needs to know about the rest of the network.
 type Surroundings struct {
 	Table   fsm.Table
-	Members []string // names and node ids, which no site may use as its name
+	Tokens  []fsm.Token // sorted by id; empty outside raft
+	Members []string    // names and node ids, which no site may use as its name
 	// HasOlderMembers is set if a site may be in contact with a member that does not share its contacts.
 	HasOlderMembers bool
 	// Receivers has the sites with a collector that the book may have no record of, by node id. They are
@@ -44,6 +45,7 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 	machines := map[string][]int{} // indexes in sites, by the id of a token that names a site
 	for i, e := range entries {
 		sites[i] = e.site(names[i], now)
+		sites[i].Rights = e.rights(around)
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}

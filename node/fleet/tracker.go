@@ -70,6 +70,7 @@ func (t *Tracker) List() []httpapi.Site {
 	for _, one := range t.cfg.Raft.FSM().View().Nodes { // gossip may not know a stopped member
 		around.Members = append(around.Members, one.Name, one.ID)
 	}
+	around.Tokens = t.cfg.Raft.FSM().View().Tokens
 	return t.book.List(around)
 }
 

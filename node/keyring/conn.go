@@ -211,13 +211,13 @@ func (i *Identity) Dial(ctx context.Context, address, name string, plain bool, d
 	return dial(ctx)
 }
 
-// ownToken returns the id of the token for which a client node's certificate was issued. It returns ""
+// ownToken returns the id and the send scopes of the token for which a client node's certificate was issued. It returns ""
 // on a member and without a certificate.
 func (s *state) ownToken() string {
 	if s.ring != nil || s.own == nil {
 		return ""
 	}
-	return tokenOf(s.own.Leaf)
+	return tokenOf(s.own.Leaf) + " " + strings.Join(s.own.Leaf.Subject.OrganizationalUnit, " ")
 }
 
 // clientCertificateFor returns the certificate to present when a server requests one. A client node

@@ -223,7 +223,7 @@ type trackedConn struct {
 	net.Conn
 	guard  *Guard
 	client *x509.Certificate // the peer's certificate, if the peer is a client node
-	// ownToken is the id of the token for which this node's certificate on the connection was issued.
+	// ownToken identifies the token for which this node's certificate on the connection was issued.
 	ownToken string
 }
 

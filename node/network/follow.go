@@ -201,7 +201,7 @@ func (f *follower) poll(ctx context.Context) error {
 	if index := f.tables.index(); table.Index < index {
 		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
-	if !f.tables.offer(table) && f.poller != nil {
+	if !f.tables.offer(table) && (f.poller != nil || len(table.Grants) > 0) {
 		f.tables.refresh(table)
 	}
 	f.tables.setAbsent(doc.Absent())

@@ -28,7 +28,7 @@ type gapFilter struct {
 // that the successor of a missing collector may take, or 0 if no successor is expected.
 func (f *gapFilter) delay(current, next fsm.Table, now time.Time, gap func(fsm.Collector) time.Duration) (wait time.Duration) {
 	deadlines := map[fsm.CollectorID]time.Time{}
-	if next.Index > current.Index && slices.Equal(next.Revoked, current.Revoked) { // a revocation never waits
+	if next.Index > current.Index && slices.Equal(next.Revoked, current.Revoked) && slices.EqualFunc(next.Grants, current.Grants, fsm.Grant.Equal) { // a revocation or withdrawal never waits
 		for _, c := range missingFrom(next, current) {
 			deadline, known := f.deadlines[c.ID]
 			if !known {

@@ -25,6 +25,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"POST /v1/leader/transfer":          n.serveTransfer,
 		"POST /v1/leave":                    n.serveLeave,
 		"POST /v1/internal/bootstrap-check": n.serveProbe,
+		"POST /v1/internal/grants":          n.servePutGrants,
 
 		"PUT /v1/clusters/{name}":                        n.servePutCluster,
 		"DELETE /v1/clusters/{name}":                     n.serveDeleteCluster,
@@ -36,6 +37,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),
 	}
 	maps.Copy(handlers, fleet.Handlers(n.tracker, n))
+	maps.Copy(handlers, fleet.RightsHandlers(n.tracker, n))
 	return handlers
 }
 

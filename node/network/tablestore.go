@@ -102,12 +102,12 @@ func (s *tableStore) offer(t fsm.Table) bool {
 	return true
 }
 
-// refresh installs t if it has the current index but other collectors. That happens when a new token
-// lets a client node see other clusters.
+// refresh installs t if it has the current index but other collectors or grants. That happens when a new token
+// lets a client node see other clusters, and when a member has saved the table under an older version.
 func (s *tableStore) refresh(t fsm.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t.Index > 0 && t.Index == s.table.Index && !sameCollectors(t, s.table) {
+	if t.Index > 0 && t.Index == s.table.Index && (!sameCollectors(t, s.table) || !slices.EqualFunc(t.Grants, s.table.Grants, fsm.Grant.Equal)) {
 		s.setLocked(t)
 	}
 }

@@ -1,0 +1,96 @@
+package tables
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// grantList is a list of grants, sorted by token id, with its digest.
+type grantList struct {
+	grants []fsm.Grant
+	sum    digest
+}
+
+func (l *grantList) add(g fsm.Grant) {
+	if n := len(l.grants); n == 0 || l.grants[n-1].Token != g.Token {
+		raw, _ := json.Marshal(g) // strings and numbers always encode
+		l.grants, l.sum = append(l.grants, g), digestOf(l.sum[:], raw)
+	}
+}
+
+// grantIndex has the grants of a snapshot in the forms that the views need. It is immutable once built.
+type grantIndex struct {
+	all grantList // for members
+	// barred has the sites that have lost the right to send, by cluster. The key * has those that had the
+	// wildcard, and anyCluster has them all.
+	barred map[string]grantList
+}
+
+const anyCluster = ""
+
+func newGrantIndex(grants []fsm.Grant) *grantIndex {
+	index := &grantIndex{barred: map[string]grantList{}}
+	for _, g := range grants {
+		index.all.add(g)
+		for _, scope := range g.Withdrawn {
+			if cluster, isSend := strings.CutPrefix(scope, "send:"); isSend {
+				for _, key := range []string{cluster, anyCluster} {
+					list := index.barred[key]
+					list.add(forSites(g))
+					index.barred[key] = list
+				}
+			}
+		}
+	}
+	return index
+}
+
+// forSites returns the part of a grant that sites need.
+func forSites(g fsm.Grant) fsm.Grant {
+	return fsm.Grant{Token: g.Token, Revision: g.Revision, Scopes: g.Scopes, Withdrawn: g.Withdrawn}
+}
+
+// visibleTo returns the grants in a view. A member gets all of them. A site gets those of the senders that it
+// must reject, and its own while its token has another revision, which tells it to fetch a new token.
+func (index *grantIndex) visibleTo(sc scope) (visible grantList) {
+	if sc.isMember {
+		return index.all
+	}
+	var lists []grantList
+	for _, cluster := range sc.collects {
+		lists = append(lists, index.barred[cluster])
+	}
+	if own, found := (fsm.Table{Grants: index.all.grants}).Grant(sc.caller.Token); found && sc.site != "" && own.Revision != sc.caller.Revision {
+		var list grantList
+		list.add(forSites(own))
+		lists = append(lists, list)
+	}
+	for _, list := range lists {
+		switch {
+		case len(list.grants) == 0:
+		case len(visible.grants) == 0:
+			visible = list
+		default:
+			merged := slices.Concat(visible.grants, list.grants)
+			slices.SortFunc(merged, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+			visible = grantList{slices.CompactFunc(merged, fsm.Grant.Equal), digestOf(visible.sum[:], list.sum[:])}
+		}
+	}
+	return visible
+}
+
+// collectedBy returns the keys of grantIndex.barred that concern a site.
+func collectedBy(caller httpapi.Caller) []string {
+	switch {
+	case len(caller.Collects) == 0:
+		return nil
+	case slices.Contains(caller.Collects, httpapi.EveryCluster):
+		return []string{anyCluster}
+	}
+	return append([]string{httpapi.EveryCluster}, caller.Collects...)
+}

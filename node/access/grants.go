@@ -1,0 +1,105 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// withoutWithdrawn returns a token with only the scopes that its grant still allows.
+func withoutWithdrawn(token keyring.Token, table fsm.Table) keyring.Token {
+	grant, _ := table.Grant(token.ID)
+	if len(grant.Withdrawn) == 0 {
+		return token
+	}
+	var scopes []string
+	for _, scope := range slices.Concat(token.Scopes, grant.Scopes) { // either list may have a wildcard
+		if token.May(scope) && grant.Allows(scope) && !slices.Contains(scopes, scope) {
+			scopes = append(scopes, scope)
+		}
+	}
+	token.Scopes = scopes
+	return token
+}
+
+// abortWithdrawn aborts the uploads in flight whose senders have lost the right to them.
+func (c *Control) abortWithdrawn(table fsm.Table) {
+	c.requests.abort(func(_ *http.Request, open openRequest) bool {
+		grant, _ := table.Grant(open.token)
+		return open.deliversTo != "" && len(grant.Withdrawn) > 0 && !grant.Allows(keyring.ScopeSend+open.deliversTo)
+	})
+}
+
+// firstGrant returns the grant of a site's new token.
+func firstGrant(t keyring.Token) fsm.Grant {
+	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Replace: t.Replace, Subdirectories: t.Subdirectories}
+	if t.Renews {
+		g.LifetimeMS = t.Expires.Sub(t.Made).Milliseconds()
+	} else {
+		g.ExpiresMS, g.HardLimit = t.Expires.UnixMilli(), true
+	}
+	return g
+}
+
+// checkSiteOptions validates the fields of a request that only a site's token can have.
+func checkSiteOptions(req httpapi.TokenRequest) error {
+	if req.Site == "" && (req.Renew || req.Subdirectories || len(req.Replace) > 0) {
+		return fmt.Errorf("%w: renew, replace and subdirectories need a site", httpapi.ErrInvalid)
+	}
+	if len(req.Replace) > MaxScopes {
+		return fmt.Errorf("%w: replace has more than %d clusters", httpapi.ErrInvalid, MaxScopes)
+	}
+	for _, cluster := range req.Replace {
+		if fsm.CheckIdent(cluster) != nil || !(keyring.Token{Scopes: req.Scopes}).MayCollect(cluster) {
+			return fmt.Errorf("%w: replace %.100q: want a cluster that the token may collect for", httpapi.ErrInvalid, cluster)
+		}
+	}
+	return nil
+}
+
+const (
+	// A token is renewed after 1/renewalFraction of its lifetime. The rest is the time that a site may stay offline.
+	renewalFraction = 12
+	// confirmTimeout is below the time that a site gives its server for a response.
+	confirmTimeout = 2 * time.Second
+)
+
+// successor returns the token that a site should have instead of current. due is false if it should keep current.
+func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyring.Token, due bool) {
+	g, found := table.Grant(current.ID)
+	if _, revoked := slices.BinarySearch(table.Revoked, current.ID); !found || revoked {
+		return current, false
+	}
+	next = current // a renewal keeps the network key, so that removing a network key still ends all that it has signed
+	next.Scopes, next.Revision, next.Renews, next.Replace, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.Replace, g.Subdirectories
+	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
+	if g.Renews() {
+		lifetime := time.Duration(g.LifetimeMS) * time.Millisecond
+		next.Expires = next.Made.Add(lifetime)
+		due = current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
+	}
+	// A restored snapshot can repeat a revision with other rights.
+	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes)
+}
+
+// nextToken returns the token that a site should have instead of current, if there is one. It asks the leader
+// first, because a member that has missed a revocation could otherwise keep a token alive beyond its record.
+func (t Tokens) nextToken(ctx context.Context, current keyring.Token) (next keyring.Token, due bool) {
+	table, _ := t.records.Table()
+	if _, due := successor(current, table, time.Now()); !due {
+		return current, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	if t.records.Confirm(ctx) != nil {
+		return current, false // the site asks again
+	}
+	table, _ = t.records.Table()
+	return successor(current, table, time.Now())
+}

@@ -1,0 +1,42 @@
+package access
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// certified is the response to POST /v1/certificate.
+type certified struct {
+	keyring.Credentials
+	// Token is the site's next token, if one is due. The certificate was then issued for that token.
+	Token string `json:"token,omitempty"`
+}
+
+// saveToken stores a token from a member before it takes effect. The previous token stays valid until it expires,
+// so a crash at any point leaves a token with which the node fetches the next one again. For the same reason, a
+// failure does not keep the node from using the token. Only CertificateLoop may call it.
+func (cc *clientCredentials) saveToken(text string) {
+	cc.unsaved = ""
+	if err := cc.backlog.Write(cc.tokenFile, []byte(text+"\n")); err != nil {
+		cc.unsaved = text
+		cc.log.Error("cannot save the renewed token; after a restart, this node would use an older one", "err", err, "remedy", "make data_dir writable")
+	}
+}
+
+// checkInterval returns how often the node requests a certificate, and with it the next token. The member decides
+// whether a token is due, so the node's clock does not matter.
+func (cc *clientCredentials) checkInterval() time.Duration {
+	if t := cc.current.Load().token; t.Renews {
+		return min(renewalInterval, max(t.Expires.Sub(t.Made), MinValidity)/renewalFraction)
+	}
+	return renewalInterval
+}
+
+// wantedRevision returns the revision of the node's rights in the table. outdated is false if the node's token has it.
+func (cc *clientCredentials) wantedRevision(table fsm.Table) (revision uint64, outdated bool) {
+	token := cc.current.Load().token
+	grant, listed := table.Grant(token.ID)
+	return grant.Revision, listed && grant.Revision != token.Revision
+}

@@ -1,0 +1,257 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// Grants reads and changes the rights of sites through the leader.
+type Grants interface {
+	// CheckGrantLevel returns ErrOutdated while a member is too old for the rights of sites.
+	CheckGrantLevel() error
+	// Confirm waits until this node's table has all acknowledged changes.
+	Confirm(ctx context.Context) error
+	Tokens(ctx context.Context) (httpapi.TokenList, error)
+	PutGrants(ctx context.Context, grants []fsm.Grant) error
+}
+
+// RightsHandlers returns the handler of the admin API that changes the rights of sites. tracker returns an error
+// unless the node is a running member.
+func RightsHandlers(tracker func() (*Tracker, error), network Grants) admin.Handlers {
+	return admin.Handlers{"POST /v1/sites/rights": func(w http.ResponseWriter, r *admin.Request) error {
+		var change httpapi.SiteChange
+		if err := r.Decode(&change); err != nil {
+			return err
+		}
+		t, err := tracker()
+		if err != nil {
+			return err
+		}
+		done, err := t.setRights(r.Context(), network, change)
+		if err != nil {
+			return err
+		}
+		for _, site := range done.Sites {
+			if site.Changed && !done.DryRun {
+				r.ChangeLog().Info("rights of site changed by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
+					"replace", site.After.Replace, "renews", site.After.Renews)
+			}
+		}
+		return admin.WriteLarge(w, r, done)
+	}}
+}
+
+func (t *Tracker) setRights(ctx context.Context, network Grants, req httpapi.SiteChange) (none httpapi.SitesChanged, err error) {
+	change, err := parseRightsChange(req)
+	if err != nil {
+		return none, err
+	}
+	if err := network.CheckGrantLevel(); err != nil {
+		return none, err
+	}
+	if err := network.Confirm(ctx); err != nil {
+		return none, err
+	}
+	records, err := network.Tokens(ctx)
+	if err != nil {
+		return none, err
+	}
+	table, _ := t.cfg.Table()
+	done, grants, err := change.plan(rightsHolders(t.List(), table, records.Tokens), table, time.Now())
+	if err != nil || req.DryRun || len(grants) == 0 {
+		return done, err
+	}
+	if err := network.PutGrants(ctx, grants); err != nil {
+		return none, fmt.Errorf("%w; some sites may have been changed, and it is safe to repeat the change", err)
+	}
+	_ = network.Confirm(ctx) // after an error, this member enforces the change as soon as it arrives
+	return done, nil
+}
+
+// rightsHolder is a site, or an invitation that no machine has used yet.
+type rightsHolder struct {
+	name    string
+	aliases []string // the node ids and listed names of its machines
+	// grants has one grant for each token that is not revoked. That of a token in use comes first.
+	grants    []fsm.Grant
+	inContact bool
+	obstacle  string // why there is no grant, with the remedy
+}
+
+// rightsHolders returns the holders of rights, sorted by name.
+func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Token) []*rightsHolder {
+	byName, byID := map[string]*rightsHolder{}, map[string]httpapi.Token{}
+	holder := func(name string) *rightsHolder {
+		key := strings.ToLower(name)
+		byName[key] = cmp.Or(byName[key], &rightsHolder{name: name})
+		return byName[key]
+	}
+	for _, t := range records {
+		byID[t.ID] = t
+	}
+	add := func(g fsm.Grant) *rightsHolder {
+		h := holder(g.Site)
+		if byID[g.Token].Revoked {
+			h.obstacle = fmt.Sprintf("it is revoked; run `bucket-relay invite %s --replace` first", h.name)
+		} else if !slices.ContainsFunc(h.grants, g.Equal) {
+			h.grants = append(h.grants, g)
+		}
+		return h
+	}
+	for _, s := range sites {
+		g, found := table.Grant(s.Token)
+		if record, recorded := byID[s.Token]; !found && recorded && s.Verified {
+			g, found = impliedGrant(s.Name, record), true
+		}
+		var h *rightsHolder
+		if found {
+			h = add(g)
+			h.inContact = h.inContact || !s.Silent && !byID[g.Token].Revoked
+		} else {
+			h = holder(s.Name)
+			h.obstacle = "it has no token in its own name; give it one with `bucket-relay invite`, and `bucket-relay join --renew` at the site"
+		}
+		h.aliases = append(h.aliases, s.Name, s.NodeID)
+	}
+	for _, g := range table.Grants {
+		if !byID[g.Token].Revoked {
+			add(g)
+		}
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b *rightsHolder) int { return httpapi.CompareNames(a.name, b.name) })
+}
+
+// impliedGrant returns the rights of a site whose token is older than grants. The record does not say whether an
+// operator chose the expiry, but any lifetime other than the default shows it.
+func impliedGrant(site string, t httpapi.Token) fsm.Grant {
+	return fsm.Grant{Token: t.ID, Site: site, Scopes: t.Scopes, ExpiresMS: t.Expires.UnixMilli(), HardLimit: t.Expires.Sub(t.Made) != defaultLifetime}
+}
+
+// plan returns the effect of the change, and the changed grants, sorted by token id.
+func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Time) (done httpapi.SitesChanged, grants []fsm.Grant, err error) {
+	selected, err := selectHolders(holders, c.Sites)
+	if err != nil {
+		return done, nil, err
+	}
+	collectors := map[string][]fsm.Collector{} // by token id
+	for _, name := range table.Names() {
+		for _, one := range table.Clusters[name].Collectors {
+			collectors[one.Token] = append(collectors[one.Token], one)
+		}
+	}
+	done.DryRun = c.DryRun
+	for _, h := range holders {
+		byName, matches := selected[h]
+		if !matches {
+			continue
+		}
+		site, changed := c.planSite(h, byName, now)
+		for _, g := range changed {
+			for _, one := range collectors[g.Token] {
+				if !g.Allows(keyring.ScopeCollect + string(one.Cluster)) {
+					site.RemovedCollectors = append(site.RemovedCollectors, string(one.ID))
+				}
+			}
+		}
+		done.Sites, grants = append(done.Sites, site), append(grants, changed...)
+	}
+	slices.SortFunc(grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+	return done, grants, nil
+}
+
+// selectHolders returns the holders that match a pattern. The value is true for a holder that was given by its
+// name or node id.
+func selectHolders(holders []*rightsHolder, patterns []string) (map[*rightsHolder]bool, error) {
+	selected, byAlias := map[*rightsHolder]bool{}, map[string]*rightsHolder{}
+	for _, h := range holders {
+		for _, alias := range append(h.aliases, h.name) {
+			byAlias[strings.ToLower(alias)] = h
+		}
+	}
+	for _, pattern := range patterns {
+		h, found := byAlias[strings.ToLower(pattern)]
+		if found {
+			selected[h] = true
+			continue
+		}
+		for _, h := range holders {
+			matches, err := path.Match(strings.ToLower(pattern), strings.ToLower(h.name))
+			if err != nil {
+				return nil, fmt.Errorf("%w: %.120q is not a valid pattern", httpapi.ErrInvalid, pattern)
+			}
+			if matches {
+				byName := selected[h] // another element may have named it
+				selected[h], found = byName, true
+			}
+		}
+		if !found {
+			return nil, fmt.Errorf("%w: no site matches %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, pattern)
+		}
+	}
+	return selected, nil
+}
+
+// planSite applies the change to all tokens of a site, or to none.
+func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (site httpapi.SiteChanged, changed []fsm.Grant) {
+	site = httpapi.SiteChanged{Name: h.name, Silent: !h.inContact}
+	live := slices.DeleteFunc(slices.Clone(h.grants), func(g fsm.Grant) bool { return !g.Renews() && g.ExpiresMS < now.UnixMilli() })
+	if len(live) == 0 {
+		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run `bucket-relay invite %s --replace`", h.name))
+		return site, nil
+	}
+	site.Before = httpapi.RightsOf(live[0])
+	site.After = site.Before
+	for i, g := range live {
+		next, err := c.apply(g, byName)
+		if next.Revision++; err == nil && next.Check() != nil {
+			err = errors.New("it would have more than 100 rights; use the cluster '*' instead")
+		}
+		if err != nil {
+			site.After, site.Skipped = site.Before, err.Error()
+			return site, nil
+		}
+		if g.Revision = next.Revision; !next.Equal(g) {
+			changed = append(changed, next)
+		}
+		if i == 0 {
+			site.After = httpapi.RightsOf(next)
+		}
+	}
+	site.Changed = len(changed) > 0
+	return site, changed
+}
+
+// rights returns the rights of the entry's site, or nil if the network has no record of them.
+func (e entry) rights(around Surroundings) *httpapi.SiteRights {
+	g, found := around.Table.Grant(e.Token)
+	if !found {
+		i, recorded := slices.BinarySearchFunc(around.Tokens, e.Token, func(t fsm.Token, id string) int { return cmp.Compare(t.ID, id) })
+		if !recorded || e.TokenName == "" {
+			return nil
+		}
+		g = fsm.Grant{Scopes: around.Tokens[i].Scopes, ExpiresMS: around.Tokens[i].ExpiresMS, Revision: e.TokenRevision}
+	}
+	r := httpapi.RightsOf(g)
+	switch isCurrent := g.Revision == e.TokenRevision; {
+	case (e.Report == nil || e.Report.Managed == "") && (g.Renews() || !isCurrent):
+		r.State = httpapi.RightsUpgrade
+	case isCurrent:
+		r.State = httpapi.RightsCurrent
+	default:
+		r.State = httpapi.RightsPending
+	}
+	return &r
+}

@@ -1,0 +1,112 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// defaultLifetime is the lifetime of an invitation's token unless an operator chooses another.
+const defaultLifetime = 365 * 24 * time.Hour
+
+// rightsChange is a validated request to change the rights of sites.
+type rightsChange struct {
+	httpapi.SiteChange
+	add, remove []string      // scopes
+	lifetime    time.Duration // 0 if the request has none
+}
+
+func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
+	invalid := func(format string, args ...any) (rightsChange, error) {
+		return rightsChange{}, fmt.Errorf("%w: %s", httpapi.ErrInvalid, fmt.Sprintf(format, args...))
+	}
+	c = rightsChange{SiteChange: req, add: scopesOf(req.Send, req.Collect), remove: scopesOf(req.StopSend, req.StopCollect)}
+	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, req.Replace, req.StopReplace)
+	switch {
+	case len(req.Sites) == 0:
+		return invalid("name at least one site")
+	case req.Lifetime != "" && !req.Renew:
+		return invalid("a lifetime applies only to tokens that renew themselves")
+	case len(clusters) == 0 && req.Subdirectories == nil && !req.Renew:
+		return invalid("name at least one change")
+	case len(clusters) > 4*access.MaxScopes:
+		return invalid("the change names more than %d clusters", 4*access.MaxScopes)
+	case slices.Contains(req.Replace, httpapi.EveryCluster):
+		return invalid("replace needs the name of a cluster, because '*' has no inbox")
+	}
+	for _, cluster := range clusters {
+		if err := fsm.CheckIdent(cluster); err != nil && cluster != httpapi.EveryCluster {
+			return invalid("cluster %v", err)
+		}
+	}
+	for _, scope := range c.add {
+		if slices.Contains(c.remove, scope) {
+			return invalid("the change both grants and withdraws %s", scope)
+		}
+	}
+	for _, cluster := range req.Replace {
+		if slices.Contains(req.StopReplace, cluster) {
+			return invalid("the change both sets and clears replace for %s", cluster)
+		}
+	}
+	if req.Lifetime != "" {
+		if c.lifetime, err = time.ParseDuration(req.Lifetime); err != nil || c.lifetime < access.MinValidity || c.lifetime > access.MaxValidity {
+			return invalid("lifetime %.40q: want a duration from %v to %v", req.Lifetime, access.MinValidity, access.MaxValidity)
+		}
+	}
+	return c, nil
+}
+
+func scopesOf(send, collect []string) (scopes []string) {
+	for _, cluster := range send {
+		scopes = append(scopes, keyring.ScopeSend+cluster)
+	}
+	for _, cluster := range collect {
+		scopes = append(scopes, keyring.ScopeCollect+cluster)
+	}
+	return scopes
+}
+
+// apply returns the changed grant with the old revision, or why the change does not fit the site. byName is
+// false if only a pattern has selected the site.
+func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
+	g.Scopes = edited(g.Scopes, c.add, c.remove)
+	if len(g.Scopes) == 0 {
+		return g, fmt.Errorf("it would have no right left; to lock it out, run `bucket-relay sites revoke %s`", g.Site)
+	}
+	if i := slices.IndexFunc(c.remove, g.Allows); i >= 0 {
+		return g, fmt.Errorf("it has %s through the cluster '*'; withdraw '*' and name the clusters that it keeps", c.remove[i])
+	}
+	hasNoInbox := func(cluster string) bool { return !g.Allows(keyring.ScopeCollect + cluster) }
+	if i := slices.IndexFunc(c.Replace, hasNoInbox); i >= 0 {
+		return g, fmt.Errorf("it may not collect for %s, so it has no inbox to set replace for", c.Replace[i])
+	}
+	g.Replace = slices.DeleteFunc(edited(g.Replace, c.Replace, c.StopReplace), hasNoInbox)
+	if c.Subdirectories != nil {
+		g.Subdirectories = *c.Subdirectories
+	}
+	if c.Renew && g.HardLimit && !byName {
+		return g, fmt.Errorf("its token has a chosen expiry; to lift that limit, run `bucket-relay sites set %s --renew`", g.Site)
+	}
+	if c.Renew {
+		g.LifetimeMS = cmp.Or(c.lifetime.Truncate(time.Second).Milliseconds(), g.LifetimeMS, defaultLifetime.Milliseconds())
+		g.ExpiresMS, g.HardLimit = 0, false
+	}
+	return g, nil
+}
+
+// edited returns a copy of list with some elements added and others removed. It keeps the order, and drops duplicates.
+func edited(list, add, remove []string) (out []string) {
+	for _, s := range slices.Concat(list, add) {
+		if !slices.Contains(out, s) && !slices.Contains(remove, s) {
+			out = append(out, s)
+		}
+	}
+	return out
+}
