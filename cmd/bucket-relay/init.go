@@ -24,6 +24,9 @@ machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
 The node listens on every interface. Other machines reach it by its host name,
 unless you give --advertise.
 
+With --collect CLUSTER,by-sender, the inbox has a directory for each sender, as
+in shop-3/sales.csv.
+
 ` + directoriesHelp + `
 
 Nothing is changed if the machine already has a configuration or a network key.
@@ -31,6 +34,7 @@ A configuration that has only comments, as the package installs it, is kept
 below the new settings. If you repeat the same command with --start, it keeps
 the network key and starts the node.`,
 		Example: `  sudo bucket-relay init --collect files=/srv/B --start
+  sudo bucket-relay init --collect sales=/srv/sales,by-sender --start
   sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -20,6 +20,7 @@ type InboxOption struct {
 func InboxOptions() []InboxOption {
 	return []InboxOption{
 		{OptionReplace, "on_conflict: replace", func(c *Collector) { c.OnConflict = "replace" }},
+		{"by-sender", "by_sender: true", func(c *Collector) { c.BySender = true }}, // no token carries it
 	}
 }
 
