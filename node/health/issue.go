@@ -16,6 +16,8 @@ const (
 	KindInbox  Kind = "inbox"
 	KindQueue  Kind = "queue"
 	KindSite   Kind = "site" // only in the log and the notifications of a member
+	// KindExpect is an entry of the setting expect. Like a site, it concerns the network and not one member.
+	KindExpect Kind = "expect"
 )
 
 // Subject is the part of a node, or the site, that an Issue affects.
@@ -38,6 +40,8 @@ type Issue struct {
 	Cause  string
 	Files  int           // number of affected files; 0 if unknown
 	Oldest time.Duration // age of the oldest affected file; 0 if unknown
+	// Deadline is the latest deadline that was missed, or zero. If it advances, webhooks are told again.
+	Deadline time.Time
 }
 
 // Affecting returns the issue with Files and Oldest set. A zero oldest means that the age is unknown.

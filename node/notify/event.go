@@ -35,13 +35,15 @@ const (
 type Event struct {
 	ID     string    `json:"id"` // identifies the cause; the same in a problem and its recovery
 	Status Status    `json:"status"`
-	Kind   string    `json:"kind"` // node, outbox, inbox, queue or site
+	Kind   string    `json:"kind"` // node, outbox, inbox, queue, site or expect
 	Name   string    `json:"name"`
 	Reason string    `json:"reason"`
 	Remedy string    `json:"remedy,omitempty"`
 	Files  int       `json:"files,omitempty"` // number of affected files, if it is known
 	Since  time.Time `json:"since"`           // in UTC
 	Until  time.Time `json:"until,omitzero"`  // only in a recovery
+	// Deadline is the latest deadline that an expected file has missed, in UTC. The event is repeated if it advances.
+	Deadline time.Time `json:"deadline,omitzero"`
 }
 
 // observation is a problem that the node has, as a webhook would receive it.
@@ -58,7 +60,7 @@ type observation struct {
 func observations(s *status.Snapshot, node string, silentAfter time.Duration) map[string]observation {
 	all := map[string]observation{}
 	for cause, p := range s.Problems {
-		if p.Kind != health.KindSite { // all members give a site's problem the same id
+		if !isOfNetwork(p.Kind) { // all members give a problem of the network the same id
 			cause = node + " " + cause
 		}
 		o := observe(cause, p)
@@ -83,13 +85,16 @@ func observe(cause string, p status.Problem) observation {
 	return observation{
 		Event: Event{
 			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
+			Deadline: p.Deadline.UTC(),
 		},
 		alarming: p.Alarming, absent: p.Absent,
 	}
 }
 
-// isOfSite reports whether the event concerns a site instead of a part of this node.
-func (e Event) isOfSite() bool { return e.Kind == string(health.KindSite) }
+// isOfNetwork reports whether a kind of subject is not a part of this node. Only the leader reports its problems.
+func isOfNetwork(kind health.Kind) bool { return kind == health.KindSite || kind == health.KindExpect }
+
+func (e Event) isOfNetwork() bool { return isOfNetwork(health.Kind(e.Kind)) }
 
 // digest returns 16 hex digits that identify a text.
 func digest(text string) string {

@@ -299,6 +299,35 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 	})
 }
 
+func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := []*fixture{newFixture(t), newFixture(t)}
+		set := func(leader int, deadline time.Time) {
+			issue := health.Subject{Kind: health.KindExpect, Name: "sales"}.Issue("overdue", spool.Stuck("no file arrived", "check the export"))
+			issue.Deadline = deadline
+			for i, f := range members {
+				s := status.Snapshot{Status: httpapi.Status{Leader: "leader"}, Issues: []health.Issue{issue}}
+				if i == leader {
+					s.Status.Role = httpapi.RoleLeader
+				}
+				f.with(func() { f.snapshot = s })
+			}
+		}
+		first := time.Now()
+		set(0, first)
+		members[0].expect(time.Hour, "stuck sales")
+		set(1, first)
+		members[1].expect(time.Hour)
+		set(1, time.Time{}) // it cannot tell any more
+		members[1].expect(time.Hour)
+		set(1, time.Now()) // the next window has closed
+		members[1].expect(time.Hour, "stuck sales")
+		members[1].set()
+		members[1].expect(time.Hour, "recovered sales")
+		members[0].expect(0)
+	})
+}
+
 func TestManySilentSitesShareAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, config.Webhook{URL: "http://127.0.0.1/first", SilentAfter: 10 * time.Minute})

@@ -20,7 +20,7 @@ const (
 )
 
 // phase is the state of one problem for one webhook. The sampler decides when a problem is alarming and
-// when it has ended.
+// when it has ended. A known problem becomes unreported again if its deadline advances.
 //
 //	──alarming──▶ unreported ──delivered──▶ reported
 //	                  │ ended                  │ ended
@@ -103,6 +103,9 @@ func (p *problem) seen(now time.Time, o observation) {
 	p.absent, p.restored = o.absent, false
 	if !o.alarming {
 		return
+	}
+	if p.known && o.Deadline.After(p.event.Deadline) { // another file is overdue
+		p.phase, p.entered = unreported, now
 	}
 	if p.phase != reported { // a recovery repeats what was reported
 		o.Since = p.event.Since

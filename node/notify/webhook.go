@@ -74,7 +74,7 @@ func (w *webhook) observe(ctx context.Context, now time.Time, s *status.Snapshot
 	delete(present, digest(w.n.cfg.Node+" "+w.issueOf(spool.Condition{}).Cause)) // only other webhooks can report this one
 	w.problems.observe(now, present)
 	w.followLeader(now, s.Status)
-	events := w.problems.due(func(e Event, _ time.Time) bool { return !e.isOfSite() || s.Status.Role == httpapi.RoleLeader })
+	events := w.problems.due(func(e Event, _ time.Time) bool { return !e.isOfNetwork() || s.Status.Role == httpapi.RoleLeader })
 	switch {
 	case len(events) == 0:
 		w.clearFailure()
@@ -83,7 +83,7 @@ func (w *webhook) observe(ctx context.Context, now time.Time, s *status.Snapshot
 	}
 }
 
-// followLeader treats the changes of sites as delivered once another leader has had time to send them.
+// followLeader treats the changes of sites and expectations as delivered once another leader has had time to send them.
 func (w *webhook) followLeader(now time.Time, st httpapi.Status) {
 	switch {
 	case st.Role == httpapi.RoleLeader || st.Leader == "":
@@ -91,7 +91,7 @@ func (w *webhook) followLeader(now time.Time, st httpapi.Status) {
 	case w.leaderSince.IsZero():
 		w.leaderSince = now
 	case now.Sub(w.leaderSince) >= leaderDelay:
-		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.isOfSite() && now.Sub(since) >= leaderDelay }))
+		w.delivered(w.problems.due(func(e Event, since time.Time) bool { return e.isOfNetwork() && now.Sub(since) >= leaderDelay }))
 	}
 }
 
