@@ -30,6 +30,9 @@ When root runs the check on Linux, it tests the permissions of the user that
 owns data_dir, with the groups of the systemd service. Use --user to test
 another user.
 
+On a site with the setting managed, the check also lists the outboxes and
+inboxes that the site derives from its token.
+
 Environment variables override the file, as they do for 'start', so run both
 commands in the same environment. The check changes nothing, except that it
 tests an archive directory on NFS or FUSE with a temporary file.`,
@@ -64,6 +67,9 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 		for _, p := range cfg.Warnings {
 			fmt.Fprintf(c.stderr, "warning: %s\n", p)
 		}
+		for _, d := range managedDirectories(cfg) {
+			fmt.Fprintf(c.stdout, "managed %s %s, for the cluster %s\n", d.Kind, d.Path, d.Cluster)
+		}
 		if len(obstacles) > 0 {
 			fmt.Fprintf(c.stdout, "%s is not ready to run on this machine: correct %s above\n", cfg.File, console.Count(len(obstacles), "problem", "problems"))
 			return nil
@@ -84,6 +90,28 @@ func summary(c config.Config) string {
 	default:
 		return fmt.Sprintf("%s, %d tests passed", text, n)
 	}
+}
+
+// managedDirectory is an outbox or inbox that a site derives from its token.
+type managedDirectory struct {
+	Kind    string `json:"kind"`
+	Path    string `json:"path"`
+	Cluster string `json:"cluster"`
+}
+
+func managedDirectories(c config.Config) []managedDirectory {
+	all := []managedDirectory{}
+	for _, u := range c.Uploaders {
+		if u.Managed {
+			all = append(all, managedDirectory{"outbox", u.Spool, string(u.Nexthop.Clusters()[0])})
+		}
+	}
+	for _, col := range c.Collectors {
+		if col.Managed {
+			all = append(all, managedDirectory{"inbox", col.Spool, string(col.Cluster)})
+		}
+	}
+	return all
 }
 
 // finding is the JSON form of one error or warning.
@@ -112,6 +140,7 @@ func printCheck(c *call, cfg config.Config, obstacles int, err error) error {
 	}
 	shown := c.printJSON(map[string]any{
 		"ok": err == nil, "problems": findings(problems), "warnings": findings(cfg.Warnings), "obstacles": obstacles, "tests": len(cfg.Tests),
+		"managed": managedDirectories(cfg),
 	})
 	if shown == nil && err != nil {
 		return usageError{errShown}

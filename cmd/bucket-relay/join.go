@@ -90,10 +90,12 @@ the same name and use --renew.`,
 // management decides whether a site opens directories for the clusters that it gets later.
 func (m *machine) management(c *call, p setup.Plan, optOut bool) setup.Management {
 	isStandard := p.ConfigFile == serviceConfig || p.ConfigFile == userConfig()
+	managed := p
+	managed.Management = setup.Managed
 	switch {
 	case optOut:
 		return setup.OptedOut
-	case p.IsConfigured(): // by an earlier version, or as in the next case
+	case !m.force && p.IsConfigured() && !managed.IsConfigured(): // by an earlier version, or as in the next case
 		return setup.Unmanaged
 	case m.choices.Dir == "" && !isStandard && !p.UsesDir(): // the caller may have no access to the default
 		fmt.Fprintln(c.stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")

@@ -118,6 +118,9 @@ func (c Config) directories() []directory {
 			dirs[len(dirs)-1].keep = u.Keep
 		}
 	}
+	if !slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return u.Managed }) { // otherwise it is listed above
+		add(roleArchive, c.Managed.Archive, false, c.at("managed.archive"))
+	}
 	return dirs
 }
 

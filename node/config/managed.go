@@ -76,11 +76,8 @@ func (c Config) checkManaged(ps *Problems) {
 		ps.add(c.at("managed"), "remove it, and list the directories under uploaders and collectors", "managed applies only to a site with network.token_file")
 		return
 	}
-	known := c.knownDirectories()
-	checkExists(ps, directory{role: "managed.base_dir", path: c.Managed.BaseDir, at: c.at("managed.base_dir")}, len(known) > 0)
-	if c.Managed.Archive != "" {
-		checkExists(ps, directory{role: roleArchive, path: c.Managed.Archive, at: c.at("managed.archive")}, len(known) > 0)
-	}
+	hasRun := len(c.knownDirectories()) > 0 // then the node waits for a file system that is not mounted yet
+	checkExists(ps, directory{role: "managed.base_dir", path: c.Managed.BaseDir, at: c.at("managed.base_dir")}, hasRun)
 }
 
 // rights returns the content of the node's token, or the zero Token if it has none.
@@ -194,11 +191,6 @@ func (c Config) unusable(u directory, taken []directory) (message, remedy string
 	const ownEntry = "at the site, give the cluster another directory under uploaders or collectors"
 	if info, err := os.Lstat(u.path); err == nil && !info.IsDir() { // a symbolic link could lead anywhere
 		return u.path + " is a symbolic link or a file", "at the site, move it away"
-	}
-	if c.Managed.Archive != "" {
-		archive := locate(resolve(c.Managed.Archive))
-		archive.role, archive.path = roleArchive, c.Managed.Archive
-		taken = append(slices.Clip(taken), archive)
 	}
 	for _, v := range taken {
 		if message, _ := collision(u, v); message != "" {
