@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -13,6 +14,7 @@ import (
 // It is immutable, and the zero value knows no names.
 type CollectorNames struct {
 	byID map[string]namedCollector
+	self string // see For
 }
 
 type namedCollector struct {
@@ -65,6 +67,15 @@ func (b *namesBuilder) add(cluster, id, nodeID string) {
 	b.byID[id] = c
 }
 
+// For returns the names for the messages and spools of one node. If that node's collector cannot register
+// because another node has its id, the collector does not get the other collector's name.
+func (n CollectorNames) For(node string) CollectorNames {
+	n.self = node
+	return n
+}
+
+func (n CollectorNames) owns(id string) bool { return n.self == "" || n.Node(id) == n.self }
+
 // CollectorName returns the name of a cluster's collector on a node, such as "prices on shop-4". It
 // returns "" if node is empty.
 func CollectorName(cluster, node string) string {
@@ -115,14 +126,11 @@ func (n CollectorNames) Argument(id string) string {
 // An id takes precedence over a node's name, whose case is ignored. id is empty if nothing matches. The
 // error for an argument that matches several collectors says what to type instead.
 func (n CollectorNames) Resolve(arg string, candidates []string) (cluster, id string, err error) {
-	inCluster, word, qualified := strings.Cut(strings.Replace(arg, " on ", "@", 1), "@")
-	if !qualified {
-		word = arg
-	}
+	inCluster, word := CutCollectorArgument(arg)
 	var byID, byName []string
 	for _, queue := range candidates {
 		switch cluster, id, _ := strings.Cut(queue, "@"); {
-		case word == "" || qualified && cluster != inCluster:
+		case word == "" || inCluster != "" && cluster != inCluster:
 		case id == word:
 			byID = append(byID, queue)
 		case n.OfQueue(queue) != "" && (strings.EqualFold(n.Node(id), word) || n.Name(id) == arg):
@@ -148,6 +156,43 @@ func (n CollectorNames) Resolve(arg string, candidates []string) (cluster, id st
 	return cluster, id, nil
 }
 
+// CutCollectorArgument splits an argument of [CollectorNames.Resolve] into its cluster, which may be empty,
+// and the id or node.
+func CutCollectorArgument(arg string) (cluster, word string) {
+	if cluster, word, ok := strings.Cut(strings.Replace(arg, " on ", "@", 1), "@"); ok && cluster != "" {
+		return cluster, word
+	}
+	return "", arg
+}
+
+// IsDerivedID reports whether an id has the form that a node derives from its name for a collector without
+// a configured id.
+func IsDerivedID(cluster, id string) bool {
+	hash, ok := strings.CutPrefix(id, cluster[:min(len(cluster), 80)]+"-")
+	return ok && len(hash) == 12 && strings.Trim(hash, "0123456789abcdef") == ""
+}
+
+// Label returns the name of the queue's collector, or else the name of the queue.
+func (q Queue) Label() string { return cmp.Or(q.CollectorName, q.Queue) }
+
+// InSpools names the collectors in spools and in their messages, and sorts the targets by name.
+func (n CollectorNames) InSpools(spools []Spool) {
+	for i := range spools {
+		s := &spools[i]
+		s.State, s.Reason, s.Remedy = n.InText(s.State), n.InText(s.Reason), n.InText(s.Remedy)
+		if s.Kind == KindInbox && n.owns(s.Name) {
+			s.CollectorName = n.Name(s.Name)
+		}
+		for j := range s.Targets {
+			t := &s.Targets[j]
+			t.CollectorName, t.Reason, t.Remedy = n.OfQueue(QueueName(t.Cluster, t.Collector)), n.InText(t.Reason), n.InText(t.Remedy)
+		}
+		slices.SortStableFunc(s.Targets, func(a, b Target) int {
+			return CompareNames(cmp.Or(a.CollectorName, a.Collector), cmp.Or(b.CollectorName, b.Collector))
+		})
+	}
+}
+
 // QueueNames returns the queue name of each collector in the table, as candidates for
 // [CollectorNames.Resolve].
 func (c Clusters) QueueNames() (queues []string) {
@@ -162,8 +207,8 @@ func (c Clusters) QueueNames() (queues []string) {
 const identText = `[A-Za-z0-9](?:[\w.:-]*[\w-])?` // punctuation at the end belongs to the sentence
 
 // collectorMention matches a queue name, or an id after a word that announces a collector. The node that
-// follows and a slash are part of the match, so that InText can examine them.
-var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm ))(` + identText + `)( on [\w.:~-]*[\w-]|/)?`)
+// follows, a slash and a colon are part of the match, so that InText can examine them.
+var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm ))(` + identText + `)( on [\w.:~-]*[\w-]|[/:])?`)
 
 // InText replaces the collector ids and queue names in a reason or remedy with names. Between backticks,
 // where the text is a command, it inserts the form of [CollectorNames.Argument].
@@ -185,15 +230,22 @@ func (n CollectorNames) replace(mention string, inCommand bool) string {
 	m := collectorMention.FindStringSubmatch(mention)
 	before, cluster, id, after := m[1]+m[3], m[2], m[4], m[5]
 	c, named := n.byID[id]
+	if isOwn := m[3] == "inbox " || m[3] != "" && after == ":"; isOwn && !n.owns(id) {
+		return mention
+	}
+	var colon string
+	if after == ":" {
+		colon, after = after, ""
+	}
 	switch {
 	case !named, cluster != "" && cluster != c.cluster, after != "" && after != " on "+c.node:
 		return mention
 	case !inCommand && after != "" && id == c.cluster: // it reads like a name, and may be one
 		return mention
 	case !inCommand:
-		return before + n.Name(id)
+		return before + n.Name(id) + colon
 	case n.Argument(id) == id:
 		return mention
 	}
-	return before + n.Argument(id)
+	return before + n.Argument(id) + colon
 }

@@ -73,6 +73,17 @@ func TestMessagesGetNames(t *testing.T) {
 	}
 }
 
+func TestCollectorThatLostItsIDIsNotNamedAfterTheOwner(t *testing.T) {
+	_, names := namedTable()
+	const text = "collector prices-e87b: not registered"
+	for node, want := range map[string]string{"shop-4": "prices on shop-4", "shop-5": ""} {
+		spools := []Spool{{Kind: KindInbox, Name: "prices-e87b", Reason: text}}
+		if names.For(node).InSpools(spools); spools[0].CollectorName != want || (spools[0].Reason == text) != (want == "") {
+			t.Errorf("%s: got %+v", node, spools[0])
+		}
+	}
+}
+
 func TestSummaryText(t *testing.T) {
 	now := time.Now()
 	s := TraceSummary{Delivered: 3, Missing: []Recipient{

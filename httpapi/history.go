@@ -33,7 +33,11 @@ type Delivery struct {
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 	// Receiver is the name of the collector's node. It is omitted if the name is unknown.
-	Receiver string `json:"receiver,omitempty"`
+	Receiver   string `json:"receiver,omitempty"`
+	ReceiverID string `json:"receiver_id,omitempty"` // the id of that node, if it is known
+	// CollectorName is the cluster and the receiver, such as `prices on shop-4`. It is omitted if only the id
+	// identifies the collector, and in a page.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // HistoryNode says how well one node's history covers a request.
@@ -81,6 +85,9 @@ type HistoryFilter struct {
 	Since, Until time.Time // Since is inclusive, and Until is exclusive
 	Match        string    // a [spool.Pattern] for the name, or for the name in the inbox
 	Cluster      string
+	// To selects the receiver: a pattern for the name of a node, a node id, a collector id, or one of these
+	// after CLUSTER@. Only the sites in Sites are then queried. Version 0.4.0 and older reject it.
+	To string
 	// Sites has the names or node ids of sites that must be queried, or [AllSites]. It does not apply to a page.
 	Sites []string
 }
@@ -102,6 +109,11 @@ func (f HistoryFilter) Check() error {
 	if err := fsm.CheckIdent(f.Cluster); err != nil && f.Cluster != "" {
 		return fmt.Errorf("cluster %.100q: %w", f.Cluster, err)
 	}
+	if _, word := CutCollectorArgument(f.To); f.To != "" {
+		if _, err := spool.ParsePattern(word); err != nil || word == "" {
+			return fmt.Errorf("to %.100q: want the name of a node, a pattern such as 'shop-*', or CLUSTER@NODE", f.To)
+		}
+	}
 	if len(f.Sites) > maxHistorySites || slices.Contains(f.Sites, "") {
 		return fmt.Errorf("site: want at most %d names, none of them empty", maxHistorySites)
 	}
@@ -117,6 +129,9 @@ func checkPeriod(since, until time.Time) error {
 
 func (f HistoryFilter) values() url.Values {
 	q := url.Values{"match": {f.Match}, "cluster": {f.Cluster}}
+	if f.To != "" {
+		q.Set("to", f.To)
+	}
 	for key, at := range map[string]time.Time{"since": f.Since, "until": f.Until} {
 		if !at.IsZero() {
 			q.Set(key, at.UTC().Format(time.RFC3339Nano))

@@ -134,6 +134,7 @@ paths:
         - { name: until, in: query, schema: { type: string, format: date-time }, description: Only deliveries before this time }
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
+        - { name: to, in: query, schema: { type: string }, description: 'Only deliveries to this node. The value is a name, a pattern such as shop-*, a node id, a collector id or CLUSTER@NODE' }
         - { name: site, in: query, schema: { type: string }, description: 'Also query these sites: up to 100 names or node ids, separated by commas. * stands for all sites with a collector. Without it, sites are queried only if at most 10 collect' }
         - { name: format, in: query, schema: { type: string, enum: [json, csv, excel], default: json }, description: 'The format of the response. `excel` is CSV with a byte order mark and further columns' }
       responses:
@@ -154,6 +155,7 @@ paths:
         - { name: until, in: query, schema: { type: string, format: date-time }, description: Only deliveries before this time }
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
+        - { name: to, in: query, schema: { type: string }, description: 'Only deliveries to this node. The value is a name, a pattern such as shop-*, a node id, a collector id or CLUSTER@NODE' }
         - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 2000, default: 2000 }, description: Maximum number of results }
       responses:
@@ -1245,6 +1247,8 @@ components:
         recorded_by: { type: string, description: 'the node whose history has this record: the collector''s or the sender' }
         possible_duplicate: { type: boolean, description: 'Reports that another collector may have published the file too.' }
         receiver: { type: string, description: 'The name of the collector''s node. It is omitted if the name is unknown.' }
+        receiver_id: { type: string, description: 'the id of that node, if it is known' }
+        collector_name: { type: string, description: 'The cluster and the receiver, such as `prices on shop-4`. It is omitted if only the id identifies the collector, and in a page.' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1767,6 +1771,8 @@ components:
         token_revision: { type: integer, format: int64, description: 'of the rights in the token' }
         claim: { $ref: '#/components/schemas/SiteClaim' }
         token_claim: { $ref: '#/components/schemas/SiteClaim' }
+        last_sent: { type: string, format: date-time, description: 'And `last_received` are as in `Site`. The later time wins, whichever record has the later contact.' }
+        last_received: { type: string, format: date-time }
         beats: { type: object, additionalProperties: { $ref: '#/components/schemas/SiteBeat' }, description: 'by collector id' }
         report: { $ref: '#/components/schemas/StoredReport' }
     SiteRecords:

@@ -51,6 +51,10 @@ type SiteRecord struct {
 	// TokenClaim is for the name in the site's token. A member may omit both fields.
 	TokenClaim SiteClaim `json:"token_claim,omitzero"`
 
+	// LastSent and LastReceived are as in [Site]. The later time wins, whichever record has the later contact.
+	LastSent     time.Time `json:"last_sent,omitzero"`
+	LastReceived time.Time `json:"last_received,omitzero"`
+
 	Beats map[string]SiteBeat `json:"beats,omitempty"` // by collector id
 	// Report is omitted if the recipient already has it.
 	Report *StoredReport `json:"report,omitempty"`

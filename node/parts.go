@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -68,7 +69,7 @@ func (n *Node) openParts() (err error) {
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	if n.history, n.historyErr = history.Open(history.Config{
 		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
-		FirstStart: n.id.Get().Generation == 1, Logger: n.log,
+		FirstStart: n.id.Get().Generation == 1, Logger: n.log, Observe: n.recordTransfers,
 	}); n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
@@ -93,13 +94,13 @@ func (n *Node) openParts() (err error) {
 // connectReporting constructs the parts that only use other parts and need no closing.
 func (n *Node) connectReporting() {
 	name, nodeID, isClient := n.cfg.Name, n.id.Get().NodeID, n.cfg.Kind() == config.KindClient
-	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history})
+	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history, CollectorNames: n.collectorNames})
 	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
 	n.notifier.Configure(n.cfg.Notify)
 	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
-		History: n.history, HistoryErr: n.historyErr,
+		History: n.history, HistoryErr: n.historyErr, CollectorNames: n.collectorNames,
 	})
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config})
 	tracer := trace.New(trace.Config{
@@ -108,7 +109,7 @@ func (n *Node) connectReporting() {
 	})
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
-		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity,
+		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, CollectorNames: n.collectorNames,
 	})
 }
 
@@ -139,6 +140,24 @@ func (n *Node) nodeNames() map[string]string {
 		names[m.NodeID] = cmp.Or(m.Name, m.NodeID)
 	}
 	return names
+}
+
+// collectorNames returns the names of the collectors in the node's table.
+func (n *Node) collectorNames() httpapi.CollectorNames {
+	table, _ := n.network.Table()
+	return httpapi.NewCollectorNames(table, n.nodeNames())
+}
+
+// recordTransfers passes the deliveries from and to other nodes to the list of sites.
+func (n *Node) recordTransfers(events []history.Event) {
+	for i := range events {
+		switch e := &events[i]; e.Kind {
+		case history.Received:
+			n.network.RecordTransfer(e.Peer, e.At, time.Time{})
+		case history.Delivered:
+			n.network.RecordTransfer(e.Peer, time.Time{}, e.At)
+		}
+	}
 }
 
 // siteSource adapts the node's sampler to site.Source.

@@ -154,6 +154,10 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 			done.Left = append(done.Left, fmt.Sprintf("collector %s stays in the table, and senders queue files for it until you run `bucket-relay collectors rm %[1]s`", id))
 		}
 	}
+	names := n.collectorNames()
+	for i, text := range done.Left {
+		done.Left[i] = names.InText(text)
+	}
 	return done
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 func newClusters() *cobra.Command {
-	return nodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "clusters",
 		Short: "List clusters",
 		Long: `List the clusters in the node's table. The mode defines how files are
@@ -31,13 +31,17 @@ If any cluster has failover_after: never, a FAILOVER column shows that setting
 for every cluster of mode one or key. The JSON output always includes it.`,
 		Example: `  bucket-relay clusters
   bucket-relay clusters --json | jq '.clusters | keys'`,
-	}, func(ctx context.Context, c *call) error {
+	}
+	wide := wideFlag(cmd)
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		table, err := c.node.Clusters(ctx, 0, 0)
-		return show(c, table, err, printClusters)
+		return show(c, table, err, func(w io.Writer, table httpapi.Clusters) {
+			printClusters(w, table, table.CollectorNames(nodeNames(ctx, c.node)), *wide)
+		})
 	})
 }
 
-func printClusters(w io.Writer, table httpapi.Clusters) {
+func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorNames, wide bool) {
 	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
 	for _, cluster := range table.Clusters {
 		// Add the column only if it is needed, because scripts may expect COLLECTORS to come last.
@@ -49,12 +53,12 @@ func printClusters(w io.Writer, table httpapi.Clusters) {
 	out := console.NewTable(columns...)
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		cluster := table.Clusters[name]
-		var ids []string
+		var labels []string
 		for _, m := range cluster.Collectors {
-			ids = append(ids, m.ID)
+			labels = append(labels, withID(names.Name(m.ID), m.ID, wide))
 		}
-		slices.SortFunc(ids, httpapi.CompareNames)
-		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(ids, ", "), cluster.Failover()}
+		slices.SortFunc(labels, httpapi.CompareNames)
+		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels, ", "), cluster.Failover()}
 		out.Add(row[:len(columns)]...)
 	}
 	printOr(w, out, "there are no clusters")

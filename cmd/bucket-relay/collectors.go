@@ -1,8 +1,8 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -15,23 +15,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-func collectorIDs(ctx context.Context, c *httpapi.Client) ([]string, error) {
-	table, err := c.Clusters(ctx, 0, 0)
-	var found []string
-	for name, cluster := range table.Clusters {
-		for _, m := range cluster.Collectors {
-			found = append(found, cobra.CompletionWithDesc(m.ID, "cluster "+name))
-		}
-	}
-	return found, err
-}
-
 func newCollectors() *cobra.Command {
-	cmd := nodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "collectors",
 		Short: "List collectors, or remove one",
-		Long: `List the collectors in the node's table, each with its cluster, the address at
-which uploaders reach it, the node that runs it, and its state:
+		Long: `List the collectors in the node's table, each with the address at which
+uploaders reach it and its state. A collector is named by its cluster and its
+node, as in 'prices on shop-4', or by its id if the node's name is unknown.
+--wide adds the ids. The states are:
 
   active         The collector accepts files.
   draining       It receives no new files; see 'bucket-relay drain'.
@@ -48,10 +39,14 @@ on standard error, worst first.
 With --json, each collector has the name of its node in node_name, and the field
 sites has the last reports of all sites.`,
 		Example: `  bucket-relay collectors
-  bucket-relay collectors rm json_consumer_1`,
+  bucket-relay collectors --wide
+  bucket-relay collectors rm prices@shop-4`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
-	}, func(ctx context.Context, c *call) error {
+	}
+	wide := wideFlag(cmd)
+	cmd.AddCommand(newCollectorsRemove())
+	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		table, err := c.node.Clusters(ctx, 0, 0)
 		if err != nil {
 			return err
@@ -60,12 +55,10 @@ sites has the last reports of all sites.`,
 		if c.json {
 			return c.printJSON(newCollectorsReport(table, members))
 		}
-		printCollectors(c.stdout, table, members)
+		printCollectors(c.stdout, table, members, *wide)
 		printSendingSites(c.stderr, members.Sites) // standard output has one line per collector
 		return nil
 	})
-	cmd.AddCommand(newCollectorsRemove())
-	return cmd
 }
 
 // collectorsReport is the response of GET /v1/clusters plus the names of the nodes and the reports of
@@ -134,15 +127,17 @@ func namesOf(members httpapi.Members) map[string]string {
 	return names
 }
 
-func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members) {
+func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members, wide bool) {
 	names, sites := namesOf(members), map[string]httpapi.Site{}
 	for _, s := range members.Sites {
 		sites[s.NodeID] = s
 	}
+	collectorNames := table.CollectorNames(names)
+	label := func(m httpapi.ClusterCollector) string { return cmp.Or(collectorNames.Name(m.ID), m.ID) }
 	out := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		collectors := slices.Clone(table.Clusters[name].Collectors)
-		slices.SortFunc(collectors, func(a, b httpapi.ClusterCollector) int { return httpapi.CompareNames(a.ID, b.ID) })
+		slices.SortFunc(collectors, func(a, b httpapi.ClusterCollector) int { return httpapi.CompareNames(label(a), label(b)) })
 		for _, m := range collectors {
 			state := string(m.State)
 			switch {
@@ -157,7 +152,7 @@ func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Member
 			if s, isSite := sites[m.Node]; isSite {
 				state += "; " + describeSite(s)
 			}
-			out.Add(m.ID, name, m.Where(), nameOr(names, m.Node), state)
+			out.Add(withID(collectorNames.Name(m.ID), m.ID, wide), name, m.Where(), nameOr(names, m.Node), state)
 		}
 	}
 	printOr(w, out, "there are no collectors")
@@ -172,7 +167,7 @@ func nameOr(names map[string]string, id string) string {
 
 func newCollectorsRemove() *cobra.Command {
 	return nodeCommand(&cobra.Command{
-		Use:     "rm ID",
+		Use:     "rm COLLECTOR",
 		Aliases: []string{"remove"},
 		Short:   "Remove a collector permanently",
 		Long: `Remove a collector that will not return. Stop the collector first, because a
@@ -187,22 +182,29 @@ redirect them with 'queue move' or discard them with 'queue drop'.
 
 If another node is waiting to register the same id, such as a client node whose
 data directory was wiped, that node gets the collector and its queued files. The
-output reports this, and the JSON output has the field handed_over_to.`,
-		Example:           `  bucket-relay collectors rm json_consumer_1`,
+output reports this, and the JSON output has the field handed_over_to.
+
+` + collectorHelp,
+		Example: `  bucket-relay collectors rm prices@shop-4
+  bucket-relay collectors rm json_consumer_1`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: firstArgOnly(completeFromNode(collectorIDs)),
+		ValidArgsFunction: firstArgOnly(completeFromNode(completeCollectors)),
 	}, func(ctx context.Context, c *call) error {
-		id := c.args[0]
+		known := loadDirectory(ctx, c.node)
+		_, id, err := known.find(c.args[0])
+		if err != nil {
+			return err
+		}
 		successor, err := removeCollector(ctx, c, id)
 		switch {
 		case err != nil:
 			return withCollectorHint(err)
 		case successor == "":
-			return c.done("removed", id, "collector %s is removed")
+			return c.doneWith("removed", id, known.label(id), "collector %s is removed")
 		case c.json:
 			return c.printJSON(map[string]string{"removed": id, "handed_over_to": successor})
 		}
-		return c.done("removed", id, "collector %s passed to node "+nameOr(nodeNames(ctx, c.node), successor)+
+		return c.done("removed", known.label(id), "collector %s passed to node "+nameOr(nodeNames(ctx, c.node), successor)+
 			", which was waiting for it; do not repeat this command")
 	})
 }
@@ -250,11 +252,13 @@ still delivered. You can stop the collector when 'bucket-relay spools --all'
 shows no files queued for it.
 
 The collector stays in the state draining, even if its node restarts, until you
-run the command with --undo.`,
-		Example: `  bucket-relay drain json_consumer_1
+run the command with --undo.
+
+` + collectorHelp,
+		Example: `  bucket-relay drain shop-4
   bucket-relay drain json_consumer_1 --undo`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: firstArgOnly(completeFromNode(collectorIDs)),
+		ValidArgsFunction: firstArgOnly(completeFromNode(completeCollectors)),
 	}
 	undo := cmd.Flags().Bool("undo", false, "route new files to the collector again")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
@@ -262,17 +266,14 @@ run the command with --undo.`,
 		if *undo {
 			change, key, sentence = c.node.Undrain, "active", "collector %s is active again"
 		}
-		if err := change(ctx, c.args[0]); err != nil {
+		known := loadDirectory(ctx, c.node)
+		_, id, err := known.find(c.args[0])
+		if err != nil {
+			return err
+		}
+		if err := change(ctx, id); err != nil {
 			return withCollectorHint(err)
 		}
-		return c.done(key, c.args[0], sentence)
+		return c.doneWith(key, id, known.label(id), sentence)
 	})
-}
-
-// withCollectorHint adds a remedy to the error for an unknown collector.
-func withCollectorHint(err error) error {
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return fmt.Errorf("%w; 'bucket-relay collectors' lists the ids", err)
-	}
-	return err
 }

@@ -23,7 +23,7 @@ import (
 //			Use: "clusters", Short: "List the clusters", Long: …, Example: …,
 //		}, func(ctx context.Context, c *call) error {
 //			table, err := c.node.Clusters(ctx, 0, 0)
-//			return show(c, table, err, printClusters)
+//			return show(c, table, err, printTable)
 //		})
 //	}
 //

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -46,14 +47,14 @@ rows have the same id.`,
 		Example: `  bucket-relay dead ls
   bucket-relay dead ls --cluster images --name '*.png'`,
 	}
-	filter := deadFlags(cmd)
+	filter, wide := deadFlags(cmd), wideFlag(cmd)
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		if err := checkPattern(*filter); err != nil {
+		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
 		}
 		list, err := listDead(ctx, c.node, *filter)
 		return show(c, list, err, func(w io.Writer, list deadList) {
-			printDead(w, list, isFiltered(*filter))
+			printDead(w, list, isFiltered(*filter), *wide)
 			if countFiles(list.Dead) < len(list.Dead) {
 				fmt.Fprintln(c.stderr, "rows with the same id are one file that failed at several collectors")
 			}
@@ -102,7 +103,7 @@ func isFiltered(f httpapi.DeadFilter) bool {
 	return cmp.Or(f.Spool, f.Cluster, f.Collector, f.Code, f.Name) != ""
 }
 
-func printDead(w io.Writer, list deadList, filtered bool) {
+func printDead(w io.Writer, list deadList, filtered, wide bool) {
 	if len(list.Dead) == 0 && list.More {
 		return // there may be dead letters that the node could not list
 	}
@@ -110,7 +111,7 @@ func printDead(w io.Writer, list deadList, filtered bool) {
 	for _, d := range list.Dead {
 		reason := d.Reason
 		if d.Collector != "" {
-			reason = d.Collector + ": " + reason
+			reason = withID(d.CollectorName, d.Collector, wide) + ": " + reason
 		}
 		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, reason)
 	}
@@ -132,7 +133,7 @@ to their inbox.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
 		Example: `  bucket-relay dead retry 6f1c….1
-  bucket-relay dead retry --all --collector json_consumer_1`,
+  bucket-relay dead retry --all --collector shop-4`,
 	})
 }
 
@@ -170,21 +171,34 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	f := &httpapi.DeadFilter{}
 	cmd.Flags().StringVar(&f.Spool, "outbox", "", "select files of this outbox or inbox")
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select files for this cluster")
-	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected")
+	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected, by node or id")
 	cmd.Flags().StringVar(&f.Code, "code", "", "select files with this error code, such as too-large")
 	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json'")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
-	completeFlag(cmd, "collector", completeFromNode(collectorIDs))
+	completeFlag(cmd, "collector", completeFromNode(completeCollectors))
 	noCompletion(cmd, "outbox", "code", "name")
 	return f
 }
 
-// checkPattern returns a usage error for a malformed name pattern.
-func checkPattern(f httpapi.DeadFilter) error {
+// completeFilter checks the name pattern, and replaces the names of collectors with ids.
+func completeFilter(ctx context.Context, c *call, f *httpapi.DeadFilter) error {
 	if _, err := path.Match(f.Name, ""); err != nil {
 		return usageError{fmt.Errorf("--name %q: %w", f.Name, err)}
 	}
-	return nil
+	cluster, _ := httpapi.CutCollectorArgument(f.Spool)
+	if f.Collector == "" && cluster == "" {
+		return nil
+	}
+	known := loadDirectory(ctx, c.node)
+	if _, id, err := known.find(f.Spool); err == nil && cluster != "" { // a single word is the name of an outbox
+		f.Spool = id
+	}
+	if f.Cluster != "" {
+		known.queues = slices.DeleteFunc(known.queues, func(queue string) bool { return !strings.HasPrefix(queue, f.Cluster+"@") })
+	}
+	var err error
+	_, f.Collector, err = known.find(f.Collector)
+	return err
 }
 
 const (
@@ -214,7 +228,7 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 		case !*all && len(c.args) == 0:
 			return usageError{errors.New("give the ids from 'bucket-relay dead ls', or --all")}
 		}
-		if err := checkPattern(*filter); err != nil {
+		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
 		}
 		if !d.confirmed {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func newHistory() *cobra.Command {
@@ -24,6 +25,10 @@ func newHistory() *cobra.Command {
 size, SHA-256, sender and collector. A file has one line for each collector that
 has published it. The sender is the caller that authenticated. Nodes
 that a sender merely names are shown as unverified.
+
+A collector is named by its cluster and the receiving node. --to selects that
+node by name or pattern, or a collector as CLUSTER@NODE or by id. Sites are then
+queried only with --site or --all-sites.
 
 ` + timeHelp + `
 
@@ -42,23 +47,30 @@ spreadsheet would take for a formula, a number or a date gets a leading
 apostrophe. Use --json for the exact names.`,
 		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
   bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
+  bucket-relay history --to shop-4 --since 7d
   bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
 	}
 	var f httpapi.HistoryFilter
 	period := periodFlags(cmd, "delivered")
 	cmd.Flags().StringVar(&f.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select deliveries to this cluster")
+	cmd.Flags().StringVar(&f.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
+	wide := wideFlag(cmd)
 	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
 	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
 	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
 	asExcel := cmd.Flags().Bool("excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
 	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
+	completeFlag(cmd, "to", completeFromNode(siteNames))
 	noCompletion(cmd, "match")
 	completeFlag(cmd, "site", completeFromNode(siteNames))
 	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		if f.Since, f.Until, err = period(); err != nil {
 			return err
+		}
+		if cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much
+			return usageError{errors.New("--to is empty")}
 		}
 		if *allSites {
 			f.Sites = append(f.Sites, httpapi.AllSites)
@@ -66,7 +78,7 @@ apostrophe. Use --json for the exact names.`,
 		if err := f.Check(); err != nil {
 			return usageError{err}
 		}
-		var out httpapi.HistoryWriter = &historyTable{w: c.stdout}
+		var out httpapi.HistoryWriter = &historyTable{w: c.stdout, wide: *wide}
 		switch {
 		case c.json && *asCSV:
 			return usageError{errors.New("--json and --csv cannot be combined")}
@@ -87,12 +99,18 @@ apostrophe. Use --json for the exact names.`,
 		if errors.Is(err, httpapi.ErrNotFound) {
 			return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
 		}
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, `unknown parameter "to"`) {
+			return errors.New("the node runs an older version that has no filter --to; use --addr to query a newer node")
+		}
 		if err != nil {
 			return err
 		}
 		err = out.End(nodes)
 		if isEmpty && f.Cluster != "" {
 			warnOfUnknownCluster(ctx, c, f.Cluster)
+		}
+		if isEmpty && f.To != "" {
+			warnOfUnknownReceiver(ctx, c, f.To)
 		}
 		printHistoryGaps(c.stderr, f, nodes)
 		return failUnless(!*strict || httpapi.CountGaps(nodes) == 0, err)
@@ -105,6 +123,14 @@ func warnOfUnknownCluster(ctx context.Context, c *call, name string) {
 	table, err := c.node.Clusters(ctx, 0, 0)
 	if _, known := table.Clusters[name]; err == nil && !known {
 		fmt.Fprintf(c.stderr, "the node knows no cluster named %s; 'bucket-relay clusters' lists the names\n", console.Printable(name))
+	}
+}
+
+// warnOfUnknownReceiver is like warnOfUnknownCluster for the value of --to.
+func warnOfUnknownReceiver(ctx context.Context, c *call, to string) {
+	known := loadDirectory(ctx, c.node)
+	if queue, err := known.findQueue(to, known.queues); queue == "" && err == nil && len(known.queues) > 0 && !spool.HasWildcards(to) {
+		fmt.Fprintf(c.stderr, "the node knows no collector or receiving node named %s; 'bucket-relay collectors' lists the names\n", console.Printable(to))
 	}
 }
 
@@ -147,12 +173,14 @@ func printSkippedSites(w io.Writer, names []string) {
 // name comes last, because its length varies most.
 type historyTable struct {
 	w                 io.Writer
+	wide              bool
 	sender, collector int // widths; 0 before the first row
 }
 
 // Add implements httpapi.HistoryWriter.
 func (t *historyTable) Add(d httpapi.Delivery) error {
-	sender, collector := console.Printable(cmp.Or(d.Sender, "-")), console.Printable(httpapi.QueueName(d.Cluster, d.Collector))
+	sender, collector := console.Printable(cmp.Or(d.Sender, "-")),
+		console.Printable(withID(d.CollectorName, httpapi.QueueName(d.Cluster, d.Collector), t.wide))
 	isFirst := t.sender == 0
 	t.sender, t.collector = max(t.sender, len(sender), len("SENDER")), max(t.collector, len(collector), len("COLLECTOR"))
 	if isFirst {

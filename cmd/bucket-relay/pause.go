@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -32,8 +33,10 @@ letters when the pause ends.
 'bucket-relay spools' shows the names of outboxes and collectors, and
 'bucket-relay queue ls' shows the names of queues. A queue is paused in every
 outbox that has a queue of that name. The collector or cluster alone is enough
-if it matches only one queue.`,
-		Example: `  bucket-relay pause collector json_consumer_1 --for 2h --why "new disk"
+if it matches only one queue.
+
+` + collectorHelp,
+		Example: `  bucket-relay pause collector shop-4 --for 2h --why "new disk"
   bucket-relay pause outbox gateway
   bucket-relay pause queue cluster1@json_consumer_1 --for 30m`,
 		Args:              cobra.ExactArgs(2),
@@ -50,17 +53,19 @@ if it matches only one queue.`,
 			}
 			change.For = span.String()
 		}
+		known := loadDirectory(ctx, c.node)
 		var err error
-		if change.Name, err = pauseName(ctx, c, existingQueues, targetQueues); err != nil {
+		if change.Name, err = pauseName(ctx, c, known, existingQueues, targetQueues); err != nil {
 			return err
 		}
 		p, err := c.node.Pause(ctx, change)
 		if err != nil {
 			return err
 		}
-		noEffect := whyNoEffect(ctx, c.node, p)
+		label := pauseLabel(known, p.Kind, p.Name)
+		noEffect := whyNoEffect(ctx, c.node, p, label)
 		err = show(c, p, nil, func(w io.Writer, p httpapi.Pause) {
-			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, p.Name, p)))
+			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", p.Kind, label, p)))
 			if noEffect == "" {
 				fmt.Fprintln(w, "new files are still queued")
 			}
@@ -74,7 +79,7 @@ if it matches only one queue.`,
 
 // whyNoEffect returns why a pause currently stops no files. It returns "" if the pause may stop some,
 // or if the node does not say.
-func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause) string {
+func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause, label string) string {
 	all, err := node.Spools(ctx)
 	if err != nil {
 		return ""
@@ -87,7 +92,7 @@ func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause) str
 	case len(outboxes) == 0:
 		return "this node has no outbox"
 	case p.Kind == httpapi.PauseCollector && !slices.ContainsFunc(outboxes, sendsTo):
-		return "no outbox of this node sends to collector " + p.Name
+		return "no outbox of this node sends to collector " + label
 	}
 	return ""
 }
@@ -96,47 +101,53 @@ func whyNoEffect(ctx context.Context, node *httpapi.Client, p httpapi.Pause) str
 type queueSource func(context.Context, *httpapi.Client) ([]string, error)
 
 // pauseName checks the arguments of pause or resume and returns the name for the request. A queue
-// may be given by its cluster or collector alone. pauseName expands such a name to the full name,
+// may be given by its cluster, collector or node alone. pauseName expands such a name to the full name,
 // using the first of the sources that lists a matching queue. Any other name stays as it is, for
 // the node to check.
-func pauseName(ctx context.Context, c *call, sources ...queueSource) (string, error) {
+func pauseName(ctx context.Context, c *call, known directory, sources ...queueSource) (string, error) {
 	kind, name := c.args[0], c.args[1]
 	switch {
 	case !slices.Contains([]string{httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector}, kind):
 		return "", fmt.Errorf("the first argument must be outbox, queue or collector, not %q", kind)
 	case name == "":
 		return "", fmt.Errorf("the name of the %s is empty", kind)
-	case kind != httpapi.PauseQueue || strings.Contains(name, "@"):
+	case kind == httpapi.PauseOutbox:
 		return name, nil
+	case kind == httpapi.PauseCollector:
+		_, id, err := known.find(name)
+		return id, err
 	}
 	for _, source := range sources {
-		names, err := source(ctx, c.node)
+		if strings.Contains(name, "@") { // the table is enough to resolve it
+			break
+		}
+		queues, err := source(ctx, c.node)
 		if err != nil {
 			return "", err
 		}
-		slices.Sort(names)
-		names = slices.DeleteFunc(slices.Compact(names), func(full string) bool {
-			cluster, collector, _ := httpapi.CutQueueName(full)
-			return name != cluster && name != collector
-		})
-		if len(names) > 1 {
-			return "", fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
-				name, len(names), console.Printable(names[0]), console.Printable(names[1]))
-		}
-		if len(names) == 1 {
-			return names[0], nil
+		if full, err := expandQueueName(known, name, queues); err != nil || full != name {
+			return full, err
 		}
 	}
-	return name, nil
+	queue, err := known.findQueue(name, known.queues)
+	return cmp.Or(queue, name), err
+}
+
+// pauseLabel returns the name under which messages show a pause.
+func pauseLabel(known directory, kind, name string) string {
+	switch kind {
+	case httpapi.PauseCollector:
+		return known.label(name)
+	case httpapi.PauseQueue:
+		return known.queueLabel(name)
+	}
+	return name
 }
 
 // existingQueues lists the queues that 'queue ls' shows.
 func existingQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
 	list, err := queuesOf(ctx, node, "")
-	for _, q := range list.Queues {
-		names = append(names, q.Queue)
-	}
-	return names, err
+	return namesOfQueues(list), err
 }
 
 // targetQueues lists the queues of the collectors that the rules can select, even if they have had no files.
@@ -167,18 +178,19 @@ func newResume() *cobra.Command {
 		Short: "Resume paused delivery",
 		Long: `End a pause that was started with 'bucket-relay pause'. The node immediately
 resumes sending the queued files. 'bucket-relay status' lists the active pauses.`,
-		Example:           `  bucket-relay resume collector json_consumer_1`,
+		Example:           `  bucket-relay resume collector shop-4`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstArgOnly(oneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}, func(ctx context.Context, c *call) error {
-		name, err := pauseName(ctx, c, pausedQueues)
+		known := loadDirectory(ctx, c.node)
+		name, err := pauseName(ctx, c, known, pausedQueues)
 		if err != nil {
 			return err
 		}
 		if err := c.node.Resume(ctx, c.args[0], name); err != nil {
 			return err
 		}
-		return c.done("resumed", name, c.args[0]+" %s resumed")
+		return c.doneWith("resumed", name, pauseLabel(known, c.args[0], name), c.args[0]+" %s resumed")
 	})
 }
 

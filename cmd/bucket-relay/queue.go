@@ -27,6 +27,9 @@ a directory under .relay/queues/ in the outbox, named after its destination:
   cluster1@json_consumer_1   files for collector json_consumer_1 of cluster1
   cluster1@                  files for any collector of cluster1
 
+Commands call a queue by its collector's name, as in 'prices on shop-4', if that
+name is known. 'bucket-relay queue ls --wide' adds the directory names.
+
 A queue is kept when its collector is removed, and is delivered if a collector
 with the same id returns. If the collector will not return, redirect the files
 with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.`,
@@ -45,6 +48,7 @@ itself.`,
   bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
+	wide := wideFlag(cmd)
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := queuesOf(ctx, c.node, *outbox)
 		return show(c, list, err, func(w io.Writer, list httpapi.QueueList) {
@@ -52,7 +56,7 @@ itself.`,
 				fmt.Fprintf(w, "there are no queues in an outbox named %s\n", console.Printable(*outbox))
 				return
 			}
-			printQueues(w, list)
+			printQueues(w, list, *wide)
 		})
 	})
 }
@@ -73,12 +77,12 @@ func queuesOf(ctx context.Context, c *httpapi.Client, outbox string) (httpapi.Qu
 	return list, err
 }
 
-func printQueues(w io.Writer, list httpapi.QueueList) {
+func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
 	queues := list.Queues
 	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int {
 		return cmp.Or(
 			spool.WorstFirst(a.Condition().Status, b.Condition().Status),
-			httpapi.CompareNames(a.Spool, b.Spool), httpapi.CompareNames(a.Queue, b.Queue))
+			httpapi.CompareNames(a.Spool, b.Spool), httpapi.CompareNames(a.Label(), b.Label()))
 	})
 	t := console.NewTable("QUEUE", "OUTBOX", console.Right+"FILES", console.Right+"OLDEST", "STATE")
 	for _, q := range queues {
@@ -86,40 +90,61 @@ func printQueues(w io.Writer, list httpapi.QueueList) {
 		if q.AtLeast {
 			files += "+"
 		}
-		t.Add(q.Queue, q.Spool, files, oldest(q.Files, q.OldestS), conditionTextWithAge(q.Condition()))
+		t.Add(withID(q.CollectorName, q.Queue, wide), q.Spool, files, oldest(q.Files, q.OldestS), conditionTextWithAge(q.Condition()))
 		addRemedy(t, q.Remedy)
 	}
 	printOr(w, t, "there are no queues: no files are waiting for a collector")
 }
 
-// findQueue finds a queue by its full name, its collector or its cluster. outbox is as for queuesOf.
+// findQueue finds a queue by its full name, its cluster, or the id or name of its collector. outbox is as for queuesOf.
 func findQueue(ctx context.Context, c *httpapi.Client, outbox, name string) (httpapi.Queue, error) {
 	list, err := queuesOf(ctx, c, outbox)
 	if err != nil {
 		return httpapi.Queue{}, err
 	}
+	if name, err = expandQueueName(loadDirectory(ctx, c), name, namesOfQueues(list)); err != nil {
+		return httpapi.Queue{}, usageError{err}
+	}
 	var found []httpapi.Queue
-	var names []string
 	for _, q := range list.Queues {
-		if name == "" || q.Queue != name && q.Collector != name && q.Cluster != name {
+		if q.Queue != name {
 			continue
 		}
 		found = append(found, q)
-		if !slices.Contains(names, q.Queue) {
-			names = append(names, q.Queue)
-		}
 	}
 	switch {
 	case len(found) == 0:
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files; 'bucket-relay queue ls' lists the queues", name)
-	case len(names) > 1:
-		return httpapi.Queue{}, usageError{fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
-			name, len(names), console.Printable(names[0]), console.Printable(names[1]))}
 	case len(found) > 1:
 		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
-			len(found), console.Printable(names[0]), console.Printable(found[0].Spool))}
+			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool))}
 	}
 	return found[0], nil
+}
+
+func namesOfQueues(list httpapi.QueueList) (names []string) {
+	for _, q := range list.Queues {
+		names = append(names, q.Queue)
+	}
+	return names
+}
+
+// expandQueueName returns the full name of the one queue that an argument selects, or else the argument. A
+// cluster or an id takes precedence over the name of a node.
+func expandQueueName(known directory, arg string, queues []string) (string, error) {
+	found := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(queues))), func(full string) bool {
+		cluster, collector, _ := httpapi.CutQueueName(full)
+		return arg == "" || arg != full && arg != cluster && arg != collector
+	})
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	if len(found) > 1 {
+		return "", fmt.Errorf("%q matches %d queues, such as %s and %s; give the full name",
+			arg, len(found), console.Printable(known.queueArgument(found[0])), console.Printable(known.queueArgument(found[1])))
+	}
+	queue, err := known.findQueue(arg, queues)
+	return cmp.Or(queue, arg), err
 }
 
 // queueNames completes the names of queues.

@@ -28,8 +28,9 @@ In a cluster of mode all, files that the other collectors also receive need --to
 For an ordered queue, drain the collector and omit --to. The files then keep
 their order, and no file is moved past a file that cannot be routed.
 
-QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
-enough if it matches only one queue. --to accepts:
+QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
+collector's id or the cluster alone is enough if it matches only one queue.
+--to accepts these forms, where COLLECTOR is a node or an id:
 
   COLLECTOR           a collector of the same cluster
   CLUSTER@COLLECTOR   a collector of another cluster
@@ -42,7 +43,7 @@ collector needs the files, use 'bucket-relay queue drop' instead.
 Files that are in flight, or that arrive while the command runs, stay in the
 queue. Run the command again to move them. If a receipt was lost, the old
 collector may already have a file, and both collectors then publish it.`,
-		Example: `  bucket-relay queue move json_consumer_1 --dry-run
+		Example: `  bucket-relay queue move prices@shop-4 --dry-run
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
 	}
@@ -63,8 +64,8 @@ the outbox has an archive. The file is then archived. To redirect the files
 instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
 fetched a discarded file, it deletes the original on the server too.
 
-QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
-enough if it matches only one queue.
+QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
+collector's id or the cluster alone is enough if it matches only one queue.
 
 The command shows the number and age of the files and asks you to confirm by
 typing that number. Without a terminal, it requires --yes.`,
@@ -101,8 +102,10 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 // run counts the files and then changes them. Files that arrive after the count are not affected.
 func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dryRun bool) (err error) {
 	change := httpapi.QueueChange{Spool: queue.Spool, Queue: queue.Queue, DryRun: true}
+	var known directory
 	if c.cmd.Flags().Changed("to") {
-		if change.To, err = targetOf(queue, q.to); err != nil {
+		known = loadDirectory(ctx, c.node)
+		if change.To, err = targetOf(known, queue, q.to); err != nil {
 			return err
 		}
 	}
@@ -111,9 +114,9 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		return err
 	}
 	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
-		console.Printable(queue.Queue), console.Printable(queue.Spool))
+		console.Printable(queue.Label()), console.Printable(queue.Spool))
 	if change.To != "" {
-		what += " to " + change.To
+		what += " to " + console.Printable(known.queueLabel(change.To))
 	}
 	if found.Files > 0 && queue.OldestS > 0 {
 		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
@@ -156,10 +159,13 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 }
 
 // targetOf resolves the value of --to to a queue name.
-func targetOf(from httpapi.Queue, to string) (string, error) {
+func targetOf(known directory, from httpapi.Queue, to string) (string, error) {
 	name := to
-	if !strings.Contains(to, "@") {
+	if cluster, _ := httpapi.CutCollectorArgument(to); cluster == "" && !strings.Contains(to, "@") {
 		name = httpapi.QueueName(from.Cluster, to)
+	}
+	if queue, err := known.findQueue(name, known.queues); err != nil || queue != "" {
+		return queue, err
 	}
 	if _, _, ok := httpapi.CutQueueName(name); !ok || to == "" {
 		return "", usageError{fmt.Errorf("--to %q: want a collector of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster))}

@@ -23,8 +23,8 @@ Without FILE, the command skips the first file only if that file blocks the
 queue, because the collector rejects it or it cannot be read. With FILE, it
 skips the first file for any reason, but only if the file has that name.
 
-QUEUE is a name from 'bucket-relay queue ls'. The collector or cluster alone is
-enough if it matches only one queue.`,
+QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
+collector's id or the cluster alone is enough if it matches only one queue.`,
 		Example: `  bucket-relay queue skip orders_1 --dry-run
   bucket-relay queue skip orders@orders_1 order-17.json`,
 		Args:              cobra.RangeArgs(1, 2),
@@ -38,23 +38,23 @@ enough if it matches only one queue.`,
 			return err
 		}
 		if !queue.Ordered {
-			return fmt.Errorf("queue %s is not ordered, so no file holds back others", console.Printable(queue.Queue))
+			return fmt.Errorf("queue %s is not ordered, so no file holds back others", console.Printable(queue.Label()))
 		}
 		skip := httpapi.QueueSkip{Spool: queue.Spool, Queue: queue.Queue, DryRun: *dryRun}
 		if len(c.args) > 1 {
 			skip.Name = c.args[1]
 		}
 		skipped, err := c.node.SkipInQueue(ctx, skip)
-		return show(c, skipped, err, func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, skip) })
+		return show(c, skipped, err, func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, *dryRun) })
 	})
 }
 
-func printSkipped(w io.Writer, s httpapi.QueueSkipped, request httpapi.QueueSkip) {
-	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(request.Queue))
+func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, dryRun bool) {
+	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(queue.Label()))
 	if s.Reason != "" {
 		file += "; its last error: " + console.Printable(s.Reason)
 	}
-	if request.DryRun {
+	if dryRun {
 		fmt.Fprintf(w, "this would skip %s\n", file)
 		return
 	}

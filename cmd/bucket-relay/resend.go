@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ The files are routed like new files, so in a cluster of mode all every collector
 gets them again. With --to, only that collector gets the files that the rules
 send to its cluster. Use --to to refill an inbox whose disk was lost.
 
+` + collectorHelp + `
+
 ` + timeHelp + `
 
 The command shows the number of files and asks before it sends them. Without a
@@ -35,7 +38,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 'bucket-relay spools' shows how many are left to deliver.`,
 		Example: `  bucket-relay resend --since 7d --match stock.csv --dry-run
   bucket-relay resend --since 2026-07-01 --match '*.csv'
-  bucket-relay resend --since 30d --to orders_2 --yes`,
+  bucket-relay resend --since 30d --to shop-4 --yes`,
 	}
 	var r httpapi.Resend
 	period := periodFlags(cmd, "archived")
@@ -45,7 +48,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 	outbox := outboxFlag(cmd, "use only this outbox's archive")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be sent, and send nothing")
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
-	completeFlag(cmd, "to", completeFromNode(collectorIDs))
+	completeFlag(cmd, "to", completeFromNode(completeCollectors))
 	noCompletion(cmd, "match")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		if r.Since, r.Until, err = period(); err != nil {
@@ -58,6 +61,16 @@ terminal, it requires --yes. It ends when the files are queued, and
 		}
 		if r.Since.IsZero() {
 			return usageError{errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d")}
+		}
+		var recipient string
+		if r.To != "" {
+			known := loadDirectory(ctx, c.node)
+			queue, err := known.findQueue(r.To, known.queues)
+			if err != nil {
+				return err
+			}
+			recipient = cmp.Or(known.OfQueue(queue), r.To)
+			r.To = cmp.Or(queue, r.To)
 		}
 		if err := r.Check(); err != nil {
 			return usageError{err}
@@ -72,7 +85,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 			return err
 		}
 		printResendProblems(c.stderr, r, found)
-		what := describeResend(r, found)
+		what := describeResend(recipient, found)
 		switch {
 		case found.Files == 0:
 			return failUnless(*dryRun, show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
@@ -123,10 +136,10 @@ func resend(ctx context.Context, c *call, r httpapi.Resend, printed int) error {
 	}))
 }
 
-func describeResend(r httpapi.Resend, found httpapi.Resent) string {
+func describeResend(recipient string, found httpapi.Resent) string {
 	to := "to the collectors that the rules choose"
-	if r.To != "" {
-		to = "to collector " + r.To
+	if recipient != "" {
+		to = "to collector " + console.Printable(recipient)
 	}
 	files := console.Count(found.Files-found.Unarchived, "archived file", "archived files")
 	if found.Unarchived > 0 {

@@ -87,7 +87,7 @@ token file, and give --addr with http://, as in the last example.`,
 		}
 		defer sender.Close()
 		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now()}
-		s.nodes = sync.OnceValue(func() map[string]string { return collectorNodes(ctx, c.node, *to) })
+		s.known = sync.OnceValue(func() directory { return promptDirectory(ctx, c.node) })
 		s.suggestTunnel.Store(!*alwaysTunnel)
 		arrived := sender.Send(ctx, c.args, s, s.printResult)
 		s.line.Erase()
@@ -109,7 +109,7 @@ type sendProgress struct {
 	*call
 	line    *console.Line
 	started time.Time
-	nodes   func() map[string]string // returns node names by collector id; may be nil
+	known   func() directory // may be nil
 	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
 	suggestTunnel atomic.Bool
 
@@ -169,31 +169,25 @@ func (s *sendProgress) Waits(file, collector string, err error, pause time.Durat
 	}
 }
 
-// collectorName names a collector, and its node if the name is known.
+// collectorName returns the name of a collector, or else its id.
 func (s *sendProgress) collectorName(id string) string {
-	if s.nodes == nil || id == "" {
+	if s.known == nil {
 		return id
 	}
-	return id + onNode(console.Printable(s.nodes()[id]))
+	return console.Printable(s.known().label(id))
 }
 
-// collectorNodes returns the names of the nodes of a cluster's collectors, by collector id. It omits
-// the names that the node does not provide promptly.
-func collectorNodes(ctx context.Context, node *httpapi.Client, cluster string) map[string]string {
+// promptDirectory returns an empty directory unless the node provides the names promptly.
+func promptDirectory(ctx context.Context, node *httpapi.Client) directory {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	table, _ := node.Clusters(ctx, 0, 0)
-	names, found := nodeNames(ctx, node), map[string]string{}
-	for _, m := range table.Clusters[cluster].Collectors {
-		found[m.ID] = names[m.Node]
-	}
-	return found
+	return loadDirectory(ctx, node)
 }
 
 // printResult prints the result for one file.
 func (s *sendProgress) printResult(d send.Result) {
-	for id := range d.Errors {
-		s.collectorName(id) // the first call queries the node, which must not block the other files
+	if !s.json || len(d.Errors) > 0 {
+		s.collectorName("") // the first call queries the node, which must not block the other files
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,7 +198,7 @@ func (s *sendProgress) printResult(d send.Result) {
 	if s.json {
 		s.err = errors.Join(s.err, json.NewEncoder(s.stdout).Encode(d))
 	} else if len(d.Receipts) > 0 {
-		s.line.Above(s.stdout, deliveryText(d))
+		s.line.Above(s.stdout, deliveryText(d, s.collectorName))
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.Errors)) {
 		who := ""
@@ -216,10 +210,10 @@ func (s *sendProgress) printResult(d send.Result) {
 }
 
 // deliveryText lists the recipients of a file, with its size and the time taken.
-func deliveryText(d send.Result) string {
+func deliveryText(d send.Result, nameOf func(id string) string) string {
 	var to []string
 	for _, r := range d.Receipts {
-		who := r.Collector
+		who := nameOf(r.Collector)
 		switch {
 		case r.Legacy:
 			who += " (sends no receipts)"
@@ -231,5 +225,6 @@ func deliveryText(d send.Result) string {
 		}
 		to = append(to, who)
 	}
+	slices.SortFunc(to, httpapi.CompareNames)
 	return fmt.Sprintf("%s -> %s  %s in %s", console.Printable(d.File), console.Printable(strings.Join(to, ", ")), console.Bytes(d.Size), console.Took(d.Took))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -75,10 +76,13 @@ func TestSendProgressEdgeCases(t *testing.T) {
 func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
 	var out, err bytes.Buffer
 	s := newSendProgress(&out, &err, "a")
-	s.nodes = func() map[string]string { return map[string]string{"k": "lyon"} }
+	table := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"c": {Collectors: []httpapi.ClusterCollector{{ID: "k", Node: "id"}}}}}
+	s.known = func() directory {
+		return directory{CollectorNames: table.CollectorNames(map[string]string{"id": "lyon"})}
+	}
 	s.Waits("a", "k", errors.New("busy"), time.Second)
 	s.printResult(send.Result{File: "a", Errors: map[string]string{"k": "busy"}})
-	if want := "a: k on lyon: busy; retrying in 1s\na: k on lyon: not sent: busy\n"; err.String() != want {
+	if want := "a: c on lyon: busy; retrying in 1s\na: c on lyon: not sent: busy\n"; err.String() != want {
 		t.Errorf("printed %q, want %q", err.String(), want)
 	}
 }

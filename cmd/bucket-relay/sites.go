@@ -28,10 +28,12 @@ func newSites() *cobra.Command {
 them. The figures come from each site's last report, so the command causes no
 traffic on the links to the sites.
 
-CONTACT is the time since the site's last heartbeat. BACKLOG counts the files in
-its outboxes, and OLDEST is the age of the oldest one. TOKEN is the time until
-its token expires. STATUS is ok, waiting (recovers by itself) or stuck (an
-operator must act). A site that has missed three heartbeats is silent.
+CONTACT is the time since the site's last heartbeat. SENT is the time since it
+last sent a file to a member, and RECEIVED since it last received one from a
+member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
+oldest one. TOKEN is the time until its token expires. STATUS is ok, waiting
+(recovers by itself) or stuck (an operator must act). A site that has missed
+three heartbeats is silent.
 
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
 has not caught up. With upgrade or no-base-dir, the site needs that one step.
@@ -80,15 +82,16 @@ func isUntroubled(s httpapi.Site) bool {
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {
-	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD",
-		console.Right+"TOKEN", "RIGHTS", "STATUS")
+	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"SENT", console.Right+"RECEIVED",
+		console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD", console.Right+"TOKEN", "RIGHTS", "STATUS")
 	for _, s := range sites {
 		backlog, dead := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead)
 		if s.Version == "" {
 			backlog, dead = "-", "-"
 		}
 		rights, _ := rightsState(s)
-		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), backlog, oldestAge(s), dead, tokenLeft(s), rights, conditionText(s.Condition()))
+		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
+			backlog, oldestAge(s), dead, tokenLeft(s), rights, conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)
 	}
 	return t
@@ -97,11 +100,14 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 func sinceContact(s httpapi.Site) string { return console.Age(max(0, time.Since(s.LastContact))) }
 
 // oldestAge returns the age of the oldest file in a site's backlog.
-func oldestAge(s httpapi.Site) string {
-	if s.Oldest == nil {
+func oldestAge(s httpapi.Site) string { return ageOf(s.Oldest) }
+
+// ageOf returns the time since t, or "-" if t is nil.
+func ageOf(t *time.Time) string {
+	if t == nil {
 		return "-"
 	}
-	return console.Age(max(0, time.Since(*s.Oldest)))
+	return console.Age(max(0, time.Since(*t)))
 }
 
 // tokenLeft returns the time until a site's token expires.

@@ -38,15 +38,16 @@ With --all, the spools of a site (a client node) come from its last report.`,
 	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
 	all := cmd.Flags().BoolP("all", "a", false, "show the spools of all nodes in the network")
 	every := cmd.Flags().Duration("interval", time.Second, "time between refreshes with --watch")
+	wide := wideFlag(cmd)
 	noCompletion(cmd, "interval")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		refresh := func() error {
 			if *all {
 				spools, err := c.node.SpoolsOfAll(ctx)
-				return show(c, spools, err, c.printSpoolsOfAll)
+				return show(c, spools, err, func(w io.Writer, s httpapi.Spools) { c.printSpoolsOfAll(w, s, *wide) })
 			}
 			spools, err := c.node.Spools(ctx)
-			return show(c, spools, err, printSpools)
+			return show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpools(w, s, *wide) })
 		}
 		if !*watch {
 			return refresh()
@@ -89,22 +90,22 @@ func repeat(ctx context.Context, c *call, every time.Duration, refresh func() er
 	}
 }
 
-func printSpools(w io.Writer, spools httpapi.Spools) {
+func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 	if len(spools.Spools) == 0 {
 		fmt.Fprintln(w, "no outbox and no inbox: the node's configuration has neither uploaders nor collectors")
 		return
 	}
 	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, s := range spools.Spools {
-		addSpool(t, s)
+		addSpool(t, s, wide)
 	}
 	t.Print(w)
 }
 
 // printSpoolsOfAll prints the spools of each node under its name, and names the nodes that did not answer.
-func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
+func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools, wide bool) {
 	if len(spools.Nodes) == 0 {
-		printSpools(w, spools)
+		printSpools(w, spools, wide)
 		fmt.Fprintln(c.stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
 		return
 	}
@@ -126,19 +127,22 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools) {
 			addRemedy(t, n.Site.Remedy)
 		}
 		for _, s := range n.Spools {
-			addSpool(t, s)
+			addSpool(t, s, wide)
 		}
 	}
 	t.Print(w)
 }
 
-func addSpool(t *console.Table, s httpapi.Spool) {
+func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	state := cmp.Or(s.State, worstStatus(s))
 	if s.Status != "" {
 		state = conditionText(s.Condition())
 	}
 	if s.Inbox != nil {
-		state += fmt.Sprintf("; %s of %s at %s, %d published", s.Inbox.Collector, s.Inbox.Cluster, s.Inbox.Address, s.Inbox.Published)
+		if state += "; "; s.CollectorName == "" {
+			state += s.Inbox.Collector + " of " + s.Inbox.Cluster + " "
+		}
+		state += fmt.Sprintf("at %s, %d published", s.Inbox.Address, s.Inbox.Published)
 		if u := s.Inbox.Unread; u != nil && u.Files > 0 {
 			state += fmt.Sprintf(", %d unread", u.Files)
 		}
@@ -150,13 +154,13 @@ func addSpool(t *console.Table, s httpapi.Spool) {
 			dead = strconv.Itoa(s.Each.Dead)
 		}
 	}
-	t.Add(fmt.Sprintf("%s %s", s.Kind, s.Name), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued+s.InFlight, s.OldestS), state)
+	t.Add(fmt.Sprintf("%s %s", s.Kind, withID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued+s.InFlight, s.OldestS), state)
 	addRemedy(t, s.Remedy)
 	for _, f := range s.Fetchers {
 		addFetcher(t, f, s)
 	}
 	for _, target := range s.Targets {
-		addTarget(t, target, s.Remedy)
+		addTarget(t, target, s.Remedy, wide)
 	}
 	for _, q := range s.Pools {
 		t.Add("  to any collector of "+q.Cluster, strconv.Itoa(q.Files), "0", "", oldest(q.Files, q.OldestS), conditionText(q.Condition()))
@@ -191,7 +195,7 @@ func worstStatus(s httpapi.Spool) string {
 }
 
 // addTarget adds the row of a collector, and its remedy unless the outbox's row already shows it.
-func addTarget(t *console.Table, target httpapi.Target, shownRemedy string) {
+func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide bool) {
 	c := target.Condition()
 	if c.Status != spool.StatusStuck && (c.Status != spool.StatusWaiting || target.State != httpapi.TargetOK) {
 		c.Status = spool.Status(target.State) // more specific, such as "backoff" or "paused"
@@ -203,8 +207,8 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string) {
 	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
 		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
 	}
-	name := "  to " + target.Collector
-	if target.Cluster != "" {
+	name := "  to " + withID(target.CollectorName, target.Collector, wide)
+	if target.CollectorName == "" && target.Cluster != "" {
 		name += " of " + target.Cluster
 	}
 	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", oldest(target.Queued+target.InFlight, target.OldestS), state)

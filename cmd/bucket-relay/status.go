@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,7 +97,7 @@ func printStatus(w io.Writer, s httpapi.Status) {
 			console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last)))
 	}
 	for _, p := range s.Pauses {
-		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+p.Name+strings.TrimPrefix(p.String(), "paused")))
+		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+cmp.Or(p.CollectorName, p.Name)+strings.TrimPrefix(p.String(), "paused")))
 	}
 	for _, what := range s.NeedsRestart {
 		fmt.Fprintf(w, "restart  needed for %s\n", console.Printable(what))

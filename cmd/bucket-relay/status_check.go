@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,13 +127,13 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 		if q.LateS != nil {
 			lateS = *q.LateS
 		}
-		consider(lateS, "the queue "+q.Queue+" of the outbox "+q.Spool, q.Condition())
+		consider(lateS, "the queue "+q.Label()+" of the outbox "+q.Spool, q.Condition())
 	}
 	for _, s := range spools {
 		b.Dead += s.Dead
 		if e := s.Each; e != nil {
 			b.Files += e.Backlog
-			consider(e.BacklogS, "the inbox "+s.Name, s.Condition())
+			consider(e.BacklogS, "the inbox "+cmp.Or(s.CollectorName, s.Name), s.Condition())
 		}
 		if s.Kind != httpapi.KindOutbox {
 			continue

@@ -211,7 +211,7 @@ nodes keep in their data directories for local commands.`,
 			return err
 		}
 		sites, _ := c.node.Sites(ctx) // an older member lists no sites
-		return show(c, newTokensReport(all, sites.Sites), nil, printTokens)
+		return show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) { printTokens(w, all, loadDirectory(ctx, c.node)) })
 	})
 }
 
@@ -237,11 +237,11 @@ func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
 	return report
 }
 
-func printTokens(w io.Writer, all tokensReport) {
+func printTokens(w io.Writer, all tokensReport, known directory) {
 	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
 	for _, t := range all.Tokens {
 		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(expiryLayout),
-			tokenState(t.Expires, t.Revoked), strings.Join(t.Collectors, " "), firstNames(t.Sites))
+			tokenState(t.Expires, t.Revoked), known.join(t.Collectors), firstNames(t.Sites))
 	}
 	printOr(w, out, "there are no tokens")
 }
@@ -306,8 +306,9 @@ func printRevokedCollectors(ctx context.Context, c *call) {
 		return
 	}
 	fmt.Fprintln(c.stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
+	known := loadDirectory(ctx, c.node)
 	for _, id := range all.Tokens[i].Collectors {
-		fmt.Fprintln(c.stderr, "  bucket-relay collectors rm "+id)
+		fmt.Fprintln(c.stderr, "  bucket-relay collectors rm "+console.Printable(known.Argument(id)))
 	}
 }
 

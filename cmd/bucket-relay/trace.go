@@ -37,6 +37,11 @@ each node's history reaches. It also lists the nodes that did not respond.
 A large history is searched in parts, newest first, until the file is found. If
 older parts remain, the first line says how to continue with --before.
 
+For a file with several collectors, the first line says how many have it and
+which lack it. If it goes to several sites, they are not queried. With more than
+10 collectors, the table has only the first collectors that lack the file.
+--wide prints all names and steps, and the ids of the collectors.
+
 A site with a tunnel is queried only if an event names it. Use --site for a file
 that has not left a site, or that went from one site to another. A second table,
 on standard error, has the last reports of up to 10 sites that the trace
@@ -53,6 +58,7 @@ and 2 if the search failed. To see where a file would be sent, use
 	}
 	site := cmd.Flags().String("site", "", "also query this site through its tunnel")
 	before := cmd.Flags().String("before", "", "continue an incomplete search, with the `time` that it has printed")
+	wide := cmd.Flags().Bool("wide", false, "show all collectors and steps, and the ids of collectors")
 	noCompletion(cmd, "site", "before")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		if c.args[0] == "" { // probably an unset variable in a script
@@ -70,7 +76,7 @@ and 2 if the search failed. To see where a file would be sent, use
 		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}
-		if err = show(c, found, err, printTrace); err != nil {
+		if err = show(c, found, err, func(w io.Writer, found httpapi.Trace) { printTrace(w, found, *site, *wide) }); err != nil {
 			return searchError{err}
 		}
 		c.printTraceGaps(found)
@@ -112,20 +118,29 @@ func (c *call) printIncomplete(found httpapi.Trace) {
 // stepTime is the time layout for steps.
 const stepTime = "2006-01-02 15:04:05.000"
 
-func printTrace(w io.Writer, found httpapi.Trace) {
-	if len(found.Steps) == 0 {
+func printTrace(w io.Writer, found httpapi.Trace, site string, wide bool) {
+	steps := found.Steps
+	if len(steps) == 0 {
 		return
 	}
+	if found.Summary != nil {
+		printSummary(w, *found.Summary, wide)
+	}
+	if !wide {
+		steps = mainSteps(found, site)
+	}
 	t := console.NewTable("TIME (UTC)", "NODE", "FILE", "WHAT HAPPENED")
-	for _, s := range found.Steps {
+	for _, s := range steps {
 		at := "now"
 		if !s.Now && s.At != nil {
 			at = s.At.UTC().Format(stepTime)
 		}
-		t.Add(at, s.Node, s.Name, describeStep(s))
+		t.Add(at, s.Node, s.Name, describeStep(s, wide))
 		addRemedy(t, s.Remedy)
 	}
-	t.Print(w)
+	if t.Print(w); len(steps) < len(found.Steps) {
+		fmt.Fprintf(w, "%s not shown; add --wide, or --site NAME for one site\n", console.Count(len(found.Steps)-len(steps), "step is", "steps are"))
+	}
 }
 
 // maxFailedNodes limits the nodes whose errors a trace prints, because a file may go to thousands of sites.
@@ -185,9 +200,13 @@ func (c *call) printFailedNodes(found httpapi.Trace) {
 }
 
 // describeStep describes a step, as a phrase that follows the file's name.
-func describeStep(s httpapi.Step) string {
+func describeStep(s httpapi.Step, wide bool) string {
 	_, collector, _ := httpapi.CutQueueName(s.Queue)
-	recipient := "collector " + collector
+	recipient, peer := "collector "+withID(s.CollectorName, collector, wide), ""
+	if s.CollectorName == "" {
+		peer = onNode(s.Peer)
+	}
+	queue := withID(s.CollectorName, s.Queue, wide)
 	if collector == "" {
 		recipient = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
 	}
@@ -198,13 +217,13 @@ func describeStep(s httpapi.Step) string {
 		return "was taken from outbox " + s.Spool
 	case httpapi.StepDelivered:
 		if s.Repeated {
-			return "was confirmed by " + recipient + onNode(s.Peer) + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+			return "was confirmed by " + recipient + peer + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 		}
-		return "was delivered to " + recipient + onNode(s.Peer) + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+		return "was delivered to " + recipient + peer + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepMoved:
-		return fmt.Sprintf("was moved from queue %s to %s%s", s.Queue, s.To, because(s.Reason))
+		return fmt.Sprintf("was moved from queue %s to %s%s", queue, withID(s.ToName, s.To, wide), because(s.Reason))
 	case httpapi.StepSetAside:
 		verb, where := "became", "for "+recipient
 		if s.Now && s.At != nil {
@@ -213,7 +232,7 @@ func describeStep(s httpapi.Step) string {
 			verb = "is"
 		}
 		if s.Queue == "" {
-			where = "in inbox " + s.Spool
+			where = "in inbox " + withID(s.CollectorName, s.Spool, wide)
 		}
 		return verb + " a dead letter " + where + sinceText(s) + because(s.Reason) + attemptsText(s)
 	case httpapi.StepRetried:
@@ -221,7 +240,7 @@ func describeStep(s httpapi.Step) string {
 	case httpapi.StepRemoved:
 		return "was removed" + because(s.Reason)
 	case httpapi.StepVanished:
-		return fmt.Sprintf("disappeared from queue %s for an unknown reason", s.Queue)
+		return fmt.Sprintf("disappeared from queue %s for an unknown reason", queue)
 	case httpapi.StepWaiting:
 		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
 	case httpapi.StepNotTaken:

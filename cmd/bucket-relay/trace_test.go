@@ -64,7 +64,7 @@ func TestTraceNamesDeadLettersAndOperators(t *testing.T) {
 		"is a dead letter in inbox c1: exit code 65":                {Step: httpapi.StepSetAside, Now: true, Spool: "c1", Reason: "exit code 65"},
 		"was moved from queue c@c1 to c@: requested by an operator": {Step: httpapi.StepMoved, Queue: "c@c1", To: "c@", Reason: "requested by an operator"},
 	} {
-		if got := describeStep(step); got != want {
+		if got := describeStep(step, false); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -37,6 +37,8 @@ type Source interface {
 type Config struct {
 	Sources []Source
 	History *history.Log // records retries and removals; may be nil
+	// CollectorNames returns the current names of the collectors. It may be nil.
+	CollectorNames func() httpapi.CollectorNames
 }
 
 // Letters is the dead letters of a node. Safe for concurrent use.

@@ -33,7 +33,13 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return httpapi.OrUnavailable(err)
 	}
-	list.Time = now
+	if list.Time = now; len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
+		names := l.cfg.CollectorNames()
+		for i := range list.Dead {
+			d := &list.Dead[i]
+			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), names.InText(d.Reason)
+		}
+	}
 	return admin.WriteJSON(w, list)
 }
 

@@ -140,7 +140,7 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	case collector == "":
 		return false, nil
 	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
-		return false, targetError("collector " + collector + " is not in cluster " + cluster + "; `bucket-relay collectors` lists the ids")
+		return false, targetError("collector " + collector + " is not in cluster " + cluster + "; `bucket-relay collectors --wide` lists the names and ids")
 	}
 	return routing.IsAll(cl.Mode), nil
 }

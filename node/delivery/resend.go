@@ -35,7 +35,7 @@ func (u *Uploader) NewResend(to string, ignoreRules bool) (*Resend, error) {
 	if to != "" && !strings.Contains(to, "@") {
 		cluster, ok := u.clusterOf(fsm.CollectorID(to))
 		if !ok {
-			return nil, targetError("collector " + to + " is not registered; `bucket-relay collectors` lists the ids")
+			return nil, targetError("collector " + to + " is not registered; `bucket-relay collectors --wide` lists the names and ids")
 		}
 		to = outbox.QueueName(string(cluster), to)
 	}

@@ -218,6 +218,7 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 		b.recordChangeLocked(e)
 		b.setReportLocked(e, r.Report)
 	}
+	b.mergeTransfersLocked(e, old, r)
 	b.mergeNameRequestsLocked(e, old, r)
 }
 

@@ -71,7 +71,7 @@ func (t *Tracker) List() []httpapi.Site {
 		around.Members = append(around.Members, one.Name, one.ID)
 	}
 	around.Tokens = t.cfg.Raft.FSM().View().Tokens
-	return t.book.List(around)
+	return t.withCollectorNames(t.book.List(around), around.Table)
 }
 
 // unrecordedReceivers returns what the table says about the client nodes with a token that have a

@@ -20,7 +20,8 @@ type Query struct {
 	// Before continues a search; see [Found.Continue]. If it is not zero, the search skips the segments
 	// that begin at or after it.
 	Before time.Time
-	Limit  int // of events
+	Since  time.Time // if it is not zero, the search may skip older events
+	Limit  int       // of events
 }
 
 // Found is the result of [Log.Find].
@@ -29,6 +30,8 @@ type Found struct {
 	More   bool      // older matching events exist
 	Since  time.Time // time of the oldest event of any file; zero if there is none
 	Gaps   []Gap     // the recorded gaps and broken segments of the part that was searched
+	// Complete is the time from which the history has all events, except for its gaps. It is zero if unknown.
+	Complete time.Time
 	// Continue is set if the search ran out of time. It is the Before of a query for the rest.
 	Continue time.Time
 }
@@ -64,6 +67,7 @@ func (l *Log) Find(ctx context.Context, q Query) (out Found, err error) {
 
 func (l *Log) find(ctx context.Context, q Query) (out Found) {
 	all := l.index()
+	out.Complete = beginning(all)
 	if times := nextTimes(all); times != nil {
 		out.Since = times[0]
 	}
@@ -73,7 +77,9 @@ func (l *Log) find(ctx context.Context, q Query) (out Found) {
 		}
 	}
 	// Order the segments by time, so that one time separates the searched segments from the rest.
-	all = slices.DeleteFunc(all, func(p span) bool { return p.first.IsZero() || !q.Before.IsZero() && !p.first.Before(q.Before) })
+	all = slices.DeleteFunc(all, func(p span) bool {
+		return p.first.IsZero() || !q.Before.IsZero() && !p.first.Before(q.Before) || !p.overlaps(q.Since, time.Time{})
+	})
 	slices.SortStableFunc(all, func(a, b span) int { return a.first.Compare(b.first) })
 	part, matches := q.selector()
 	var text []byte

@@ -31,6 +31,9 @@ type Config struct {
 	// FirstStart reports that the node has never run before, so that no delivery precedes a new history.
 	FirstStart bool
 	Logger     *slog.Logger
+	// Observe is called with all events, including those that cannot be written. It may be nil, and must not
+	// wait for a disk or modify the events.
+	Observe func([]Event)
 
 	bootID func() string // nil except in tests
 }
@@ -44,6 +47,7 @@ type Log struct {
 	lines   []byte        // the writer's reusable buffer
 	lastRun time.Time     // where the history ended at Open, or zero; used only by the writer
 	log     *slog.Logger
+	observe func([]Event) // may be nil
 
 	batches chan batch
 	waiting atomic.Int64  // events in batches
@@ -86,7 +90,7 @@ func Open(cfg Config) (*Log, error) {
 		boot = cfg.bootID()
 	}
 	l := &Log{
-		files: files, keep: cfg.Keep, running: runningPrefix + boot, log: cfg.Logger,
+		files: files, keep: cfg.Keep, running: runningPrefix + boot, log: cfg.Logger, observe: cfg.Observe,
 		batches: make(chan batch, maxBatches), finding: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
 	l.isFirst.Store(files.count() == 0 && cfg.FirstStart || files.count() > 0 && slices.Contains(files.markers(), firstMarker))

@@ -87,6 +87,9 @@ func (l *Log) run(b batch) {
 	if b.prepare != nil {
 		events = b.prepare()
 	}
+	if l.observe != nil {
+		defer l.observe(events) // the caller need not wait for it
+	}
 	// No event is written before an earlier gap. Reconcile relies on that.
 	if l.writePending() {
 		events = l.write(events)

@@ -105,8 +105,7 @@ func derivedPrefix(cluster fsm.ClusterName) string {
 
 // isDerivedFor reports whether an id has the form that deriveID gives the collectors of a cluster.
 func isDerivedFor(cluster fsm.ClusterName, id fsm.CollectorID) bool {
-	hash, ok := strings.CutPrefix(string(id), derivedPrefix(cluster))
-	return ok && len(hash) == 2*derivedBytes && strings.Trim(hash, "0123456789abcdef") == ""
+	return httpapi.IsDerivedID(string(cluster), string(id))
 }
 
 // switchID switches a collector that has never been registered to the next derived id. It closes

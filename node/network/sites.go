@@ -35,6 +35,13 @@ func (n *Network) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	return m != nil && m.sites.RecordContact(c)
 }
 
+// RecordTransfer records on a member when a site has sent or received a file; see [fleet.Tracker.RecordTransfer].
+func (n *Network) RecordTransfer(node string, sent, received time.Time) {
+	if m, _ := n.parts(); m != nil {
+		m.sites.RecordTransfer(node, sent, received)
+	}
+}
+
 // tracker returns a member's records of sites, or why this node has none.
 func (n *Network) tracker() (*fleet.Tracker, error) {
 	m, err := n.asMember()

@@ -44,6 +44,8 @@ type Event struct {
 	Until  time.Time `json:"until,omitzero"`  // only in a recovery
 	// Deadline is the latest deadline that an expected file has missed, in UTC. The event is repeated if it advances.
 	Deadline time.Time `json:"deadline,omitzero"`
+	// CollectorName names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.
+	CollectorName string `json:"collector_name,omitempty"`
 }
 
 // observation is a problem that the node has, as a webhook would receive it.
@@ -53,6 +55,7 @@ type observation struct {
 	// that has been reported does not end while it is observed.
 	alarming bool
 	absent   time.Time // see status.Problem.Absent
+	idReason string    // Reason with the ids of collectors, as version 0.4.0 and older reported it
 }
 
 // observations returns the problems in a snapshot by id. silentAfter is how long a silent site must
@@ -64,6 +67,7 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 			cause = node + " " + cause
 		}
 		o := observe(cause, p)
+		o.CollectorName, o.Reason, o.Remedy = s.NameOf(p), s.Names().InText(o.Reason), s.Names().InText(o.Remedy)
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
@@ -87,9 +91,12 @@ func observe(cause string, p status.Problem) observation {
 			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
 			Deadline: p.Deadline.UTC(),
 		},
-		alarming: p.Alarming, absent: p.Absent,
+		alarming: p.Alarming, absent: p.Absent, idReason: p.Reason,
 	}
 }
+
+// label returns what a text calls the subject of the event.
+func (e Event) label() string { return cmp.Or(e.CollectorName, e.Name) }
 
 // isOfNetwork reports whether a kind of subject is not a part of this node. Only the leader reports its problems.
 func isOfNetwork(kind health.Kind) bool { return kind == health.KindSite || kind == health.KindExpect }
@@ -105,5 +112,5 @@ func digest(text string) string {
 // compareEvents orders the statuses as stuck, silent and recovered, and each status by kind and name.
 func compareEvents(a, b Event) int {
 	return cmp.Or(strings.Compare(string(b.Status), string(a.Status)), strings.Compare(a.Kind, b.Kind),
-		httpapi.CompareNames(a.Name, b.Name), strings.Compare(a.ID, b.ID))
+		httpapi.CompareNames(a.label(), b.label()), strings.Compare(a.ID, b.ID))
 }

@@ -81,10 +81,10 @@ func heading(node string) string { return "Bucket-Relay on `" + plain(node) + "`
 // describe returns the lines of one event.
 func describe(e Event) string {
 	if e.Status == StatusRecovered {
-		return plain(fmt.Sprintf("RECOVERED %s %s, after %s. The problem was: %s", e.Kind, e.Name, max(0, e.Until.Sub(e.Since)).Round(time.Second), e.Reason)) + "\n"
+		return plain(fmt.Sprintf("RECOVERED %s %s, after %s. The problem was: %s", e.Kind, e.label(), max(0, e.Until.Sub(e.Since)).Round(time.Second), e.Reason)) + "\n"
 	}
 	reason := strings.TrimPrefix(e.Reason, string(e.Status)+": ") // a silent site's reason repeats the status
-	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.Name, reason)) + "\n"
+	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.label(), reason)) + "\n"
 	if e.Remedy != "" {
 		lines += "  remedy: " + plain(e.Remedy) + "\n"
 	}

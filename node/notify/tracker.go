@@ -85,7 +85,7 @@ func (t tracker) keepStoredIDs(current map[string]observation) {
 		}
 		if p.restored && p.event.Kind == string(health.KindQueue) {
 			for newID, o := range current {
-				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && o.Reason == p.event.Reason {
+				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && (o.Reason == p.event.Reason || o.idReason == p.event.Reason) {
 					p.newID = newID
 				}
 			}

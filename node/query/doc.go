@@ -12,5 +12,9 @@
 // exchange pages and not streams. A merge may leave one node's records unread for a long time, which
 // would block a stream, and each page has an ordinary timeout.
 //
+// The trace of a file with several collectors has a summary from its sender. If that file goes to several
+// sites, none of them is queried. Neither is a site for a history that selects a receiver. Histories store
+// ids, so the names of collectors and receivers are added when a query is answered.
+//
 // Packages status and trace answer for this node alone.
 package query

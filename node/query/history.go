@@ -51,8 +51,14 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		}
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
-		names := h.NodeNames()
+		names, collectors := h.NodeNames(), h.overview.collectorNames()
+		isReceiver := receiverFilter(f.To, names)
 		for d := range mergeByTime(sources) {
+			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names
+			if d.Receiver = receiverOf(d, names, collectors); !isFiltered && !isReceiver(d) {
+				continue
+			}
+			d.CollectorName = collectorNameOf(d, collectors)
 			for i, hop := range d.ClaimedHops {
 				d.ClaimedHops[i] = cmp.Or(names[hop], hop)
 			}
@@ -85,7 +91,10 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, limit) })
 	slots := make(chan struct{}, maxSiteQueries)
 	for i, other := range others {
-		isSite := other.Client == nil
+		isSite, f := other.Client == nil, f
+		if isSite { // it may not know the name that the members list it under
+			f.To = ""
+		}
 		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
 			if isSite {
 				slots <- struct{}{}
@@ -93,7 +102,7 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 				other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
 			}
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
-				return c.HistoryPage(ctx, f, after, limit)
+				return historyPage(ctx, c, &f, after, limit)
 			})
 			if other.Lost = other.Lost && resp.err != nil; isSite {
 				attribute(&resp.value, other)
@@ -129,6 +138,9 @@ func (h *History) ownPage(ctx context.Context, f httpapi.HistoryFilter, after st
 func attribute(page *httpapi.HistoryPage, site network.Other) {
 	for i := range page.Deliveries {
 		d := &page.Deliveries[i]
+		if d.CollectorName = ""; d.Receiver == page.Node.Name {
+			d.Receiver = site.Name
+		}
 		if d.RecordedBy = site.Name; d.Token == "" && d.Sender != "" && d.Sender == page.Node.Name {
 			d.Sender = site.Name
 		}

@@ -31,9 +31,16 @@ func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after 
 	if err != nil {
 		return out, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
+	names := r.NodeNames()
+	isReceiver := receiverFilter(f.To, names)
 	page, err := r.History.Deliveries(ctx, history.Selection{Since: f.Since, Until: f.Until, Matches: func(e history.Event) bool {
 		if e.Repeated && e.Taken.Before(f.Since) { // the file may have been published before the period; its collector knows when
 			return false
+		}
+		if f.To != "" { // the caller may know a receiver that this node cannot name
+			if d := r.deliveryOf(e, names); d.Receiver != "" && !isReceiver(d) {
+				return false
+			}
 		}
 		return (f.Cluster == "" || strings.HasPrefix(e.Queue, f.Cluster+"@")) && (pattern.Matches(e.Name) || e.As != "" && pattern.Matches(e.As))
 	}}, after, limit)
@@ -55,7 +62,6 @@ func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after 
 		addGap(&out.Node, g.String())
 		out.Node.Gaps = append(out.Node.Gaps, httpapi.HistoryGap{From: bound(g.From), Until: bound(g.Until), Cause: g.Cause})
 	}
-	names := r.NodeNames()
 	for _, e := range page.Events {
 		out.Deliveries = append(out.Deliveries, r.deliveryOf(e, names))
 	}
@@ -88,7 +94,11 @@ func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) http
 		PossibleDuplicate: e.PossibleDuplicate,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
+	if d.ReceiverID = e.Peer; names[e.Peer] != e.Peer {
+		d.Receiver = names[e.Peer]
+	}
 	if e.Kind == history.Received {
+		d.Receiver, d.ReceiverID = r.Name, r.NodeID
 		d.Sender, d.SenderVerified, d.Token, d.ClaimedHops = e.SenderName(names), e.Verified, e.Token, e.UnverifiedHops(names)
 		if e.Token != "" && e.Sender == "" && e.Peer == r.NodeID { // a site may not know the name that the members list it under
 			d.Sender = e.Peer

@@ -28,15 +28,18 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 	if len(collecting) > maxUnnamedSites && f.Cluster != "" {
 		collecting = h.collectorsOf(f.Cluster, collecting)
 	}
-	queriesAll := len(collecting) <= maxUnnamedSites || slices.Contains(f.Sites, httpapi.AllSites)
+	why := fmt.Sprintf("was not queried, because more than %d sites collect; use --site or --all-sites", maxUnnamedSites)
+	if f.To != "" {
+		collecting, why = h.receiversAmong(collecting, f.To), "was not queried, so only files from members are listed; use --site or --all-sites"
+	}
+	queriesAll := f.To == "" && len(collecting) <= maxUnnamedSites || slices.Contains(f.Sites, httpapi.AllSites)
 	for _, site := range collecting {
 		switch {
 		case hasNode(named, site.NodeID):
 		case queriesAll:
 			queried = append(queried, site)
 		default:
-			omitted = append(omitted, httpapi.HistoryNode{Name: site.Name, NodeID: site.NodeID, Skipped: true,
-				Gap: fmt.Sprintf("was not queried, because more than %d sites collect; use --site or --all-sites", maxUnnamedSites)})
+			omitted = append(omitted, httpapi.HistoryNode{Name: site.Name, NodeID: site.NodeID, Skipped: true, Gap: why})
 		}
 	}
 	return append(queried, named...), omitted

@@ -26,13 +26,13 @@ func historyQuery(r *admin.Request, others ...string) (f httpapi.HistoryFilter, 
 	if q, err = r.Query(); err != nil {
 		return f, nil, err
 	}
-	known := append([]string{"since", "until", "match", "cluster"}, others...)
+	known := append([]string{"since", "until", "match", "cluster", "to"}, others...)
 	for _, key := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains(known, key) {
 			return f, nil, admin.BadQuery("unknown parameter %.40q: this request takes only %s", key, strings.Join(known, ", "))
 		}
 	}
-	f.Match, f.Cluster = q.Get("match"), q.Get("cluster")
+	f.Match, f.Cluster, f.To = q.Get("match"), q.Get("cluster"), q.Get("to")
 	if q.Has("site") {
 		f.Sites = strings.Split(q.Get("site"), ",")
 	}

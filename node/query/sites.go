@@ -35,7 +35,7 @@ func withSiteSpools(all []httpapi.NodeSpools, sites []httpapi.Site) []httpapi.No
 // those that a step mentions, because the trace may lack their steps, and the site with the node id
 // "named".
 func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []httpapi.TracedNode {
-	isMentioned, listed, unrelated := mentionsOf(t), map[string]bool{}, map[string]bool{}
+	isMentioned, listed, unrelated := mentionsOf(withoutBroadcast(t, sites)), map[string]bool{}, map[string]bool{}
 	for _, n := range t.Nodes {
 		listed[n.NodeID] = true
 	}

@@ -19,7 +19,9 @@ func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Tra
 	site, found := findSite(o.cfg.Network.Sites(), q.Site)
 	switch {
 	case q.Local:
-		return o.cfg.Tracer.Trace(ctx, q.Name, q.Before), nil
+		own := o.cfg.Tracer.Trace(ctx, q.Name, q.Before)
+		nameCollectors(own, o.collectorNames(), nil)
+		return own, nil
 	case q.Site == "":
 		return o.traceAll(ctx, q.Name, q.Before, ""), nil
 	case o.cfg.IsClient:
@@ -52,7 +54,7 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 				sites, out.MoreSites = sitesFromServer(ctx, resp, out.Steps)
 			}
 		}
-		out.Steps = append(out.Steps, resp.value.Steps...)
+		out.Steps, out.Summary = append(out.Steps, resp.value.Steps...), laterSummary(resp.value.Summary, out.Summary)
 		switch {
 		case resp.err == nil && (coversAll || len(resp.value.Nodes) > 0):
 			out.Nodes = append(out.Nodes, resp.value.Nodes...)
@@ -68,7 +70,7 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 	nameSites(out.Nodes, sites)
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	namePeers(out)
-	trace.SortSteps(out.Steps)
+	nameCollectors(out, o.collectorNames(), sites)
 	if name == "" {
 		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
 	}

@@ -53,7 +53,7 @@ func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.T
 	entries := map[string]httpapi.TracedNode{} // by node id
 	for queried := 0; ; {
 		var next []httpapi.Site
-		isMentioned := mentionsOf(*t)
+		isMentioned := mentionsOf(withoutBroadcast(*t, sites))
 		for _, s := range sites {
 			if _, done := entries[s.NodeID]; done || s.NodeID != first && !isMentioned(s) {
 				continue
@@ -66,14 +66,14 @@ func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.T
 		if len(next) == 0 {
 			break
 		}
-		nodes, steps := make([]httpapi.TracedNode, len(next)), make([][]httpapi.Step, len(next))
+		nodes, found := make([]httpapi.TracedNode, len(next)), make([]httpapi.Trace, len(next))
 		var wg sync.WaitGroup
 		for i, s := range next {
-			wg.Go(func() { nodes[i], steps[i] = o.traceSite(ctx, q, s) })
+			wg.Go(func() { nodes[i], found[i] = o.traceSite(ctx, q, s) })
 		}
 		wg.Wait()
 		for i, n := range nodes {
-			entries[n.NodeID], t.Steps = n, append(t.Steps, steps[i]...)
+			entries[n.NodeID], t.Steps, t.Summary = n, append(t.Steps, found[i].Steps...), laterSummary(t.Summary, found[i].Summary)
 		}
 	}
 	t.Nodes = slices.DeleteFunc(t.Nodes, func(n httpapi.TracedNode) bool { return entries[n.NodeID].NodeID != "" })
@@ -100,8 +100,8 @@ func noTunnel(s httpapi.Site) string {
 	return strings.TrimSuffix("the site cannot be queried from here; run `bucket-relay trace` on its machine, "+s.Address, ", ")
 }
 
-// traceSite returns the entry and the steps of one site, under the site's own name whatever it reports.
-func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site httpapi.Site) (node httpapi.TracedNode, _ []httpapi.Step) {
+// traceSite returns the entry and the trace of one site, under the site's own name whatever it reports.
+func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site httpapi.Site) (node httpapi.TracedNode, _ httpapi.Trace) {
 	var resp response[httpapi.Trace]
 	c, err := o.cfg.SiteClient(site.NodeID)
 	if resp.err = err; err == nil {
@@ -119,5 +119,5 @@ func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site htt
 	for i := range resp.value.Steps {
 		resp.value.Steps[i].Node = site.Name
 	}
-	return node, resp.value.Steps
+	return node, resp.value
 }

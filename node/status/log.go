@@ -31,6 +31,7 @@ func (l *Log) Observe(s *Snapshot) {
 	for cause, p := range l.logged {
 		if _, lasts := s.Problems[cause]; !lasts {
 			delete(l.logged, cause)
+			p.Problem = s.named(p.Problem)
 			l.log.Info("problem resolved", "kind", string(p.Kind), "name", p.Name, "reason", p.Reason,
 				"after", p.present.last.Sub(p.present.first).Round(time.Second).String())
 		}
@@ -39,7 +40,7 @@ func (l *Log) Observe(s *Snapshot) {
 		known, isLogged := l.logged[cause]
 		isStuck := p.Status == spool.StatusStuck
 		if p.Lasting && (s.Time.Sub(known.at) >= repeatInterval || isStuck && !known.asStuck) {
-			l.warn(p)
+			l.warn(s.named(p))
 			l.logged[cause] = loggedProblem{p, s.Time, known.asStuck || isStuck}
 		} else if isLogged {
 			l.logged[cause] = loggedProblem{p, known.at, known.asStuck}

@@ -72,7 +72,7 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 		issue.Condition = spool.Stuck(reason, reg.Remedy)
 	case connected:
 		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
-			"if this persists, check the collector's id, cluster and port; `bucket-relay clusters` shows the ids and ports that are in use"))
+			"if this persists, check the collector's id, cluster and port; `bucket-relay collectors --wide` shows the ids and ports that are in use"))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck
 		}

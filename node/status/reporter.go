@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -67,6 +68,8 @@ type Config struct {
 	Webhooks     Webhooks
 	History      *history.Log
 	HistoryErr   error // why the history could not be opened
+	// CollectorNames returns the current names of the collectors. It may be nil.
+	CollectorNames func() httpapi.CollectorNames
 }
 
 // Reporter computes the status of a node, for its Sampler and for the admin API. Each method reads the
@@ -91,19 +94,22 @@ func (r *Reporter) Sampler() *Sampler { return r.sampler }
 // Status returns the response to GET /v1/status.
 func (r *Reporter) Status() httpapi.Status {
 	st, _ := r.status(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	r.nameStatus(&st)
 	return st
 }
 
 // Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
 func (r *Reporter) Spools() httpapi.Spools {
-	return httpapi.Spools{Spools: r.spools(r.cfg.Outboxes.Statuses(), r.inboxStatuses())}
+	spools := r.spools(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	r.collectorNames().InSpools(spools)
+	return httpapi.Spools{Spools: spools}
 }
 
 // Queues returns the response to GET /v1/queues.
 func (r *Reporter) Queues() httpapi.QueueList {
-	list := httpapi.QueueList{Queues: []httpapi.Queue{}}
+	list, names := httpapi.QueueList{Queues: []httpapi.Queue{}}, r.collectorNames()
 	for _, s := range r.cfg.Outboxes.Statuses() {
-		list.Queues = append(list.Queues, queuesOf(s)...)
+		list.Queues = append(list.Queues, nameQueues(names, queuesOf(s))...)
 	}
 	return list
 }
@@ -150,7 +156,7 @@ func (r *Reporter) WithoutLeader() []string {
 func (r *Reporter) snapshot() Snapshot {
 	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
 	st, issues := r.status(outboxes, inboxes)
-	return Snapshot{Status: st, Spools: r.spools(outboxes, inboxes), Sites: r.cfg.Network.Sites(), Issues: issues}
+	return Snapshot{Status: st, Spools: r.spools(outboxes, inboxes), Sites: r.cfg.Network.Sites(), Issues: issues, CollectorNames: sync.OnceValue(r.collectorNames)}
 }
 
 func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {

@@ -19,6 +19,8 @@ type Snapshot struct {
 	Spools []httpapi.Spool
 	Sites  []httpapi.Site // empty unless the node is a member
 	Issues []health.Issue // of the node and its spools
+	// CollectorNames may be nil; see [Snapshot.Names]. The other fields identify collectors by id.
+	CollectorNames func() httpapi.CollectorNames
 
 	// The Sampler sets the remaining fields.
 

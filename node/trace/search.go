@@ -22,6 +22,7 @@ type Search struct {
 	node  string            // this node's name
 	names map[string]string // node names by id
 	steps []httpapi.Step
+	limit int // of steps; 0 means maxSteps
 }
 
 // Add adds a step on this node.
@@ -123,7 +124,7 @@ var errTooMany = fmt.Errorf("more than %d files match; the trace is incomplete",
 
 // CheckLimit returns an error if the search has too many steps. The Locator must then stop.
 func (s *Search) CheckLimit() error {
-	if len(s.steps) >= maxSteps {
+	if len(s.steps) >= cmp.Or(s.limit, maxSteps) {
 		return errTooMany
 	}
 	return nil
@@ -154,7 +155,10 @@ func SortSteps(steps []httpapi.Step) {
 		if a.Now != b.Now {
 			return map[bool]int{true: 1, false: -1}[a.Now]
 		}
-		return at(a).Compare(at(b))
+		if order := at(a).Compare(at(b)); order != 0 || !a.Now {
+			return order
+		}
+		return httpapi.CompareNames(a.CollectorName, b.CollectorName)
 	})
 }
 

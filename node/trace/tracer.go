@@ -79,7 +79,8 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 	} else if err != nil {
 		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
-	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s)...)}
+	isCut := found.More || errors.Join(errs...) != nil
+	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s)...), Summary: t.summarize(ctx, s, found, isCut)}
 }
 
 // latest returns this node's latest events for all files.

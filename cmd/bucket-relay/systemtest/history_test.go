@@ -36,7 +36,7 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 	bootstrapTogether(n1, n2)
 	startAll(n1, n2, client)
 	n1.awaitCollectors("c_1")
-	const first, second = `n1 +c@c_1 +5  2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824  a`, `n3 +c@c_1 .*  b`
+	const first, second = `n1 +c on n2 +5  2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824  a`, `n3 +c on n2 .*  b`
 	newProducer(t, shop.dir, newSamples(1)).rename("a", []byte("hello"))
 	shop.awaitEmpty(waitLimit)
 	newProducer(t, till.dir, newSamples(2)).rename("b", []byte("1"))
@@ -53,8 +53,8 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", command, errText, want)
 		}
 	}
-	n2.kill()
-	if errText := client.awaitHistory(first, second); !strings.Contains(errText, "the list may be incomplete: n2: ") {
+	n2.kill() // only the client has a record of b now, and it does not know the names of other nodes
+	if errText := client.awaitHistory(first, `n3 +c@c_1 .*  b`); !strings.Contains(errText, "the list may be incomplete: n2: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 }
@@ -111,7 +111,7 @@ func TestReleasedNodeIsNamedInTheHistory(t *testing.T) {
 		startAll(n1, old)
 		n1.awaitCollectors("c_1")
 		newProducer(t, out.dir, newSamples(1)).rename("a", []byte("hello"))
-		if errText := n1.awaitHistory(`n1 +c@c_1 .*  a`); !strings.Contains(errText, "old: runs an older version") {
+		if errText := n1.awaitHistory(`n1 +c on old .*  a`); !strings.Contains(errText, "old: runs an older version") {
 			t.Errorf("history: %q", errText)
 		}
 		if code, _, errText := n1.runCommand("trace", "a*"); code != 0 || !strings.Contains(errText, "old: runs an older version") {

@@ -171,7 +171,7 @@ func TestClientNodeReloadsItsToken(t *testing.T) {
 	if status, body := far.httpDo("POST", "/v1/leave", ""); status/100 != 2 {
 		t.Fatalf("leave: %d %s", status, body)
 	}
-	if text, err := home.cli("collectors"); err != nil || strings.Contains(text, "far") {
+	if text, err := home.cli("collectors", "--wide"); err != nil || strings.Contains(text, "far") {
 		t.Errorf("after it left: %v\n%s", err, text)
 	}
 }
@@ -235,7 +235,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 		return strings.Contains(list, "far"), list
 	})
 
-	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm far\n") {
+	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm c@far\n") {
 		t.Errorf("token revoke says %q", errText)
 	}
 	nodetest.Within(t, waitLimit, "the sender to learn of the revocation", func() (bool, string) { // the sender uses its own copy of the table

@@ -68,9 +68,9 @@ func (n *node) awaitAlive(members int) {
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
 	nodetest.Within(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
-		text, _ := n.cli("collectors")
+		text, _ := n.cli("collectors", "--json")
 		for _, id := range ids {
-			if !strings.Contains(text, id) {
+			if !strings.Contains(text, `"`+id+`"`) {
 				return false, text
 			}
 		}

@@ -85,7 +85,10 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 		t.Errorf("site b was queried although no event names it:\n%s", out)
 	}
 	newProducer(t, out.dir, newSamples(1)).rename("traced.txt", []byte("text"))
-	members[0].awaitOutput([]string{"trace", "traced.txt", "--json"}, `"node": "a"`, `"node": "b"`)
+	members[0].awaitOutput([]string{"trace", "traced.txt", "--site", "a", "--json"}, `"node": "a"`, `"delivered": 4`)
+	if out, _ := members[0].cli("trace", "traced.txt", "--json"); strings.Contains(out, `"node": "b"`) {
+		t.Errorf("site b was queried for a file that goes to several sites:\n%s", out)
+	}
 	out.awaitEmpty(waitLimit)
 
 	// The page makes these requests. Only site b allows changes.
@@ -129,7 +132,7 @@ func TestTraceAtASiteNamesOtherSites(t *testing.T) {
 		newProducer(t, out.dir, newSamples(1)).rename(out.name+".txt", []byte("text"))
 	}
 
-	truck.awaitMatch("trace across.txt", `to collector till on shop\n`, `(?m)^shop .* ok$`)
+	truck.awaitMatch("trace across.txt", `to collector across on shop\n`, `(?m)^shop .* ok$`)
 	shop.awaitMatch("trace across.txt", `, from truck\n`, `(?m)^truck .* ok$`)
 	if text, _ := shop.cli("trace", "across.txt"); strings.Contains(text, truck.status().NodeID) {
 		t.Errorf("the trace shows a node id:\n%s", text)
@@ -153,9 +156,9 @@ func TestThreatHistoryListsASiteUnderItsTokensName(t *testing.T) {
 	far.startReady()
 	hub.awaitOutput([]string{"collectors"}, " truck ", "site, version")
 	newProducer(t, out.dir, newSamples(1)).rename("a", []byte("hello"))
-	hub.awaitMatch("history", `truck +c@in .*  a\n`)
+	hub.awaitMatch("history", `truck +c on truck .*  a\n`)
 	if text, _ := hub.cli("history", "--json"); strings.Contains(text, `"far"`) {
 		t.Errorf("the history has the name from the site's configuration:\n%s", text)
 	}
-	hub.awaitMatch("history --all-sites --site truck --site typo", `truck +c@in .*  a\n`, `incomplete: typo: the network has no such site`)
+	hub.awaitMatch("history --all-sites --site truck --site typo", `truck +c on truck .*  a\n`, `incomplete: typo: the network has no such site`)
 }

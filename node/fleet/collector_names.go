@@ -1,0 +1,27 @@
+package fleet
+
+import (
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// withCollectorNames names the collectors in the reports of sites, which know other nodes only by id.
+func (t *Tracker) withCollectorNames(sites []httpapi.Site, table fsm.Table) []httpapi.Site {
+	nodes := make(map[string]string, len(sites))
+	for _, s := range sites {
+		nodes[s.NodeID] = s.Name
+	}
+	for _, one := range t.cfg.Raft.FSM().View().Nodes {
+		nodes[one.ID] = one.Name
+	}
+	for _, one := range t.cfg.Gossip.Members() {
+		nodes[one.NodeID] = one.Name
+	}
+	names := httpapi.NewCollectorNames(table, nodes)
+	for i := range sites {
+		s, names := &sites[i], names.For(sites[i].Name)
+		s.Reason, s.Remedy = names.InText(s.Reason), names.InText(s.Remedy)
+		names.InSpools(s.Spools)
+	}
+	return sites
+}

@@ -1,0 +1,50 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+func namesOfShop() httpapi.CollectorNames {
+	table := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"prices": {Collectors: []httpapi.ClusterCollector{{ID: "p-1", Node: "id"}}}}}
+	return table.CollectorNames(map[string]string{"id": "shop-4"})
+}
+
+func stuckQueue(remedy string) health.Issue {
+	return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "prices@p-1"}, Condition: spool.Stuck("collector p-1 is gone", remedy), Cause: remedy}
+}
+
+func TestNamesChangeTheTextButNotTheID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		plain, named := newFixture(t), newFixture(t)
+		named.with(func() { named.snapshot.CollectorNames = namesOfShop })
+		plain.set(stuckQueue("run `queue drop prices@p-1`"))
+		named.set(stuckQueue("run `queue drop prices@p-1`"))
+		want, got := plain.after(time.Minute)[0].Events[0], named.after(time.Minute)[0]
+		if e := got.Events[0]; e.ID != want.ID || e.Name != "prices@p-1" || e.CollectorName != "prices on shop-4" {
+			t.Errorf("got %+v, and without names %+v", e, want)
+		}
+		if !strings.Contains(got.Text, "STUCK queue prices on shop-4: collector prices on shop-4 is gone\n  remedy: run 'queue drop prices@shop-4'") {
+			t.Errorf("got %q", got.Text)
+		}
+	})
+}
+
+func TestUpgradeThatAddsNamesKeepsTheProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.set(stuckQueue("start it"))
+		f.expect(time.Minute, "stuck prices@p-1")
+		f.stop()
+		f.with(func() { f.snapshot.CollectorNames = namesOfShop })
+		f.set(stuckQueue("start it again"))
+		f.start()
+		f.expect(time.Hour)
+	})
+}

@@ -1,0 +1,75 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// receiverFilter returns the test for [httpapi.HistoryFilter.To]. nodes maps node ids to names.
+func receiverFilter(to string, nodes map[string]string) func(httpapi.Delivery) bool {
+	if to == "" {
+		return func(httpapi.Delivery) bool { return true }
+	}
+	cluster, word := httpapi.CutCollectorArgument(to)
+	isNode := nodeFilter(word, nodes)
+	return func(d httpapi.Delivery) bool {
+		return (cluster == "" || cluster == d.Cluster) && (d.Collector == word || d.ReceiverID == word || isNode(d.Receiver))
+	}
+}
+
+// nodeFilter returns a test for the names of nodes. word is a node id or a pattern, whose case is ignored.
+func nodeFilter(word string, nodes map[string]string) func(name string) bool {
+	pattern, err := spool.ParsePattern(strings.ToLower(cmp.Or(nodes[word], word)))
+	return func(name string) bool { return err == nil && name != "" && pattern.Matches(strings.ToLower(name)) }
+}
+
+// receiverOf returns the name of a delivery's receiver. The table supplies it if an older node has listed no
+// receiver. It does so for a replaced device too, if the collector's id is derived from the node's name.
+// A configured id may have passed to a node of another name.
+func receiverOf(d httpapi.Delivery, nodes map[string]string, collectors httpapi.CollectorNames) string {
+	if name := nodes[d.ReceiverID]; name != "" && name != d.ReceiverID {
+		return name
+	}
+	if d.Receiver == "" && (d.ReceiverID == "" || httpapi.IsDerivedID(d.Cluster, d.Collector)) {
+		return collectors.Node(d.Collector)
+	}
+	return d.Receiver
+}
+
+// collectorNameOf returns the name of a delivery's collector. A configured id stays if the table no longer
+// lists it on the receiver.
+func collectorNameOf(d httpapi.Delivery, collectors httpapi.CollectorNames) string {
+	if name := collectors.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)); name != "" && collectors.Node(d.Collector) == d.Receiver {
+		return name
+	}
+	if d.CollectorName == "" && httpapi.IsDerivedID(d.Cluster, d.Collector) {
+		return httpapi.CollectorName(d.Cluster, d.Receiver)
+	}
+	return d.CollectorName // from the server of a client node
+}
+
+// historyPage fetches a page from another node. An older node rejects the filter To, so it is asked for all
+// records, which the merge filters.
+func historyPage(ctx context.Context, c *httpapi.Client, f *httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
+	page, err := c.HistoryPage(ctx, *f, after, limit)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusBadRequest && f.To != "" {
+		f.To = ""
+		return c.HistoryPage(ctx, *f, after, limit)
+	}
+	return page, err
+}
+
+// receiversAmong returns the sites that the filter To may select.
+func (h *History) receiversAmong(sites []network.Other, to string) []network.Other {
+	_, word := httpapi.CutCollectorArgument(to)
+	isNode, owner := nodeFilter(word, h.NodeNames()), h.overview.collectorNames().Node(word)
+	return slices.DeleteFunc(sites, func(s network.Other) bool { return !isNode(s.Name) && s.Name != owner && s.KnownBy != word })
+}

@@ -1,0 +1,134 @@
+package query
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/network"
+)
+
+// shops is a network in which each site collects prices, and shop-2 is silent.
+type shops int
+
+func (n shops) Sites() (sites []httpapi.Site) {
+	for i := 1; i <= int(n); i++ {
+		sites = append(sites, httpapi.Site{
+			Name: fmt.Sprint("shop-", i), NodeID: fmt.Sprint("id", i), Token: "t", Collectors: []string{fmt.Sprint("p", i)},
+			Silent: i == 2, LastContact: time.Now().Add(-3 * time.Hour),
+		})
+	}
+	return sites
+}
+
+func (n shops) Others() (others []network.Other, _ bool) {
+	for _, s := range n.Sites() {
+		others = append(others, network.Other{Name: s.Name, NodeID: s.NodeID, IsSite: true, Why: "cannot be queried"})
+	}
+	return others, false
+}
+
+func (n shops) Clusters() httpapi.Clusters {
+	var prices httpapi.Cluster
+	for _, s := range n.Sites() {
+		prices.Collectors = append(prices.Collectors, httpapi.ClusterCollector{ID: s.Collectors[0], Node: s.NodeID})
+	}
+	return httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"prices": prices}}
+}
+
+func (n shops) nodeNames() map[string]string {
+	names := map[string]string{}
+	for _, s := range n.Sites() {
+		names[s.NodeID] = s.Name
+	}
+	return names
+}
+
+// Trace reports a file that all shops but shop-2 and shop-5 have.
+func (n shops) Trace(context.Context, string, time.Time) httpapi.Trace {
+	t := httpapi.Trace{Nodes: []httpapi.TracedNode{{Name: "hq", NodeID: "hq"}}, Summary: &httpapi.TraceSummary{ID: "f", Delivered: int(n) - 2}}
+	for i := int(n); i > 0; i-- {
+		step := httpapi.Step{Node: "hq", ID: "f", Step: httpapi.StepDelivered, Queue: fmt.Sprint("prices@p", i), Peer: fmt.Sprint("shop-", i)}
+		if i == 2 || i == 5 {
+			step.Step, step.Peer = httpapi.StepWaiting, ""
+			t.Summary.Missing = append(t.Summary.Missing, httpapi.Recipient{Queue: step.Queue, Step: step.Step})
+		}
+		t.Steps = append(t.Steps, step)
+	}
+	return t
+}
+
+// overview returns an Overview that fails the test if it contacts a site.
+func (n shops) overview(t *testing.T) *Overview {
+	return New(Config{
+		Name: "hq", NodeID: "hq", Network: n, Tracer: n,
+		CollectorNames: func() httpapi.CollectorNames { return n.Clusters().CollectorNames(n.nodeNames()) },
+		SiteClient: func(id string) (*httpapi.Client, error) {
+			t.Errorf("site %s is queried", id)
+			return nil, errors.New("no tunnel")
+		},
+	})
+}
+
+func TestTraceOfABroadcastQueriesNoSite(t *testing.T) {
+	for _, n := range []shops{5, 1000} {
+		got, err := n.overview(t).Trace(t.Context(), httpapi.TraceQuery{Name: "a"})
+		want := fmt.Sprintf("delivered to %d of %d; waiting for shop-2 (silent for 3 h) and shop-5", n-2, n)
+		if err != nil || got.Summary.Text(time.Now(), 5) != want || len(got.Nodes) != 1 {
+			t.Errorf("got %+v from %d nodes, %v", got.Summary, len(got.Nodes), err)
+		}
+	}
+}
+
+func TestHistoryByReceiverQueriesNoSite(t *testing.T) {
+	n := shops(5)
+	all, nodes := n.overview(t).History(HistoryReader{Name: "hq", NodeID: "hq", NodeNames: n.nodeNames}).Deliveries(t.Context(), httpapi.HistoryFilter{To: "shop-4"})
+	for range all {
+		t.Error("a node without a history lists a delivery")
+	}
+	if got := nodes(); len(got) != 2 || got[1].Name != "shop-4" || !got[1].Skipped {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestReceiverFilter(t *testing.T) {
+	n := shops(5)
+	d := httpapi.Delivery{Cluster: "prices", Collector: "p4"} // as an older member lists it
+	d.Receiver = receiverOf(d, n.nodeNames(), n.overview(t).collectorNames())
+	for to, want := range map[string]bool{
+		"": true, "Shop-4": true, "shop-*": true, "id4": true, "p4": true, "prices@shop-4": true, "prices on shop-4": true,
+		"shop-40": false, "shop": false, "alarms@shop-4": false, "id5": false,
+	} {
+		if got := receiverFilter(to, n.nodeNames())(d); got != want {
+			t.Errorf("--to %q selects it: %t", to, got)
+		}
+	}
+	d.Receiver, d.ReceiverID = "", "removed"
+	if got := receiverOf(d, n.nodeNames(), n.overview(t).collectorNames()); got != "" {
+		t.Errorf("a delivery to the previous owner of a configured id is attributed to %s", got)
+	}
+}
+
+func TestOlderMemberIsAskedWithoutTheReceiver(t *testing.T) {
+	old := httptest.NewServer(admin.New(admin.Config{}, admin.Handlers{"GET /v1/history/page": func(w http.ResponseWriter, r *admin.Request) error {
+		if r.URL.Query().Has("to") {
+			return admin.BadQuery("unknown parameter")
+		}
+		return admin.WriteJSON(w, httpapi.HistoryPage{Deliveries: []httpapi.Delivery{{Name: "a"}}})
+	}}))
+	defer old.Close()
+	c, err := httpapi.NewClient(old.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if page, err := historyPage(t.Context(), c, &httpapi.HistoryFilter{To: "shop-4"}, "", 1); err != nil || len(page.Deliveries) != 1 {
+		t.Errorf("got %+v, %v", page, err)
+	}
+}
