@@ -44,9 +44,9 @@ func BenchmarkFleet(b *testing.B) {
 			b.ReportMetric(100*float64(costOf(b, pid).cpu-cost.cpu)/float64(idlePeriod), "%core")
 			b.ReportMetric(procValue(b, pid, "status", "VmRSS:")/1024, "MiB")
 			b.ReportMetric(f.raftIndex()-writes, "raft-writes")
-			b.ReportMetric(f.metric("process_open_fds"), "descriptors")
-			b.ReportMetric(f.metric("go_memstats_next_gc_bytes")/(1<<20), "heap-goal-MiB")
-			b.ReportMetric(f.metric("go_memstats_stack_inuse_bytes")/(1<<20), "stack-MiB")
+			b.ReportMetric(f.hub.ownMetric("process_open_fds"), "descriptors")
+			b.ReportMetric(f.hub.ownMetric("go_memstats_next_gc_bytes")/(1<<20), "heap-goal-MiB")
+			b.ReportMetric(f.hub.ownMetric("go_memstats_stack_inuse_bytes")/(1<<20), "stack-MiB")
 
 			written := procValue(b, pid, "io", "wchar:")
 			f.hub.mustChange("drain", "till-0")
@@ -122,15 +122,17 @@ func (f *simulatedFleet) awaitAll(since time.Time) {
 }
 
 // raftIndex returns the index of the last command that the member has applied.
-func (f *simulatedFleet) raftIndex() float64 { return f.metric("relay_network_raft_applied_index") }
+func (f *simulatedFleet) raftIndex() float64 {
+	return f.hub.ownMetric("relay_network_raft_applied_index")
+}
 
-// metric returns the value of a metric of the member that has no labels.
-func (f *simulatedFleet) metric(name string) float64 {
-	f.t.Helper()
-	client, token := f.hub.httpsClient(), mustRead(f.t, filepath.Join(f.hub.dataDir(), "token"))
+// ownMetric returns the value of a metric without labels. The node must have a network key.
+func (n *node) ownMetric(name string) float64 {
+	n.w.t.Helper()
+	client, token := n.httpsClient(), mustRead(n.w.t, filepath.Join(n.dataDir(), "token"))
 	defer client.CloseIdleConnections()
-	_, metrics := f.hub.requestWithToken(client, strings.TrimSpace(token), "GET", f.hub.https("/metrics"), "")
-	return numberAfter(f.t, metrics, "\n"+name+" ")
+	_, metrics := n.requestWithToken(client, strings.TrimSpace(token), "GET", n.https("/metrics"), "")
+	return numberAfter(n.w.t, metrics, "\n"+name+" ")
 }
 
 // procValue returns a number from a file in /proc/PID.
