@@ -39,11 +39,12 @@ type claim struct {
 // claimBatch is the batch of files that one call claims. Every step is idempotent, so a later Pick can
 // complete a batch that failed.
 type claimBatch struct {
-	alloc   *allocation
-	files   []*claim
-	queues  []*Queue // the queues that received files or markers
-	checked bool     // K5 is done
-	putBack []*claim // files that were put back but not yet synced
+	alloc    *allocation
+	files    []*claim
+	queues   []*Queue        // the queues that received files or markers
+	hasQueue map[*Queue]bool // the members of queues
+	checked  bool            // K5 is done
+	putBack  []*claim        // files that were put back but not yet synced
 
 	// requeued reports that the files were claimed before. source is their queue, or nil if they do
 	// not come from a queue. onQueued is called once the files are durably in their new queues, and is
@@ -247,6 +248,7 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 			return err
 		}
 	}
+	f.items = slices.Grow(f.items, len(f.To))
 	for _, to := range f.To {
 		q, err := cl.queues.get(to.Queue)
 		if err != nil {
@@ -279,8 +281,16 @@ func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 // addItem records that a file is in a queue.
 func (c *claimBatch) addItem(f *claim, it Item) {
 	f.items = append(f.items, it)
-	if !slices.Contains(c.queues, it.queue) {
-		c.queues = append(c.queues, it.queue)
+	c.addQueue(it.queue)
+}
+
+// addQueue records that a queue must be synced.
+func (c *claimBatch) addQueue(q *Queue) {
+	if c.hasQueue == nil {
+		c.hasQueue = map[*Queue]bool{}
+	}
+	if !c.hasQueue[q] {
+		c.queues, c.hasQueue[q] = append(c.queues, q), true
 	}
 }
 

@@ -3,7 +3,8 @@ package outbox
 import (
 	"errors"
 	"os"
-	"sync"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -34,6 +35,9 @@ func (ds *dirs) close() error {
 	return errors.Join(errs...)
 }
 
+// maxQueueSyncs limits the concurrent syncs of a claim, because each occupies a thread.
+const maxQueueSyncs = 32
+
 // syncQueues syncs the queue directories concurrently, so that the file system's journal can merge
 // the syncs.
 func syncQueues(qs []*Queue) error {
@@ -41,10 +45,14 @@ func syncQueues(qs []*Queue) error {
 		return qs[0].dir.Sync()
 	}
 	errs := make([]error, len(qs))
-	var wg sync.WaitGroup
+	var syncs errgroup.Group
+	syncs.SetLimit(maxQueueSyncs)
 	for i, q := range qs {
-		wg.Go(func() { errs[i] = q.dir.Sync() })
+		syncs.Go(func() error {
+			errs[i] = q.dir.Sync()
+			return nil
+		})
 	}
-	wg.Wait()
+	_ = syncs.Wait() // errs has the errors
 	return errors.Join(errs...)
 }

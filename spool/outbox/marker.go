@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -78,9 +77,7 @@ func (cl *claimer) removeV1Markers(c *claimBatch, f *claim) error {
 		if err := q.dir.Remove(name); err != nil {
 			return err
 		}
-		if !slices.Contains(c.queues, q) {
-			c.queues = append(c.queues, q)
-		}
+		c.addQueue(q)
 	}
 	return nil
 }

@@ -238,7 +238,7 @@ func (q *Queue) insertLocked(w queueEntry) {
 	if i > 0 && q.loaded[i-1].fileKey == w.fileKey {
 		return
 	}
-	if len(q.loaded) >= q.o.queues.share(q.o.cfg.Limits.Items) {
+	if len(q.loaded) >= q.o.queues.itemShare(q.o.cfg.Limits.Items) {
 		w.item = nil // examined again when it is dequeued
 	}
 	q.loaded = slices.Insert(q.loaded, i, w)

@@ -100,6 +100,12 @@ func (s *queueSet) share(limit int) int {
 	return max(1, limit/int(min(8, max(1, s.size.Load()))))
 }
 
+// itemShare is like share for Limits.Items. An item only saves system calls, so the queues together get at
+// most eight times the limit.
+func (s *queueSet) itemShare(limit int) int {
+	return min(s.share(limit), max(1, 8*limit/int(max(1, s.size.Load()))))
+}
+
 // load opens the queues of earlier runs and makes them durable. It removes empty queues, because their
 // collectors may no longer exist.
 func (s *queueSet) load(foreign *foreignNames) error {

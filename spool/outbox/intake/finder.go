@@ -165,12 +165,21 @@ type findState struct {
 	maxReady   int // maximum number of ready files
 	checksLeft int // entries that may still be examined
 	ready      []*File
+	recipients int                 // of all files in ready
 	names      map[string]struct{} // the names in ready; an event and the pass may find the same file
 	inPass     bool                // the current entry comes from the pass
 }
 
+// maxRecipients ends a Find whose files have that many recipients together. A claim needs memory for each
+// recipient of each file.
+const maxRecipients = 1 << 16
+
+func (r *findState) add(file *File) {
+	r.ready, r.recipients = append(r.ready, file), r.recipients+len(file.To)
+}
+
 func (r *findState) done() bool {
-	return len(r.ready) >= r.maxReady || r.checksLeft <= 0 || r.ctx.Err() != nil
+	return len(r.ready) >= r.maxReady || r.recipients >= maxRecipients || r.checksLeft <= 0 || r.ctx.Err() != nil
 }
 
 // Find returns up to max files that are ready. It processes events first and then continues the
@@ -337,7 +346,7 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		return
 	}
 	r.names[name] = struct{}{}
-	r.ready = append(r.ready, file)
+	r.add(file)
 	f.observed.drop(name)
 }
 

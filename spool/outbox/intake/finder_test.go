@@ -186,3 +186,11 @@ func TestOpenFileIsCheckedSoonAtFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestFindLimitsTheRecipientsOfItsFiles(t *testing.T) {
+	f, _ := newFinder(t, Config{Ready: Rename}, "a", "b", "c")
+	toMany := func(File) File { return File{To: make([]Recipient, maxRecipients/2)} }
+	if ready, more, err := f.Find(t.Context(), 8, toMany); len(ready) != 2 || !more || err != nil {
+		t.Errorf("found %d files, more %v, %v; want 2 and more", len(ready), more, err)
+	}
+}

@@ -66,7 +66,8 @@ func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 			if !r.fitsBatch(file) {
 				break
 			}
-			r.ready, r.names[file.Name], o.handedOut = append(r.ready, file), struct{}{}, append(o.handedOut, o.front[0])
+			r.add(file)
+			r.names[file.Name], o.handedOut = struct{}{}, append(o.handedOut, o.front[0])
 		}
 		o.front, o.head = o.front[1:], nil
 	}
