@@ -174,3 +174,10 @@ func BenchmarkWriteIncompressible(b *testing.B) {
 		_, _ = w.Write(data)
 	}
 }
+
+func TestIdleWriterHoldsNoFrameBuffer(t *testing.T) {
+	w := frameWriter{to: io.Discard}
+	if _, err := w.Write(randomBytes(maxFrame)); err != nil || cap(w.out) > 0 {
+		t.Errorf("the writer holds %d bytes, error %v", cap(w.out), err)
+	}
+}

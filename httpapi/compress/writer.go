@@ -33,18 +33,27 @@ var (
 	compressing = make(chan struct{}, runtime.GOMAXPROCS(0))
 )
 
+// frameBuffers holds the buffers that connections borrow for each Write, so that an idle connection has none.
+var frameBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // frameWriter encodes one direction of a connection. Each Write is sent at once. It is not safe for
 // concurrent use.
 type frameWriter struct {
 	to      io.Writer
 	history history
 	secret  []byte // the last secret that was sent
-	out     []byte // encoded, but not yet written
+	out     []byte // encoded, but not yet written; empty between writes, except for the preface
 	err     error  // the first write error; the peer's dictionary is unknown after it
 }
 
 // Write sends p. If p starts with a request head, its Authorization line is sent as the secret.
 func (w *frameWriter) Write(p []byte) (sent int, err error) {
+	buf := frameBuffers.Get().(*[]byte)
+	w.out = append((*buf)[:0], w.out...)
+	defer func() {
+		*buf, w.out = w.out, append([]byte(nil), w.out...)
+		frameBuffers.Put(buf)
+	}()
 	for w.err == nil && sent < len(p) {
 		chunk := p[sent:min(len(p), sent+maxFrame)]
 		data := chunk

@@ -183,6 +183,7 @@ func (q *queue) startRequests() {
 	period := q.u.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
 	q.schedule.SetUrgentOnly(period.closed)
+	q.schedule.SetOutboxRequests(int(q.u.requests.Load()))
 	for {
 		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })
 		if !ok {

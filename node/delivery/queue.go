@@ -81,10 +81,11 @@ func (q *queue) updateCollector(update func(*collector)) {
 	q.wakeLocked()
 }
 
-// configure sets the number of files that the queue may keep in memory, and its pause.
-func (q *queue) configure(maxLoaded int, p spool.Condition) {
+// configure sets the size of the queue's cluster, the number of files that it may keep in memory, and its pause.
+func (q *queue) configure(clusterSize, maxLoaded int, p spool.Condition) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.schedule.SetClusterSize(clusterSize)
 	q.schedule.SetMaxLoaded(maxLoaded)
 	if !q.pause.OK() && p.OK() {
 		q.resumedAt = time.Now()

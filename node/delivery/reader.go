@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -16,11 +17,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// reader opens queued files and turns them into offers. It is safe for concurrent use, and the zero
-// value is ready.
+// reader opens queued files and turns them into offers. It is safe for concurrent use.
 type reader struct {
 	buffers buffers
+	hashing chan struct{} // semaphore for hashPiece
 }
+
+// maxHashing limits the pieces of large files that are hashed at a time. A broadcast would otherwise need a
+// buffer for each collector.
+const maxHashing = 32
+
+func newReader() *reader { return &reader{hashing: make(chan struct{}, maxHashing)} }
 
 // open opens a file of a queue and builds its offer.
 //
@@ -48,7 +55,7 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream b
 	o.Body = src
 	if stream && !src.Sealed() { // a sealed file is verified before it is sent
 		o.Unchanged, err = src.Unchanged, src.Unchanged()
-	} else if o.Digest, err = hashLarge(ctx, f, src); err == nil {
+	} else if o.Digest, err = r.hashLarge(ctx, f, src); err == nil {
 		err = src.Verify(*o.Digest)
 	}
 	return o, func() { _ = src.Close() }, err
@@ -84,7 +91,7 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 }
 
 // hashLarge returns the digest of a large file. It is cached for as long as the file is unchanged.
-func hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, error) {
+func (r *reader) hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, error) {
 	if err := src.Unchanged(); err != nil {
 		return nil, err
 	}
@@ -92,8 +99,10 @@ func hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, e
 		return f.digest, nil
 	}
 	h := sha256.New()
-	if _, err := io.CopyBuffer(h, contextReader{ctx, src}, make([]byte, 256<<10)); err != nil {
-		return nil, err
+	for err := error(nil); !errors.Is(err, io.EOF); {
+		if err = r.hashPiece(ctx, h, src); err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
 	}
 	if err := src.Unchanged(); err != nil {
 		return nil, err
@@ -103,17 +112,20 @@ func hashLarge(ctx context.Context, f *file, src *outbox.File) (*spool.Digest, e
 	return f.digest, nil
 }
 
-// contextReader is a reader that fails once its context has ended.
-type contextReader struct {
-	ctx context.Context
-	r   io.Reader
-}
-
-func (c contextReader) Read(p []byte) (int, error) {
-	if err := c.ctx.Err(); err != nil {
-		return 0, err
+// hashPiece writes the next piece of src to h. It returns io.EOF at the end. Files take turns by piece, so
+// a huge file delays no other.
+func (r *reader) hashPiece(ctx context.Context, h io.Writer, src io.Reader) error {
+	select {
+	case r.hashing <- struct{}{}:
+		defer func() { <-r.hashing }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	return c.r.Read(p)
+	buf := r.buffers.get(schedule.MaxSmallSize)
+	defer r.buffers.put(buf)
+	n, err := src.Read(*buf)
+	_, _ = h.Write((*buf)[:n]) // a hash cannot fail
+	return cmp.Or(ctx.Err(), err)
 }
 
 // buffers pools the memory for small files in flight, to reduce garbage. Buffers are not cleared

@@ -30,7 +30,7 @@ type Uploader struct {
 	cfg      Config
 	outbox   *outbox.Outbox
 	openLink link.Opener
-	reader   reader
+	reader   *reader
 	events   *recorder
 
 	ctx      context.Context // canceled by Close
@@ -58,7 +58,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 		cfg.OpenFiles = NewOpenFiles(0)
 	}
 	u := &Uploader{
-		cfg: cfg, outbox: ob, openLink: open, ctx: ctx, cancel: cancel,
+		cfg: cfg, outbox: ob, openLink: open, reader: newReader(), ctx: ctx, cancel: cancel,
 		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
 		queues: map[string]*queue{},
 		router: router{
@@ -122,7 +122,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		if !listed[q] { // the queue remains, and other collectors take the files that may be reassigned
 			q.updateCollector(func(c *collector) { c.unlist(r.Table.Clusters[q.cluster], now) })
 		}
-		q.configure(u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
+		q.configure(len(u.router.members[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
 	for _, p := range u.router.pools {
 		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())

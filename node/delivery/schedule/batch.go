@@ -62,7 +62,7 @@ func (s *Schedule[F]) cutBatch(files []F, limit batchLimit, freeDescriptors int)
 		allowed = max(allowed, minDescriptors)
 	}
 	var bytes, buffered int64
-	for n < len(files) && !limit.reachedBy(n, bytes) && buffered < batchBytes {
+	for n < len(files) && !limit.reachedBy(n, bytes) && buffered < s.maxBuffered() {
 		size := files[n].Size()
 		switch {
 		case n > 0 && size > s.budget.work: // an interrupted upload is resumed only if it is sent alone

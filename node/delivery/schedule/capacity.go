@@ -3,15 +3,20 @@ package schedule
 import "time"
 
 const (
-	minLoaded = 256 // files that may be in memory, however many queues the uploader has
+	minLoaded = 256 // files that may be in memory, unless the cluster is large
 	minPace   = 16  // initial and minimum pace, in files
 
 	// delayedFactor limits the delayed files that do not count as loaded, as a multiple of maxLoaded.
 	delayedFactor = 8
 )
 
-// SetMaxLoaded sets how many files the owner may keep in memory. Values below 256 are raised to 256.
-func (s *Schedule[F]) SetMaxLoaded(files int) { s.maxLoaded = max(minLoaded, files) }
+// SetMaxLoaded sets how many files the owner may keep in memory. Values below 256 are raised to 256, or
+// to one full batch in a large cluster. Call it after [Schedule.SetClusterSize].
+func (s *Schedule[F]) SetMaxLoaded(files int) {
+	if s.maxLoaded = max(minLoaded, files); s.inLargeCluster {
+		s.maxLoaded = max(minBatchFiles, files)
+	}
+}
 
 // ToLoad returns how many files the owner should read from disk, given the number that it has in
 // memory. It returns 0 until enough files have left to make a read worthwhile. Delayed files

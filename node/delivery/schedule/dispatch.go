@@ -124,9 +124,9 @@ func (s *Schedule[F]) largeIsDue(c *class[F]) bool {
 	return s.inFlight.requests() >= s.maxRequests-1
 }
 
-// mayStartSmall reports whether a batch may start. A partial batch may start while few are in
-// flight, which keeps latency low. The first batch and the first urgent batch may start even if other
-// requests have reached the limit.
+// mayStartSmall reports whether a batch may start. Outside large clusters, a partial batch may start while
+// few are in flight, which keeps latency low. The first batch and the first urgent batch may start even if
+// other requests have reached the limit.
 func (s *Schedule[F]) mayStartSmall(c *class[F]) bool {
 	switch {
 	case s.inFlight.small == 0, c == &s.urgent && s.inFlight.urgentSmall == 0:
@@ -134,7 +134,7 @@ func (s *Schedule[F]) mayStartSmall(c *class[F]) bool {
 	case s.inFlight.requests() >= s.Limit(), s.inFlight.weight >= maxWeight, s.inFlight.work >= s.budget.work:
 		return false
 	}
-	return s.inFlight.small < baseRequests || s.hasFullBatch(c)
+	return s.inFlight.small < baseRequests && !s.inLargeCluster || s.hasFullBatch(c)
 }
 
 func (s *Schedule[F]) hasFullBatch(c *class[F]) bool {

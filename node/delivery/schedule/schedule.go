@@ -75,6 +75,9 @@ type Schedule[F File] struct {
 	path        Path
 	rand        *rand.Rand
 
+	inLargeCluster bool // see SetClusterSize
+	otherRequests  int  // in flight in the other queues of the outbox
+
 	urgent, normal class[F]
 	maxSmall       int64        // size of the largest file in a small lane
 	delayed        []delayed[F] // soonest first
