@@ -122,6 +122,7 @@ func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, stopProfile()) }()
+	limitHeapGrowth()
 	log := newLogger(stderr, cfg.Log)
 	// Register before the node opens, because an unhandled SIGHUP terminates the process.
 	reload := make(chan os.Signal, 1)
