@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -42,6 +43,9 @@ type segments struct {
 	latest  time.Time // of the latest event in the last segment
 	written int64     // bytes written since a segment was last removed for lack of space
 
+	usage   atomic.Pointer[usage] // as of the start of the last segment, or of Open; see measureUsage
+	isShort atomic.Bool           // Log.Shortfall has logged its warning
+
 	mu     sync.Mutex
 	sorted []segment       // guarded by mu: oldest first
 	spans  map[uint64]span // guarded by mu: what index has read, by segment number
@@ -67,6 +71,7 @@ func openSegments(dir string, limit int64, freeBytes func() int64) (*segments, e
 		s.newest = s.sorted[len(s.sorted)-1]
 		end := s.span(s.newest)
 		s.sealed, s.latest = end.err != nil || end.torn || !end.hasHeader, end.last
+		s.measureUsage()
 	}
 	return s, nil
 }
@@ -187,8 +192,9 @@ func (s *segments) begin(first int64) error {
 	}
 	s.last, s.sealed, s.newest, s.latest = f, false, next, time.Time{}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.sorted = append(s.sorted, next)
+	s.mu.Unlock()
+	s.measureUsage()
 	return nil
 }
 

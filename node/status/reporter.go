@@ -254,6 +254,9 @@ func (r *Reporter) basicStatus() httpapi.Status {
 	if reason := r.cfg.History.Damage(); reason != "" {
 		st.Warnings = append(st.Warnings, "cannot read a part of the file history: "+reason+"; repair that file or remove it")
 	}
+	if warning := r.cfg.History.Shortfall(); warning != "" {
+		st.Warnings = append(st.Warnings, warning)
+	}
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)
 	}
