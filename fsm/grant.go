@@ -151,6 +151,17 @@ func (g Grant) lastExpiry(t Token, at time.Time) int64 {
 	return max(t.ExpiresMS, at.UnixMilli()+g.LifetimeMS)
 }
 
+// WithGrant returns a token's record with the current scopes of its grant, and with the latest expiry that
+// any of its renewals can have at the given time.
+func (t Table) WithGrant(record Token, at time.Time) Token {
+	if g, found := t.Grant(record.ID); found {
+		if record.Scopes = g.Scopes; !record.Revoked {
+			record.ExpiresMS = g.lastExpiry(record, at)
+		}
+	}
+	return record
+}
+
 // collectorsWithoutRight returns the collectors whose token is among the grants and may not run them.
 func (s *state) collectorsWithoutRight(grants []Grant) (found []Collector) {
 	for name, cluster := range s.clusters {

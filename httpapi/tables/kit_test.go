@@ -23,6 +23,7 @@ type fakeNetwork struct {
 	mu          sync.Mutex
 	index       uint64
 	revoked     []string
+	grants      []fsm.Grant
 	collectors  map[string]httpapi.ClusterCollector // by "cluster/id"
 	changed     chan struct{}
 	contacts    []httpapi.SiteContact
@@ -53,7 +54,7 @@ func (f *fakeNetwork) Table() (fsm.Table, <-chan struct{}) {
 func (f *fakeNetwork) Clusters() httpapi.Clusters {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	out := httpapi.Clusters{Index: f.index, Absents: f.absents, Revoked: f.revoked, Clusters: map[string]httpapi.Cluster{}}
+	out := httpapi.Clusters{Index: f.index, Absents: f.absents, Revoked: f.revoked, Grants: f.grants, Clusters: map[string]httpapi.Cluster{}}
 	for _, path := range slices.Sorted(maps.Keys(f.collectors)) {
 		name, _, _ := strings.Cut(path, "/")
 		out.Clusters[name] = httpapi.Cluster{Mode: fsm.ModeAll, Collectors: append(out.Clusters[name].Collectors, f.collectors[path])}

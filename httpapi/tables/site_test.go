@@ -183,7 +183,7 @@ func TestThreatSiteCannotOmitItsToken(t *testing.T) {
 // The site has the cluster's only collector, so both views list the same collectors.
 func TestPartialViewDiffersFromTheCompleteOne(t *testing.T) {
 	t.Parallel()
-	s, err := newSnapshot(httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"c": {Collectors: []httpapi.ClusterCollector{{ID: "own", Node: "s0"}}}}}, nil)
+	s, err := newSnapshot(httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"c": {Collectors: []httpapi.ClusterCollector{{ID: "own", Node: "s0"}}}}}, newGrantIndex(nil), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
@@ -49,11 +50,10 @@ type snapshot struct {
 
 type clusterNode struct{ cluster, node string }
 
-func newSnapshot(table httpapi.Clusters, changed <-chan struct{}) (*snapshot, error) {
+func newSnapshot(table httpapi.Clusters, grants *grantIndex, changed <-chan struct{}) (*snapshot, error) {
 	if table.Clusters == nil {
 		table.Clusters = map[string]httpapi.Cluster{}
 	}
-	grants := newGrantIndex(table.Grants)
 	table.Grants = nil
 	s := &snapshot{
 		Clusters: table, changed: changed, grants: grants,
@@ -112,6 +112,7 @@ type snapshots struct {
 	mu      sync.Mutex
 	recent  []*snapshot // the newest first; neighbors differ in more than the index
 	checked time.Time   // when the newest was last compared with the table
+	grants  *grantIndex // of the newest; shared, because grants seldom change
 }
 
 // current returns the recent snapshots, of which the first is up to date, apart from hints of at most
@@ -124,12 +125,15 @@ func (s *snapshots) current(from Network, maxAge time.Duration) ([]*snapshot, er
 		return s.recent, nil
 	}
 	table := from.Clusters()
-	next, err := newSnapshot(table, changed)
+	if s.grants == nil || !slices.EqualFunc(s.grants.all.grants, table.Grants, fsm.Grant.Equal) {
+		s.grants = newGrantIndex(table.Grants)
+	}
+	next, err := newSnapshot(table, s.grants, changed)
 	if err != nil {
 		return nil, err
 	}
 	older := s.recent
-	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole && older[0].grants.all.sum == next.grants.all.sum {
+	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole && older[0].grants == next.grants {
 		if older[0].changed == changed && older[0].Index == next.Index {
 			return older, nil // otherwise each waiting poll would keep its own copy of the table alive
 		}

@@ -72,6 +72,9 @@ func (c *Control) checkReceiver(conn net.Conn, node, hostPort string) error {
 			if collector.Node != node || collector.HostPort() != hostPort {
 				continue
 			}
+			if grant, found := table.Grant(keyring.PeerToken(conn)); found && !grant.Allows(keyring.ScopeCollect+string(cluster.Name)) {
+				return fmt.Errorf("%w: %w: the right was withdrawn", httpapi.ErrTokenOver, keyring.ErrScope) // its registration overtook the withdrawal
+			}
 			if err := keyring.CheckCollector(conn, string(cluster.Name), c.network.TokenScopes); err != nil {
 				return fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
 			}

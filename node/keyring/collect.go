@@ -51,6 +51,15 @@ func CheckCollector(conn net.Conn, cluster string, recorded func(token string) [
 	return nil
 }
 
+// PeerToken returns the id of the token of the client node that a connection from [Guard.DialNamed] leads to,
+// or "" for any other peer.
+func PeerToken(conn net.Conn) string {
+	if cert := clientCertificate(conn); cert != nil {
+		return tokenOf(cert)
+	}
+	return ""
+}
+
 // IsAdmin reports whether the identity is a client node whose certificate lists the scope admin.
 func (i *Identity) IsAdmin() bool {
 	own := i.state.Load().own

@@ -127,17 +127,11 @@ func tokensOf(v fsm.View) (out httpapi.TokenList) {
 	}
 	for _, t := range v.Tokens {
 		slices.Sort(collectors[t.ID])
-		grant, granted := v.Table.Grant(t.ID)
-		if granted {
-			t.Scopes = grant.Scopes
-		}
-		renews := grant.Renews() && !t.Revoked
-		if renews {
-			t.ExpiresMS = max(t.ExpiresMS, time.Now().Unix()*1000+grant.LifetimeMS)
-		}
+		grant, _ := v.Table.Grant(t.ID)
+		t = v.Table.WithGrant(t, time.Now().Truncate(time.Second))
 		out.Tokens = append(out.Tokens, httpapi.Token{
 			ID: t.ID, Scopes: t.Scopes, Made: time.UnixMilli(t.MadeMS).UTC(), Expires: time.UnixMilli(t.ExpiresMS).UTC(), By: t.By, Revoked: t.Revoked,
-			Collectors: collectors[t.ID], Site: grant.Site, Renews: renews,
+			Collectors: collectors[t.ID], Site: grant.Site, Renews: grant.Renews() && !t.Revoked,
 		})
 	}
 	return out

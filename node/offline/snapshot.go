@@ -67,6 +67,7 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 		info.Nodes = append(info.Nodes, SnapshotNode{n.ID, n.Name, n.HTTP})
 	}
 	for _, t := range view.Tokens {
+		t = view.Table.WithGrant(t, time.Now().Truncate(time.Second))
 		info.Tokens = append(info.Tokens, SnapshotToken{t.ID, t.Scopes, time.UnixMilli(t.ExpiresMS).UTC(), t.Revoked})
 	}
 	return info, nil

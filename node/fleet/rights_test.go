@@ -1,0 +1,91 @@
+package fleet
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// planRights plans a change for a fleet with one site of each kind, and summarizes the result for each site.
+func planRights(req httpapi.SiteChange) (string, error) {
+	now := time.Now()
+	scopes, year := []string{"send:sales", "collect:prices"}, defaultLifetime.Milliseconds()
+	table := fsm.Table{Grants: []fsm.Grant{
+		{Token: "1", Site: "shop-1", Scopes: scopes, Replace: []string{"prices"}, LifetimeMS: year},
+		{Token: "2", Site: "shop-2", Scopes: scopes, HardLimit: true, ExpiresMS: now.Add(time.Hour).UnixMilli()},
+		{Token: "3", Site: "stolen", Scopes: scopes, LifetimeMS: year},
+		{Token: "4", Site: "invited", Scopes: []string{"send:*"}, LifetimeMS: year},
+	}}
+	records := []httpapi.Token{
+		{ID: "3", Revoked: true}, {ID: "5", Scopes: scopes, Made: now, Expires: now.Add(defaultLifetime)},
+		{ID: "6", Scopes: scopes, Made: now, Expires: now.Add(time.Hour)}, {ID: "7", Scopes: scopes},
+	}
+	sites := []httpapi.Site{{Name: "unnamed", NodeID: "n7", Token: "7"}}
+	for token, name := range map[string]string{"1": "shop-1", "2": "shop-2", "3": "stolen", "5": "old-1", "6": "old-2"} {
+		sites = append(sites, httpapi.Site{Name: name, NodeID: "n" + token, Token: token, Verified: true})
+	}
+	change, err := parseRightsChange(req)
+	if err != nil {
+		return "", err
+	}
+	done, grants, err := change.plan(rightsHolders(sites, table, records), table, now)
+	lines := []string{fmt.Sprint(len(grants), " changed")}
+	for _, s := range done.Sites {
+		line := fmt.Sprint(s.After.Send, s.After.Collect, s.After.Replace, s.After.Renews)
+		if s.Skipped != "" {
+			line, _, _ = strings.Cut(s.Skipped, ";")
+		}
+		lines = append(lines, s.Name+": "+line)
+	}
+	return strings.Join(lines, "; "), err
+}
+
+func TestChangeOfRights(t *testing.T) {
+	t.Parallel()
+	list := strings.Fields
+	for want, req := range map[string]httpapi.SiteChange{
+		"2 changed; shop-1: [alarms sales] [prices] [prices] true; shop-2: [alarms sales] [prices] [] false": {Sites: list("SHOP-*"), Send: list("alarms")},
+		"0 changed; shop-1: [sales] [prices] [prices] true":                                                  {Sites: list("n1 shop-1"), Send: list("sales"), Renew: true},
+		"1 changed; shop-1: [sales] [] [] true":                                                              {Sites: list("shop-1"), StopCollect: list("prices")},
+		"1 changed; invited: [*] [menus] [menus] true":                                                       {Sites: list("invited"), Collect: list("menus"), Replace: list("menus")},
+		"1 changed; old-1: [sales] [prices] [] true; old-2: its token has a chosen expiry":                   {Sites: list("old-*"), Renew: true},
+		"0 changed; shop-2: its token has a chosen expiry":                                                   {Sites: list("shop-[2]"), Renew: true},
+		"1 changed; shop-2: [sales] [prices] [] true":                                                        {Sites: list("shop-2 shop-[2]"), Renew: true},
+		"0 changed; stolen: it is revoked; unnamed: it has no token in its own name":                         {Sites: list("stolen unnamed"), Renew: true},
+		"0 changed; shop-1: it would have no right left":                                                     {Sites: list("shop-1"), StopSend: list("sales"), StopCollect: list("prices")},
+		"0 changed; invited: it has send:sales through the cluster '*'":                                      {Sites: list("invited"), StopSend: list("sales")},
+		"0 changed; shop-2: it may not collect for menus, so it has no inbox to set replace for":             {Sites: list("shop-2"), Replace: list("menus")},
+	} {
+		if got, err := planRights(req); got != want || err != nil {
+			t.Errorf("got  %s, %v\nwant %s", got, err, want)
+		}
+	}
+	if _, err := planRights(httpapi.SiteChange{Sites: list("shop-* depot-*"), Renew: true}); !errors.Is(err, httpapi.ErrNotFound) {
+		t.Errorf("a pattern without a match: %v", err)
+	}
+	for _, req := range []httpapi.SiteChange{
+		{Renew: true}, {Sites: list("*")}, {Sites: list("shop-["), Renew: true}, {Sites: list("*"), Send: list("../a")},
+		{Sites: list("*"), Send: list("a"), StopSend: list("a")}, {Sites: list("*"), Replace: list("a"), StopReplace: list("a")},
+		{Sites: list("*"), Replace: list("*")}, {Sites: list("*"), Lifetime: "1h"}, {Sites: list("*"), Renew: true, Lifetime: "1s"},
+	} {
+		if _, err := planRights(req); !errors.Is(err, httpapi.ErrInvalid) {
+			t.Errorf("%+v: %v", req, err)
+		}
+	}
+}
+
+func TestSiteThatCannotFetchTokensNeedsAnUpgrade(t *testing.T) {
+	t.Parallel()
+	around := Surroundings{Table: fsm.Table{Grants: []fsm.Grant{{Token: "1", Revision: 1, ExpiresMS: 1}}}}
+	for managed, want := range map[string]string{"": httpapi.RightsUpgrade, httpapi.ManagedToken: httpapi.RightsPending} {
+		e := entry{SiteRecord: httpapi.SiteRecord{Token: "1", Report: &httpapi.StoredReport{SiteReport: httpapi.SiteReport{Managed: managed}}}}
+		if got := e.rights(around).State; got != want {
+			t.Errorf("managed %q: %s, want %s", managed, got, want)
+		}
+	}
+}
