@@ -6,9 +6,10 @@
 // [ClusterName] and [CollectorID] are distinct string types so that they cannot be swapped. A
 // [Mode] determines how a cluster's collectors share its files.
 //
-// Besides the table, the state has the catalogue, which is the list of the network's nodes (see
-// [Node]), and a record of each [Token]. A level is a number for the set of commands that a release
-// understands: 0.2.0 supports level 1, and 0.3.0 supports level 3. See [Command.Level].
+// The table also has a [Grant] with the rights of each site. Besides the table, the state has the
+// catalogue, which is the list of the network's nodes (see [Node]), and a record of each [Token]. A
+// level is a number for the set of commands that a release understands: 0.2.0 supports level 1, and
+// 0.3.0 supports level 3. See [Command.Level].
 //
 // The package uses no clock, randomness, files or goroutines, and its output never depends on map
 // order. On every replica, the same commands produce the same state, and the same state encodes to
@@ -47,6 +48,7 @@
 //	  5 beat       id, last_ms, every_ms                  by id; one for each external collector
 //	  6 request    req_id, outcome                        oldest first, at most 4096
 //	  7 token      id, scopes, made_ms, expires_ms, …     by id; none before the first token
+//	  8 grant      token, site, revision, scopes, …       by token; none before the first grant
 //	255 end        number of the records before it        exactly one
 //
 // A snapshot is written from a frozen copy of the state while commands continue to be applied. It

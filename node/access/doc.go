@@ -6,11 +6,13 @@
 //   - A member, or a node of a static network, has the network key. It writes a token for local
 //     commands to <data_dir>/token.
 //   - A client node has a token, and a certificate that a member issued for it. It keeps the
-//     certificate and its private key in <data_dir>/client.json.
+//     certificate and its private key in <data_dir>/client.json, and the last token that a member
+//     gave it in <data_dir>/renewed.token.
 //
-// [Control.Authorize] maps a request's token or certificate to rights. The Control tracks every
-// authorized request of a [Server], and aborts it when its token is revoked or its network key is
-// removed. [Control.Outgoing] secures requests to other nodes, and [Tokens] implements the token API.
+// [Control.Authorize] maps a request's token or certificate to rights, less those that the site's grant has
+// withdrawn. The Control tracks every authorized request of a [Server], and aborts it when its token is revoked,
+// its right to deliver is withdrawn or its network key is removed.
+// [Control.Outgoing] secures requests to other nodes, and [Tokens] implements the token API.
 //
 // The cryptography is in package keyring, and the token records are in package network.
 package access
