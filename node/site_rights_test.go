@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
@@ -225,4 +227,36 @@ func TestSiteSendsToAnotherSiteWithANewRight(t *testing.T) {
 		grant, listed := depot.Table().Grant(token.ID)
 		return listed && !grant.Allows("send:prices"), fmt.Sprint(depot.Table())
 	})
+}
+
+func TestTokenRenewsItselfWithoutRaftWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the first renewal is due after five seconds")
+	}
+	t.Parallel()
+	h := mustOpenRightsHub(t)
+	first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1m", Renew: true})
+	before := h.mustApplied()
+	h.mustStartSite(h.mustPrepareSite(first.Text, ""))
+	nodetest.Eventually(t, "a renewal", func() (bool, string) {
+		sites := h.network.Sites()
+		return len(sites) == 1 && sites[0].Token == first.ID && sites[0].TokenExpires.After(first.Expires), fmt.Sprintf("%+v", sites)
+	})
+	if after := h.mustApplied(); after != before {
+		t.Errorf("the index of the last command rose from %d to %d", before, after)
+	}
+}
+
+// mustApplied returns the raft index of the last command.
+func (h *rightsHub) mustApplied() uint64 {
+	h.t.Helper()
+	var snapshot bytes.Buffer
+	if err := h.network.SaveSnapshot(h.t.Context(), &snapshot); err != nil {
+		h.t.Fatal(err)
+	}
+	view, _, err := fsm.ReadSnapshot(&snapshot)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return view.Applied
 }
