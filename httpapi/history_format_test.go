@@ -22,7 +22,7 @@ func TestHistoryForScriptsAndForExcel(t *testing.T) {
 	if want := "time" + columns + "\n2026-07-01T12:00:00.000001Z" + cells + "\n"; script.String() != want {
 		t.Errorf("got %q, want the bytes of version 0.4.0: %q", script.String(), want)
 	}
-	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b\r\n"; excel.String() != want {
+	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops,receiver\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b,\r\n"; excel.String() != want {
 		t.Errorf("got %q, want %q", excel.String(), want)
 	}
 }

@@ -11,18 +11,23 @@ const twoClusters = `{"index":7,"clusters":{
 		{"id":"l1","node":"","address":"10.0.0.9","port":10101,"state":"draining","alive":true,"external":true}]}}}`
 
 func TestClustersAndCollectorsTables(t *testing.T) {
+	const members = `{"members":[{"node_id":"id-2","name":"n2"}]}`
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/clusters": {twoClusters},
-		"GET /v1/members":  {`{"members":[{"node_id":"id-2","name":"n2"}]}`, "501 static-network"},
+		"GET /v1/members":  {members, members, members, "501 static-network"},
 	})
 	f.runAt(t, "clusters").check(t, 0,
-		`CLUSTER  MODE  KEY   COLLECTORS  FAILOVER`,
-		`images   key   ^(.)  i1          never`,
+		`CLUSTER  MODE  KEY   COLLECTORS    FAILOVER`,
+		`images   key   ^(.)  images on n2  never`,
 		`logs     all         l1`)
 	f.runAt(t, "collectors").check(t, 0,
-		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
-		`i1         images   [::1]:10100     n2    active, not in sight`,
-		`l1         logs     10.0.0.9:10101        draining, external`)
+		`COLLECTOR     CLUSTER  ADDRESS         NODE  STATE`,
+		`images on n2  images   [::1]:10100     n2    active, not in sight`,
+		`l1            logs     10.0.0.9:10101        draining, external`)
+	f.runAt(t, "collectors", "--wide").check(t, 0,
+		`COLLECTOR          CLUSTER  ADDRESS         NODE  STATE`,
+		`images on n2 (i1)  images   [::1]:10100     n2    active, not in sight`,
+		`l1                 logs     10.0.0.9:10101        draining, external`)
 	// If the node cannot list the members, the table shows node ids instead of names.
 	f.runAt(t, "collectors").check(t, 0,
 		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,

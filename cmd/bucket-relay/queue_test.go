@@ -77,7 +77,7 @@ func TestQueueRejectsAmbiguousAndUnknownNames(t *testing.T) {
 		code   int
 		stderr string
 	}{
-		{[]string{"x"}, 2, `"x" matches 3 queues, such as x@c1 and x@; give the full name`},
+		{[]string{"x"}, 2, `"x" matches 3 queues, such as x@ and x@c1; give the full name`},
 		{[]string{"both"}, 2, "2 outboxes have a queue y@both; select one, for example with --outbox"},
 		{[]string{"nobody"}, 1, `there is no queue "nobody"`},
 		{[]string{"y@c1"}, 1, `there is no queue "y@c1"`},
