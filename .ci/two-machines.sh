@@ -30,7 +30,7 @@ on_both() {
 }
 
 reset_both() {
-  on_both 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*"; rm a.invite'
+  on_both 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*; rm -rf /srv/relay"; rm a.invite'
 }
 
 # denied HOST COMMAND fails unless the command is denied to a third user.

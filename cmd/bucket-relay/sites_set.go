@@ -164,36 +164,25 @@ func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange)
 // result also has the other sites of the dry run.
 func applySiteChange(ctx context.Context, c *call, asking *siteChange, change httpapi.SiteChange, plan httpapi.SitesChanged) (httpapi.SitesChanged, error) {
 	change.Sites, change.DryRun = nil, false
-	// A pattern does not lift a chosen expiry, but a name would. Such sites get a request without Renew.
-	limited := change
-	limited.Renew, limited.Lifetime = false, ""
-	var result httpapi.SitesChanged
-	var names []string
+	var others []httpapi.SiteChanged
 	for _, s := range plan.Sites {
-		switch {
-		case !s.Changed:
-			result.Sites = append(result.Sites, s)
-			continue
-		case change.Renew && !s.After.Renews:
-			limited.Sites = append(limited.Sites, s.Name)
-		default:
+		if s.Changed {
 			change.Sites = append(change.Sites, s.Name)
+		} else {
+			others = append(others, s)
 		}
-		names = append(names, s.Name)
 	}
-	if err := asking.confirm(ctx, c, "change the rights of", names); err != nil {
+	if len(change.Sites) == 0 {
+		return httpapi.SitesChanged{Sites: others}, nil
+	}
+	if err := asking.confirm(ctx, c, "change the rights of", change.Sites); err != nil {
+		return plan, err
+	}
+	result, err := setSites(ctx, c.node, change)
+	if err != nil {
 		return result, err
 	}
-	for _, request := range []httpapi.SiteChange{change, limited} {
-		if len(request.Sites) == 0 {
-			continue
-		}
-		done, err := setSites(ctx, c.node, request)
-		if err != nil {
-			return result, err
-		}
-		result.Sites = append(result.Sites, done.Sites...)
-	}
+	result.Sites = append(result.Sites, others...)
 	slices.SortFunc(result.Sites, func(a, b httpapi.SiteChanged) int { return httpapi.CompareNames(a.Name, b.Name) })
 	return result, nil
 }
