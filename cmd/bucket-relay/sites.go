@@ -31,9 +31,10 @@ traffic on the links to the sites.
 CONTACT is the time since the site's last heartbeat. SENT is the time since it
 last sent a file to a member, and RECEIVED since it last received one from a
 member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
-oldest one. TOKEN is the time until its token expires. STATUS is ok, waiting
-(recovers by itself) or stuck (an operator must act). A site that has missed
-three heartbeats is silent.
+oldest one. TOKEN is the time until its token expires, or renews if the token
+renews itself and has more than 14 days left. STATUS is ok, waiting (recovers by
+itself) or stuck (an operator must act). A site that has missed three heartbeats
+is silent.
 
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
 has not caught up. With upgrade or no-base-dir, the site needs that one step.
@@ -91,7 +92,7 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 		}
 		rights, _ := rightsState(s)
 		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
-			backlog, oldestAge(s), dead, tokenLeft(s), rights, conditionText(s.Condition()))
+			backlog, oldestAge(s), dead, tokenCell(s), rights, conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)
 	}
 	return t
@@ -108,6 +109,14 @@ func ageOf(t *time.Time) string {
 		return "-"
 	}
 	return console.Age(max(0, time.Since(*t)))
+}
+
+// tokenCell returns the column TOKEN. The expiry of a token that renews itself matters only when it is near.
+func tokenCell(s httpapi.Site) string {
+	if s.Rights != nil && s.Rights.Renews && s.Managed != "" && s.TokenExpires != nil && time.Until(*s.TokenExpires) > tokenWarning {
+		return "renews"
+	}
+	return tokenLeft(s)
 }
 
 // tokenLeft returns the time until a site's token expires.
