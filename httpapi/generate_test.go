@@ -25,6 +25,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
 		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
+		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{},
 	)
 	if err != nil {
 		t.Fatal(err)

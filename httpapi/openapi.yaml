@@ -485,6 +485,19 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/clusters/{name}/inheritance:
+    get:
+      operationId: getInheritance
+      tags: [internal]
+      x-right: collect
+      summary: List the collectors of the calling site's former devices, which its new device may take over
+      parameters:
+        - { name: name, in: path, required: true, schema: { type: string }, description: Name of the cluster }
+      responses:
+        '200':
+          description: The collectors
+          content: { application/json: { schema: { $ref: '#/components/schemas/Inheritance' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/clusters/{name}/collectors/{id}/drain:
     post:
       operationId: drainCollector
@@ -568,6 +581,36 @@ paths:
         content: { application/json: { schema: { $ref: '#/components/schemas/GrantList' } } }
       responses:
         '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/revoke:
+    post:
+      operationId: revokeSites
+      tags: [network]
+      x-right: operate
+      summary: Revoke all tokens of sites. Their collectors stay in the table, so their files wait
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteRevocation' } } }
+      responses:
+        '200':
+          description: The sites
+          content: { application/json: { schema: { $ref: '#/components/schemas/RevokedSites' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/{site}/replace:
+    post:
+      operationId: replaceSite
+      tags: [network]
+      x-right: operate
+      summary: Create the token for a site's new device, and revoke all other tokens of the site
+      parameters:
+        - { name: site, in: path, required: true, schema: { type: string }, description: Name or node id of the site }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteReplacement' } } }
+      responses:
+        '200':
+          description: The old device and the new token
+          content: { application/json: { schema: { $ref: '#/components/schemas/ReplacedSite' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/sites/{site}/leave:
     post:
@@ -1372,6 +1415,12 @@ components:
         refused_connections: { type: integer, format: int64, description: 'Counts the connections that the listener''s limits rejected.' }
         last_file: { type: string, format: date-time, description: 'When a file was last published or, if none was, when the inbox was created.' }
         unread: { $ref: '#/components/schemas/Unread' }
+    Inheritance:
+      description: 'The response to GET /v1/clusters/{name}/inheritance.'
+      type: object
+      required: [collectors]
+      properties:
+        collectors: { type: array, items: { type: string }, description: 'Has the ids of the cluster''s collectors that belong to locked-out devices of the caller''s site. The caller takes over such a collector by registering its id.' }
     LoginLink:
       description: 'The response to POST /v1/login-links.'
       type: object
@@ -1621,6 +1670,15 @@ components:
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
         warnings: { type: array, items: { type: string }, description: 'Describes the settings that are valid but probably not intended.' }
+    ReplacedSite:
+      description: 'The response to POST /v1/sites/{site}/replace.'
+      type: object
+      required: [old, request]
+      properties:
+        old: { $ref: '#/components/schemas/RevokedSite' }
+        request: { $ref: '#/components/schemas/TokenRequest' }
+        token: { $ref: '#/components/schemas/Token' }
+        dry_run: { type: boolean }
     Resend:
       description: 'A request to send archived files again.'
       type: object
@@ -1654,6 +1712,22 @@ components:
         done: { type: boolean }
         error: { type: string, description: 'why the resend stopped before it had tried all files' }
         until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted. It omits the unarchived files that have entered the archive since then.' }
+    RevokedSite:
+      description: 'Describes a site whose tokens were revoked, or would be in a dry run.'
+      type: object
+      required: [name, tokens, backlog, inboxes]
+      properties:
+        name: { type: string }
+        tokens: { type: array, items: { type: string }, description: 'Has the sorted ids of the tokens that this request revokes. It is empty if the site had no valid token left.' }
+        backlog: { type: integer, description: 'Counts the files in the site''s outboxes at its last report. They stay on its device.' }
+        inboxes: { type: array, items: { $ref: '#/components/schemas/SiteInbox' }, description: 'Has the site''s collectors. They stay in the table, so that files wait for a new device.' }
+    RevokedSites:
+      description: 'The response to POST /v1/sites/revoke.'
+      type: object
+      required: [sites]
+      properties:
+        sites: { type: array, items: { $ref: '#/components/schemas/RevokedSite' }, description: 'sorted by name' }
+        dry_run: { type: boolean }
     SenderRate:
       description: 'The average rate of the last minute from one sender into one inbox.'
       type: object
@@ -1688,6 +1762,7 @@ components:
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck' }
         token: { type: string, description: 'id of the site''s token' }
         token_expires: { type: string, format: date-time, description: 'omitted if the site has no token' }
+        revoked: { type: boolean, description: 'the token is revoked' }
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
         managed: { type: string, description: 'from the site''s report' }
@@ -1738,6 +1813,14 @@ components:
         name: { type: string, description: 'in lower case; omitted while the site has no name' }
         since: { type: string, format: date-time }
         after: { type: string, format: date-time, description: 'The start of the site''s previous request for a name. Requests that began no later than that have ended.' }
+    SiteInbox:
+      description: 'A collector of a revoked site.'
+      type: object
+      required: [cluster, collector]
+      properties:
+        cluster: { type: string }
+        collector: { type: string, description: 'its id' }
+        fails_over: { type: boolean, description: 'Set if other collectors of the cluster take the files of unordered outboxes, because the cluster has the mode one or key.' }
     SiteList:
       description: 'The response to GET /v1/sites.'
       type: object
@@ -1781,6 +1864,16 @@ components:
       required: [sites]
       properties:
         sites: { type: array, items: { $ref: '#/components/schemas/SiteRecord' } }
+    SiteReplacement:
+      description: 'The body of POST /v1/sites/{site}/replace. The new token has the site''s current rights, and those that the request adds.'
+      type: object
+      properties:
+        send: { type: array, items: { type: string }, description: 'further clusters that the site may send to' }
+        collect: { type: array, items: { type: string }, description: 'further clusters that the site may collect for' }
+        replace: { type: array, items: { type: string }, description: 'further clusters whose inboxes replace files' }
+        subdirectories: { type: boolean, description: 'Turns the option on. It stays on if the site has it.' }
+        valid: { type: string, example: '720h', description: 'Gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has not reached yet, and otherwise renews itself.' }
+        dry_run: { type: boolean, description: 'describe the effect without revoking or creating a token' }
     SiteReport:
       description: 'The optional body of POST /v1/watch: the state of a client node. It has ages instead of times, because the clock of a site may be wrong. Members ignore unknown fields.'
       type: object
@@ -1800,6 +1893,13 @@ components:
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+    SiteRevocation:
+      description: 'The body of POST /v1/sites/revoke.'
+      type: object
+      required: [sites]
+      properties:
+        sites: { type: array, items: { type: string }, description: 'Has names, node ids or patterns such as shop-*. Each must match at least one site.' }
+        dry_run: { type: boolean, description: 'describe the effect without revoking anything' }
     SiteRights:
       description: 'Says what the network lets a site do. The cluster * stands for all clusters.'
       type: object

@@ -78,7 +78,7 @@ func (c *Client) ReplaceSite(ctx context.Context, site string, r SiteReplacement
 
 // Inheritance is the response to GET /v1/clusters/{name}/inheritance.
 type Inheritance struct {
-	// Collectors has the sorted ids of the cluster's collectors that belong to revoked devices of the
+	// Collectors has the ids of the cluster's collectors that belong to locked-out devices of the
 	// caller's site. The caller takes over such a collector by registering its id.
 	Collectors []fsm.CollectorID `json:"collectors"`
 }

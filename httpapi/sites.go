@@ -50,6 +50,7 @@ type Site struct {
 
 	Token        string     `json:"token,omitempty"`         // id of the site's token
 	TokenExpires *time.Time `json:"token_expires,omitempty"` // omitted if the site has no token
+	Revoked      bool       `json:"revoked,omitempty"`       // the token is revoked
 	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
 	// Rights is omitted if the site's token has no name. For a token from an older version, a member outside raft
 	// also omits it until the rights are changed.

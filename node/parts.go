@@ -74,6 +74,7 @@ func (n *Node) openParts() (err error) {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.OnSuccession(n.history.Succeed)
+	n.network.IssueWith(n.access.Tokens(n.network))
 	if n.mounts, err = diskguard.OpenMounts(dir); err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (n *Node) openParts() (err error) {
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
-		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend,
+		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 	})
 	return err
 }

@@ -28,8 +28,8 @@ const siteServers = 2
 
 func newInvite() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --member",
-		Short: "Create an invitation for a new site or member",
+		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --replace | --member",
+		Short: "Create an invitation for a new site or member, or for a site's new device",
 		Long: `Create an invitation and print it on standard output, as one line. On the new
 machine, 'bucket-relay join' turns it into a working configuration.
 
@@ -47,14 +47,24 @@ use other addresses, such as public DNS names, give them with --server.
 If this machine is advertised by its host name, the invitation also has its IP
 addresses, for a site that cannot resolve the name.
 
+With --replace, the invitation is for the next device of an existing site, even a
+revoked one. It has the site's current rights, and those that --send and
+--collect add. All other tokens of the site are revoked at once, so run the
+command when the old device is no longer needed. Files for the site wait until
+the new device starts and takes over its name and its collectors. The network
+does not know the old device's directories or --server addresses, so give them
+again if they were not the defaults.
+
 With --member, the invitation contains the network key. Run the command on a
 member's machine, as a user who can read the key file.
 
 Keep an invitation as secret as a password. If standard output is a file, the
-command makes it private. To cancel a site's invitation, revoke its token.`,
+command makes it private. To cancel all invitations and tokens of a site, run
+'bucket-relay sites revoke'.`,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
   bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
   bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
+  bucket-relay invite shop-2 --replace > shop-2.invite
   bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -64,6 +74,8 @@ command makes it private. To cancel a site's invitation, revoke its token.`,
 	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
 	expires := flags.String("expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
 	member := flags.Bool("member", false, "invite a member instead of a site")
+	replace := flags.Bool("replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
+	dryRun := flags.Bool("dry-run", false, "with --replace, show what would change, and change nothing")
 	path := configPathFlag(cmd, "with --member, the configuration that names the key file", false)
 	noCompletion(cmd, "server", "expires")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
@@ -74,8 +86,12 @@ command makes it private. To cancel a site's invitation, revoke its token.`,
 			return usageError{fmt.Errorf("--expires %w", err)}
 		case *member && flags.Changed("expires"):
 			return usageError{errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key")}
-		case !*member && len(spools.scopes()) == 0:
-			return usageError{errors.New("give --send CLUSTER or --collect CLUSTER for a site, or --member for a member")}
+		case *member && *replace:
+			return usageError{errors.New("--replace applies only to a site; a new member replaces a stopped member of the same name by itself")}
+		case *dryRun && !*replace:
+			return usageError{errors.New("--dry-run applies only to --replace; any other invitation changes nothing that exists")}
+		case !*member && !*replace && len(spools.scopes()) == 0:
+			return usageError{errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member")}
 		}
 		if inv.Servers, err = serverURLs(*servers); err != nil {
 			return usageError{err}
@@ -87,7 +103,19 @@ command makes it private. To cancel a site's invitation, revoke its token.`,
 		if err != nil {
 			return err
 		}
-		protectOutput(c)
+		if !*dryRun {
+			protectOutput(c)
+		}
+		if *replace {
+			req := httpapi.SiteReplacement{
+				Send: clustersOf(spools.send), Collect: clustersOf(spools.collect), Replace: clustersWith(config.OptionReplace, inv.Options),
+				Subdirectories: inv.Subdirectories, DryRun: *dryRun,
+			}
+			if flags.Changed("expires") {
+				req.Valid = valid.String()
+			}
+			return inviteReplacement(ctx, c, inv, members, req)
+		}
 		if *member {
 			return inviteMember(c, inv, members, path())
 		}
@@ -105,6 +133,8 @@ type invited struct {
 	Servers    []string  `json:"servers"`
 	TokenID    string    `json:"token_id,omitempty"`
 	Expires    time.Time `json:"expires,omitzero"`
+	// Replaces describes the old device, with --replace.
+	Replaces *httpapi.RevokedSite `json:"replaces,omitempty"`
 }
 
 func printInvited(w io.Writer, i invited) { fmt.Fprintln(w, i.Invitation) }
@@ -143,11 +173,7 @@ func describeNetwork(ctx context.Context, c *call, inv *setup.Invitation) ([]htt
 }
 
 func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []httpapi.Member, req httpapi.TokenRequest) error {
-	if len(inv.Servers) == 0 {
-		inv.Servers = chooseServers(members, inv.Name, siteServers)
-		inv.Fallbacks = localFallbacks(inv.Servers)
-		warnAboutLoopback(c, members)
-	}
+	chooseSiteServers(c, &inv, members)
 	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
 	noteExistingSite(c.stderr, sites.Sites, inv.Name)
 	token, err := c.node.NewToken(ctx, req)
@@ -161,28 +187,34 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 		return err
 	}
 	inv.Token = token.Text
+	describeInvitation(c.stderr, inv, req, token)
+	fmt.Fprintf(c.stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
+	return show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
+}
+
+// chooseSiteServers sets the servers of a site's invitation, unless --server has named them.
+func chooseSiteServers(c *call, inv *setup.Invitation, members []httpapi.Member) {
+	if len(inv.Servers) == 0 {
+		inv.Servers = chooseServers(members, inv.Name, siteServers)
+		inv.Fallbacks = localFallbacks(inv.Servers)
+		warnAboutLoopback(c, members)
+	}
+}
+
+func describeInvitation(w io.Writer, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
 	validity := "until " + token.Expires.Local().Format(expiryLayout)
 	if token.Renews {
 		validity = "with a token that renews itself"
 	} else if req.Renew {
-		fmt.Fprintf(c.stderr, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
+		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
 	}
-	fmt.Fprintf(c.stderr, "invitation for the site %s: %s, through %s, %s\n", inv.Name, strings.Join(token.Scopes, " "), strings.Join(inv.Servers, " and "), validity)
-	fmt.Fprintf(c.stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
-	return show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires}, nil, printInvited)
+	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, strings.Join(token.Scopes, " "), strings.Join(inv.Servers, " and "), validity)
 }
 
-// noteExistingSite explains the renewal if a site already has the name. It names the site's current
-// token, because nothing links that token to the site after the renewal.
+// noteExistingSite points to --replace if a site already has the name.
 func noteExistingSite(w io.Writer, sites []httpapi.Site, name string) {
-	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) })
-	if i < 0 {
-		return
-	}
-	site := sites[i]
-	fmt.Fprintf(w, "note: a site named %s exists; use 'join --renew' there, or choose another name for a new site\n", site.Name)
-	if site.Verified { // other sites may share a token that names no site
-		fmt.Fprintf(w, "note: after the renewal, revoke its old token with 'bucket-relay token revoke %s'\n", site.Token)
+	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
+		fmt.Fprintf(w, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run 'bucket-relay invite %[1]s --replace' instead\n", sites[i].Name)
 	}
 }
 

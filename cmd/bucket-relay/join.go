@@ -38,8 +38,8 @@ When 'bucket-relay sites set' gives a site another cluster, the site opens its
 outbox or inbox under --dir by itself. To opt out, use --unmanaged.
 
 A site uses a tunnel, so it needs no open port and connects only to the HTTP
-ports of its servers. To give a site a new token, create a new invitation with
-the same name and use --renew.`,
+ports of its servers. A configured site that is locked out needs an invitation
+from 'bucket-relay invite NAME --replace', and --renew.`,
 		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
   sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
   ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join

@@ -55,7 +55,7 @@ them or gives each its own token. They still send and receive files.`,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
 	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, have not caught up, ask for the name of another node, or whose token expires within 14 days")
-	cmd.AddCommand(newSitesSet(), newSitesRemove())
+	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
 		empty := "there are no sites"
@@ -174,12 +174,12 @@ func newSitesRemove() *cobra.Command {
 		Long: `Remove a site that will not return from the list, the metrics and the alerts, and
 remove its collectors from the table. SITE is a name or a node id.
 
-The site must be silent, or its token revoked. To remove a site that you have
-just stopped, add --force. A site that still runs is listed again with its next
+The site must be silent or revoked. To remove a site that you have just
+stopped, add --force. A site that still runs is listed again with its next
 heartbeat, and files bypass its collectors until then.
 
-The command does not revoke the site's token, because other sites may use it
-too. The files that are queued for the site's collectors are not lost; see
+The command does not revoke the site's token, so run 'bucket-relay sites revoke'
+first. The files that are queued for the site's collectors are not lost; see
 'bucket-relay collectors rm --help'.`,
 		Example:           `  bucket-relay sites rm truck-17`,
 		Args:              cobra.ExactArgs(1),
@@ -199,15 +199,18 @@ too. The files that are queued for the site's collectors are not lost; see
 	})
 }
 
-// revokeHint says how to revoke the token of a removed site, unless the token has expired or another site
-// uses it.
+// revokeHint says how to revoke the token of a removed site, unless the token is no longer valid or another
+// site uses it.
 func revokeHint(sites []httpapi.Site, name string) string {
 	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
-	if i < 0 || sites[i].TokenExpires == nil || time.Until(*sites[i].TokenExpires) <= 0 {
+	if i < 0 || sites[i].Revoked || sites[i].TokenExpires == nil || time.Until(*sites[i].TokenExpires) <= 0 {
 		return ""
 	}
 	if slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == sites[i].Token && s.NodeID != sites[i].NodeID }) {
 		return "; other sites use its token, so the site could still connect"
+	}
+	if sites[i].Rights != nil && sites[i].Verified { // the network still knows the name
+		return fmt.Sprintf("; to lock it out, run 'bucket-relay sites revoke %s'", sites[i].Name)
 	}
 	return fmt.Sprintf("; unless you have done so, revoke its token with 'bucket-relay token revoke %s'", sites[i].Token)
 }

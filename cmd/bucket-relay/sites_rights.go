@@ -20,7 +20,7 @@ const (
 // rightsState returns the word for a site in the column RIGHTS, and the note that explains it, if any.
 func rightsState(s httpapi.Site) (word, note string) {
 	switch {
-	case s.Token == "" || s.Rights == nil && !s.Verified:
+	case s.Token == "" || s.Revoked || s.Rights == nil && !s.Verified:
 		return "-", ""
 	case s.Managed == "":
 		return "upgrade", noteUpgrade
@@ -43,7 +43,7 @@ func rightsState(s httpapi.Site) (word, note string) {
 // lagsBehind reports whether a site does not do what the centre has chosen for it. A site that merely
 // could not follow a future change does not lag.
 func lagsBehind(s httpapi.Site) bool {
-	if s.Rights == nil {
+	if s.Rights == nil || s.Revoked {
 		return false
 	}
 	return s.Rights.State == httpapi.RightsPending || s.Managed != httpapi.ManagedOff && len(s.Unopened) > 0

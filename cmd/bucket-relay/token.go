@@ -279,6 +279,8 @@ Collectors that are registered with the token receive no more files. They stay
 in the table, so the files that are queued for them are kept. The output shows
 the commands that remove these collectors.
 
+To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.
+
 Tokens that were created with the revoked token stay valid. 'bucket-relay token
 ls' shows the creator of each token. To lock out a holder of the network key,
 rotate the network key.`,

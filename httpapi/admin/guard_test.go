@@ -90,7 +90,8 @@ func TestThreatEachRouteChecksItsRight(t *testing.T) {
 		"GET /v1/tunnel": httpapi.RightFollow, "GET /v1/tunnel/{address}": httpapi.RightFollow, "GET /v1/tunnels": httpapi.RightRead, "GET /v1/reach/{address}": httpapi.RightFollow,
 		"POST /v1/certificate": httpapi.RightFollow, "POST /v1/watch": httpapi.RightFollow, "POST /v1/sites/{site}/leave": httpapi.RightFollow, "POST /v1/internal/sites": httpapi.RightMember, "POST /v1/internal/grants": httpapi.RightMember,
 		"PUT /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect, "DELETE /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect,
-		"GET /register": httpapi.RightLegacy, "GET /remove": httpapi.RightLegacy, "POST /v1/internal/bootstrap-check": httpapi.RightMember,
+		"GET /v1/clusters/{name}/inheritance": httpapi.RightCollect,
+		"GET /register":                       httpapi.RightLegacy, "GET /remove": httpapi.RightLegacy, "POST /v1/internal/bootstrap-check": httpapi.RightMember,
 	}
 	var checked httpapi.Right
 	cluster := ""

@@ -67,6 +67,7 @@ var api = []Route{
 	{"PUT /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"DELETE /v1/clusters/{name}/collectors/{id}", httpapi.RightCollect, consensus},
 	{"POST /v1/clusters/{name}/collectors/{id}/drain?undo", httpapi.RightOperate, consensus | forPage},
+	{"GET /v1/clusters/{name}/inheritance", httpapi.RightCollect, consensus},
 
 	{"POST /v1/certificate", httpapi.RightFollow, 0},
 	{"GET /v1/tunnel?node&every&rtt", httpapi.RightFollow, consensus},
@@ -87,6 +88,8 @@ var api = []Route{
 	{"DELETE /v1/sites/{site}?force", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/sites/rights", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/internal/grants", httpapi.RightMember, consensus},
+	{"POST /v1/sites/revoke", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/sites/{site}/replace", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},
 

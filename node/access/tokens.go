@@ -85,19 +85,8 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 		return out, fmt.Errorf("%w: creating a token requires authentication; run the command on a node's machine, as a user who can read the local token in its data directory",
 			httpapi.ErrNoToken)
 	}
-	valid, err := time.ParseDuration(req.Valid)
-	if err != nil || valid < MinValidity || valid > MaxValidity {
-		return out, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, MinValidity, MaxValidity)
-	}
-	for _, scope := range req.Scopes {
-		if err := checkScope(scope); err != nil {
-			return out, err
-		}
-	}
-	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
-		return out, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
-	}
-	if err := cmp.Or(checkSite(req), checkSiteOptions(req)); err != nil {
+	valid, err := checkRequest(req)
+	if err != nil {
 		return out, err
 	}
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
@@ -121,6 +110,29 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	}
 	out.Text = text
 	return out, nil
+}
+
+// CheckRequest returns the error that NewToken would return for a malformed request.
+func (t Tokens) CheckRequest(req httpapi.TokenRequest) error {
+	_, err := checkRequest(req)
+	return err
+}
+
+// checkRequest validates a request, and returns the token's lifetime.
+func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
+	valid, err := time.ParseDuration(req.Valid)
+	if err != nil || valid < MinValidity || valid > MaxValidity {
+		return 0, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, MinValidity, MaxValidity)
+	}
+	for _, scope := range req.Scopes {
+		if err := checkScope(scope); err != nil {
+			return 0, err
+		}
+	}
+	if len(req.Scopes) == 0 || len(req.Scopes) > MaxScopes {
+		return 0, fmt.Errorf("%w: a token has 1 to %d scopes: read, admin, send:CLUSTER or collect:CLUSTER; '*' is every cluster", httpapi.ErrInvalid, MaxScopes)
+	}
+	return valid, cmp.Or(checkSite(req), checkSiteOptions(req))
 }
 
 // commonKey returns the newest network key that all members have. During a rotation, members that

@@ -104,7 +104,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 		return // loadToken has reported it
 	}
 	if time.Now().After(token.Expires) {
-		ps.add(c.at("network.token_file"), remedyToken+", then reload", "token %s expired on %s, so members reject this node",
+		ps.add(c.at("network.token_file"), c.TokenRemedies().Rejected(), "token %s expired on %s, so members reject this node",
 			token.ID, token.Expires.Format(time.DateOnly))
 	}
 	for i, u := range c.Uploaders {
@@ -114,20 +114,23 @@ func (c Config) tokenWarnings(ps *Problems) {
 			}
 			nexthop := fmt.Sprintf("uploaders[%d].nexthop", i)
 			rule := slices.IndexFunc(u.Nexthop.List(), func(r routing.Rule) bool { return slices.Contains(r.Clusters, name) })
-			ps.add(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), remedyScope("--send", name),
+			ps.add(c.at(fmt.Sprintf("%s[%d].cluster", nexthop, rule), nexthop), c.remedyScope("--send", name),
 				"this node's token does not permit sending to cluster %s, so its files will wait in the outbox", name)
 		}
 	}
 	for i, col := range c.Collectors {
 		if !token.MayCollect(string(col.Cluster)) {
-			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), remedyScope("--collect", col.Cluster),
+			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), c.remedyScope("--collect", col.Cluster),
 				"this node's token does not permit collecting for cluster %s, so the inbox will receive no files", col.Cluster)
 		}
 	}
 }
 
 // remedyScope says how to get a token with another scope. flag is the flag of 'token new' that adds it.
-func remedyScope(flag string, cluster fsm.ClusterName) string {
+func (c Config) remedyScope(flag string, cluster fsm.ClusterName) string {
+	if remedies := c.TokenRemedies(); remedies.Site != "" {
+		return "correct the cluster, or " + remedies.Scope(flag, cluster)
+	}
 	return fmt.Sprintf("correct the cluster, or run 'bucket-relay token new %s %s' on a member with the other scopes that this node needs, "+
 		"save the token in network.token_file and reload", flag, cluster)
 }

@@ -101,8 +101,7 @@ func (d diagnosis) failing() spool.Condition {
 	case link.CodePlainOnly:
 		c.Remedy = fmt.Sprintf("configure a token on the node of collector %s; for a Node.js collector, add its address to plain_from on this node and reload", q.id)
 	case link.CodeTokenOver:
-		c.Remedy = fmt.Sprintf("invite the collector's site again, or give its node a token from `bucket-relay token new --collect %s` that also has the other scopes "+
-			"of its current token; or remove the collector with `bucket-relay collectors rm %s`; its queued files are kept", q.cluster, q.id)
+		c.Remedy = "follow the remedy that `bucket-relay sites --problems` shows on a member; the queued files are kept"
 	}
 	if c.Remedy != "" && d.files > 0 {
 		c.Status = spool.StatusStuck

@@ -33,14 +33,9 @@ type Receiver struct {
 
 // List returns the sites, sorted by name.
 func (b *Book) List(around Surroundings) []httpapi.Site {
-	now, collectors := time.Now(), map[string][]string{}
-	for _, cluster := range around.Table.Clusters {
-		for _, c := range cluster.Collectors {
-			collectors[c.Node] = append(collectors[c.Node], string(c.ID))
-		}
-	}
+	now, collectors := time.Now(), collectorsByNode(around.Table)
 	entries := withReceivers(b.listed(now), around.Receivers, now)
-	names := assignNames(entries, around.Members)
+	entries, names := nameDevices(entries, around, collectors, now)
 	sites := make([]httpapi.Site, len(entries))
 	machines := map[string][]int{} // indexes in sites, by the id of a token that names a site
 	for i, e := range entries {
@@ -51,11 +46,22 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		}
 	}
 	for i, e := range entries {
-		sites[i].Collectors = slices.Sorted(slices.Values(collectors[e.NodeID]))
+		sites[i].Collectors, sites[i].Revoked = slices.Sorted(slices.Values(collectors[e.NodeID])), isRevoked(around.Table, e.Token)
 		sites[i].SetCondition(e.condition(sites[i], e.sharedToken(sites, i, machines[e.Token]), around, now))
 	}
 	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
 	return sites
+}
+
+// collectorsByNode returns the ids of the collectors in a table, by node id.
+func collectorsByNode(table fsm.Table) map[string][]string {
+	collectors := map[string][]string{}
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			collectors[c.Node] = append(collectors[c.Node], string(c.ID))
+		}
+	}
+	return collectors
 }
 
 // listed returns copies of the entries that are not removed, without their heartbeats.
@@ -108,10 +114,11 @@ func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool
 	if len(machines) > maxNamed {
 		names = append(names, "…")
 	}
-	return spool.Stuck(
-		fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, strings.Join(names, ", ")),
-		fmt.Sprintf("remove a machine that was replaced with `bucket-relay sites rm NAME --force`; otherwise give each of your machines its own token "+
-			"with `bucket-relay invite` and `bucket-relay join --renew`, reload it, and then run `bucket-relay token revoke %s`", e.Token))
+	remedy := fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine", e.TokenName)
+	if sites[self].Silent && !sites[self].Verified {
+		remedy = fmt.Sprintf("if this machine was replaced, run `bucket-relay sites rm %s`", sites[self].Name)
+	}
+	return spool.Stuck(fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, strings.Join(names, ", ")), remedy)
 }
 
 // site converts the entry, except for its condition and its collectors.
@@ -154,14 +161,10 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Surroundings, now time.Time) spool.Condition {
 	var token, silence, reported spool.Condition
 	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
-	renew := "give the site a new token and reload it; " + retire
-	if e.TokenName != "" {
-		renew = fmt.Sprintf("run `bucket-relay invite %s` with the site's --send and --collect, and then `bucket-relay join --renew` and `bucket-relay reload` at the site; %s", e.TokenName, retire)
-	}
-	if _, revoked := slices.BinarySearch(around.Table.Revoked, e.Token); revoked {
-		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), renew)
+	if s.Revoked {
+		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
 	} else if s.TokenExpires != nil && now.After(e.TokenExpires) {
-		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), renew)
+		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
 		token.Since = e.TokenExpires
 	}
 	if e.Silent {

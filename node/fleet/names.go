@@ -14,12 +14,17 @@ import (
 // get the same result from the same records.
 //
 // A name request says since when a site has asked for a name; httpapi.SiteClaim is its wire format.
-// A name from a token beats a name from a configuration. Among tokens the newest request wins, because its
-// node has replaced the others. Among configurations the oldest request wins, so that no site can take over
-// a name.
-func assignNames(entries []entry, reserved []string) []string {
+// A name from a token beats a name from a configuration. Among tokens, a valid one beats a revoked or expired
+// one. Then the newest request wins, because its node has replaced the others. Among configurations the oldest
+// request wins, so that no site can take over a name.
+func assignNames(entries []entry, reserved []string, isLockedOut func(entry) bool) []string {
 	slices.SortFunc(entries, func(x, y entry) int {
 		switch {
+		case x.TokenName != "" && y.TokenName != "" && isLockedOut(x) != isLockedOut(y):
+			if isLockedOut(x) {
+				return 1
+			}
+			return -1
 		case x.TokenName != "" && y.TokenName != "":
 			return cmp.Or(y.TokenClaim.Since.Compare(x.TokenClaim.Since), cmp.Compare(x.NodeID, y.NodeID))
 		case x.TokenName != "" || y.TokenName != "":

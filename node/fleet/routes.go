@@ -72,7 +72,7 @@ func (s siteRoutes) serveLeaveSite(w http.ResponseWriter, r *admin.Request) erro
 	if err != nil {
 		return err
 	}
-	t.book.Remove(id)
+	t.removeDevice(id)
 	return admin.Changed(w, r, "site left", id)
 }
 
@@ -100,8 +100,8 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 	}
 	site := sites[i]
 	table, _ := t.cfg.Table()
-	if _, revoked := slices.BinarySearch(table.Revoked, site.Token); !force && !site.Silent && !revoked {
-		return fmt.Errorf("%w: site %s was in contact %v ago and would return; run `bucket-relay leave` on it, revoke its token, or stop it and use --force",
+	if !force && !site.Silent && !site.Revoked {
+		return fmt.Errorf("%w: site %s was in contact %v ago and would return; first run `bucket-relay sites revoke %[2]s`, or add --force if you have stopped it",
 			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second))
 	}
 	for _, id := range site.Collectors {
@@ -116,6 +116,6 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 	if len(site.Collectors) > 0 {
 		_ = network.Confirm(ctx) // after an error, the site stays listed until the removals reach the local table
 	}
-	t.book.Remove(site.NodeID)
+	t.removeDevice(site.NodeID)
 	return nil
 }

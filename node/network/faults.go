@@ -96,6 +96,9 @@ func (n *Network) conflictFault(r *registrar) spool.Condition {
 	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
 		return spool.Condition{}
 	}
+	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
+		return spool.Stuck(reason, "if this device replaces another one, "+r.obstacle.remedies.Rejected())
+	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {
 		owner = m.peer.DisplayName(owner)

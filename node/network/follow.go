@@ -54,6 +54,7 @@ type follower struct {
 
 func newFollower(s deps, servers func() []string, checkNetwork func(networkID string) error) *follower {
 	f := &follower{deps: s, wait: followWait, servers: servers, checkNetwork: checkNetwork, order: maphash.MakeSeed()}
+	f.obstacle.remedies = f.cfg.TokenRemedies()
 	f.obstacle.set(errNoResponseYet.Error(), errNoResponseYet)
 	return f
 }

@@ -156,7 +156,7 @@ func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.Collec
 	if !found && put.Port != 0 { // the predecessor may have had a random id
 		old, found = m.peer.FSM().CollectorAt(put.Address, put.Port)
 	}
-	if found && old.Node != put.Node && m.succeeds(put, old) && !m.portTaken(put, old) {
+	if found && old.Node != put.Node && (m.succeeds(put, old) || m.inherits(ctx, put, old)) && !m.portTaken(put, old) {
 		return m.handOver(ctx, cmd, old, put)
 	}
 	return m.peer.Propose(ctx, cmd)

@@ -65,6 +65,7 @@ type Network struct {
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
 	onSuccession func() // see OnSuccession; may be nil
+	issuer       Issuer // see IssueWith
 
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
@@ -262,7 +263,10 @@ func (n *Network) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
 		cfg: c, address: n.cfg.Reach(c), name: n.cfg.Name, nodeID: n.id.Get().NodeID, network: n.registry(), tables: n.tables, assignments: n.assignments,
 		log: n.log.With("component", "registrar", "cluster", c.Cluster), open: n.host.OpenCollector, beats: n.beats, resumed: n.resumed,
-		onSuccession: n.onSuccession,
+		onSuccession: n.onSuccession, obstacle: obstacle{remedies: n.cfg.TokenRemedies(), cluster: c.Cluster},
+	}
+	if n.client != nil {
+		r.inheritance = n.client.inheritance
 	}
 	if n.cfg.Network.Tunnel {
 		r.address = fsm.TunnelHost(r.nodeID)

@@ -54,6 +54,7 @@ type registrar struct {
 	assignments  *assignments
 	onSuccession func() // see Network.OnSuccession; may be nil
 	log          *slog.Logger
+	inheritance  func(context.Context, fsm.ClusterName) ([]fsm.CollectorID, error) // nil on a member
 	open         func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
 
 	effective      config.Collector            // with the effective id and port; port 0 until one is assigned
@@ -211,7 +212,10 @@ func (r *registrar) reportSuccession() {
 // register makes one registration attempt, and opens the collector if it is assigned a port. It
 // returns the index of the first table that contains the registration.
 func (r *registrar) register(ctx context.Context) (uint64, error) {
-	if r.closeCollector == nil && r.effective.Port != 0 { // switchID closed the collector
+	if err := r.inherit(ctx); err != nil {
+		return 0, err
+	}
+	if r.closeCollector == nil && r.effective.Port != 0 { // switchID or inherit closed the collector
 		if err := r.reopen(ctx); err != nil {
 			return 0, err
 		}

@@ -32,6 +32,10 @@ func (n *Network) Handlers() admin.Handlers {
 		"PUT /v1/clusters/{name}/collectors/{id}":        n.servePutCollector,
 		"DELETE /v1/clusters/{name}/collectors/{id}":     n.serveDeleteCollector,
 		"POST /v1/clusters/{name}/collectors/{id}/drain": n.serveDrain,
+		"GET /v1/clusters/{name}/inheritance":            n.serveInheritance,
+
+		"POST /v1/sites/revoke":         n.serveRevokeSites,
+		"POST /v1/sites/{site}/replace": n.serveReplaceSite,
 
 		"GET /v1/snapshot": serveSave(n.SaveSnapshot),
 		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),

@@ -140,6 +140,9 @@ func (n *Network) Registrations() []Registration {
 // obstacle records why an operation cannot proceed. The zero value means no obstacle. Safe for
 // concurrent use.
 type obstacle struct {
+	remedies config.TokenRemedies
+	cluster  fsm.ClusterName // of a registration; empty otherwise
+
 	mu          sync.Mutex
 	condition   spool.Condition // stuck if an operator must act on a client node's error
 	cause       error           // may be nil
@@ -158,8 +161,10 @@ func (o *obstacle) set(reason string, err error) {
 	switch {
 	case reason == "":
 		o.condition = spool.Condition{}
+	case errors.Is(err, httpapi.ErrForbidden) && o.cluster != "":
+		o.condition = spool.Stuck(reason, o.remedies.Scope("--collect", o.cluster))
 	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
-		o.condition = spool.Stuck(reason, site.RemedyToken)
+		o.condition = spool.Stuck(reason, o.remedies.Rejected())
 	case errors.Is(err, proxy.ErrDenied):
 		o.condition = spool.Stuck(reason, site.RemedyProxy)
 	case errors.Is(err, httpapi.ErrOutdated):

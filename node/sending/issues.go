@@ -135,12 +135,18 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 }
 
 // tokenRemedy returns the remedy for a collector whose node's token is rejected, or "" if the table
-// does not list the collector. The suggested command names every cluster that the node collects
-// for, because the new token replaces the old one and so needs all of its scopes.
+// does not list the collector. For a node that was not invited, the suggested command names every cluster
+// that it collects for, because the new token replaces the old one and so needs all of its scopes.
 func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 	failing, listed := table.Collector(id)
 	if !listed {
 		return ""
+	}
+	if grant, _ := table.Grant(failing.Token); grant.Site != "" {
+		return httpapi.LockedOutRemedy(table, grant.Site, failing.Token) + "; the queued files are kept"
+	}
+	if failing.Tunneled() { // only members know the site's name
+		return "follow the remedy that `bucket-relay sites --problems` shows on a member; the queued files are kept"
 	}
 	var flags []string
 	for name, cluster := range table.Clusters {
@@ -149,9 +155,8 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
 		}
 	}
 	slices.Sort(flags)
-	return fmt.Sprintf("to keep the collector, invite its site again and run `bucket-relay join --renew` there. "+
-		"If it was not invited, give its node a token from `bucket-relay token new %s`, and add the other scopes of its current token, such as --send. "+
-		"To remove the collector, run `bucket-relay collectors rm %s`. Its queued files are kept", strings.Join(flags, " "), id)
+	return fmt.Sprintf("give the collector's node a token from `bucket-relay token new %s` that also has the other scopes of its current token; "+
+		"the queued files are kept", strings.Join(flags, " "))
 }
 
 // unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest

@@ -44,7 +44,7 @@ type Network interface {
 	Loopback() network.LoopbackCheck
 }
 
-// Config configures Outboxes. All fields but History and MaySend are required.
+// Config configures Outboxes. All fields but History, MaySend and Remedies are required.
 type Config struct {
 	Outboxes  []config.Uploader
 	DataDir   string
@@ -54,6 +54,7 @@ type Config struct {
 	NodeNames func() map[string]string  // returns the names of the known nodes by id
 	Access    httpapi.Access            // credentials for requests to collectors
 	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
+	Remedies  config.TokenRemedies
 	Mounts    *diskguard.Mounts
 	History   *history.Log
 	Logger    *slog.Logger
@@ -81,6 +82,8 @@ type Outboxes struct {
 	moved    chan struct{}                // capacity 1: an outbox may have been replaced
 	rescans  *cron.Cron
 	mounts   *diskguard.Mounts
+
+	remedies config.TokenRemedies
 
 	changing sync.Mutex              // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
@@ -112,7 +115,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
-		pending: map[string]*pendingOutbox{},
+		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies,
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),

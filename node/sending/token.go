@@ -5,8 +5,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
-	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -16,6 +16,7 @@ import (
 type ownToken struct {
 	maySend   func(cluster string) bool // nil permits every cluster
 	rejection string                    // why the servers do not accept the token; "" if they do
+	remedies  config.TokenRemedies
 }
 
 func (t ownToken) lacksScope(cluster fsm.ClusterName) bool {
@@ -29,10 +30,10 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 		switch cluster := fsm.ClusterName(all[i].why.Cluster); {
 		case all[i].why.Kind != intake.UnknownCluster:
 		case t.rejection != "":
-			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, site.RemedyToken
+			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, t.remedies.Rejected()
 		case t.lacksScope(cluster):
 			c.Status, c.Reason = spool.StatusStuck, scopeReason(cluster)
-			c.Remedy = scopeRemedy(cluster) + "; if the cluster's name is wrong, correct the rules instead"
+			c.Remedy = t.remedies.Scope("--send", cluster) + "; if the cluster's name is wrong, correct the rules instead"
 		}
 	}
 }
@@ -45,11 +46,11 @@ func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 	case c.OK():
 		return c
 	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || failing && q.Code == link.CodeForbidden):
-		c.Reason, c.Remedy = scopeReason(q.Cluster), scopeRemedy(q.Cluster)+"; the queued files are kept"
+		c.Reason, c.Remedy = scopeReason(q.Cluster), t.remedies.Scope("--send", q.Cluster)+"; the queued files are kept"
 	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
-		c.Remedy = site.RemedyToken
+		c.Remedy = t.remedies.Rejected()
 	case t.rejection != "" && (failing || isPool && c.Status == spool.StatusWaiting):
-		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, site.RemedyToken
+		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, t.remedies.Rejected()
 	default:
 		return c
 	}
@@ -61,9 +62,4 @@ func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 
 func scopeReason(cluster fsm.ClusterName) string {
 	return fmt.Sprintf("this node's token does not permit sending to cluster %s", cluster)
-}
-
-func scopeRemedy(cluster fsm.ClusterName) string {
-	return fmt.Sprintf("on a member, create a token with `bucket-relay token new --send %s` and the other scopes that this node needs, "+
-		"put it in network.token_file and reload", cluster)
 }

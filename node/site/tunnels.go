@@ -45,6 +45,7 @@ type Tunnels struct {
 	site      *tunnel.Site   // nil without network.tunnel
 	dialer    *tunnel.Dialer // nil unless the node is a client
 	reach     reachability
+	remedies  config.TokenRemedies
 
 	remote  *access.Server // the admin API for members; nil until a site starts
 	stop    context.CancelFunc
@@ -53,7 +54,7 @@ type Tunnels struct {
 
 // NewTunnels returns the tunnels of a node without connecting. The caller must close them.
 func NewTunnels(cfg TunnelsConfig) *Tunnels {
-	t := &Tunnels{cfg: cfg, endpoints: new(tunnel.Endpoints), stop: func() {}}
+	t := &Tunnels{cfg: cfg, endpoints: new(tunnel.Endpoints), remedies: cfg.Node.TokenRemedies(), stop: func() {}}
 	settings := cfg.Node.Network
 	if cfg.Node.Kind() == config.KindClient {
 		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Access: cfg.Outgoing, Always: settings.Tunnel, Outage: cfg.Network.Outage}

@@ -13,10 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// RemedyToken is the remedy for a client node whose token is rejected.
-const RemedyToken = "correct the cause that is reported, or replace the token and reload. For an invited site, repeat 'bucket-relay invite' on a member and run " +
-	"'bucket-relay join --renew' here. Otherwise put a token from 'bucket-relay token new' in network.token_file, with every scope that this node needs"
-
 // RemedyProxy is the remedy for a client node whose proxy denies its connections.
 const RemedyProxy = "correct network.proxy and restart this node, or let the proxy allow CONNECT to the port of the servers"
 
@@ -47,7 +43,7 @@ func (t *Tunnels) Condition() spool.Condition {
 			return spool.Condition{}
 		}
 		causes = append(causes, fmt.Sprintf("%s: %s", s.Server, s.Cause()))
-		remedy = remedyFor(s.Err)
+		remedy = t.remedyFor(s.Err)
 		lasting = lasting && remedy != ""
 	}
 	reason := fmt.Sprintf("no tunnel is open (%s)", strings.Join(causes, "; "))
@@ -58,14 +54,14 @@ func (t *Tunnels) Condition() spool.Condition {
 }
 
 // remedyFor returns what an operator must do about a tunnel's error, or "" if a retry may succeed.
-func remedyFor(err error) string {
+func (t *Tunnels) remedyFor(err error) string {
 	switch {
 	case errors.Is(err, tunnel.ErrOldServer):
 		return "upgrade the members; the tunnels then open by themselves"
 	case errors.Is(err, proxy.ErrDenied):
 		return RemedyProxy
 	case errors.Is(err, httpapi.ErrNoToken):
-		return RemedyToken
+		return t.remedies.Rejected()
 	}
 	return ""
 }

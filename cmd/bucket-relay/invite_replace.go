@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// replacementPreview is the JSON output of invite --replace --dry-run.
+type replacementPreview struct {
+	Name     string              `json:"name"`
+	Scopes   []string            `json:"scopes"` // of the new token
+	Replaces httpapi.RevokedSite `json:"replaces"`
+	DryRun   bool                `json:"dry_run"`
+}
+
+// inviteReplacement invites the next device of a site. inv has the clusters and directories from the flags,
+// and gets the site's current clusters in addition.
+func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, members []httpapi.Member, req httpapi.SiteReplacement) error {
+	result, err := c.node.ReplaceSite(ctx, inv.Name, req)
+	if err != nil {
+		return explainReplacement(ctx, c, inv.Name, err)
+	}
+	name, scopes := result.Old.Name, result.Request.Scopes
+	if req.DryRun {
+		return show(c, replacementPreview{name, scopes, result.Old, true}, nil, func(w io.Writer, _ replacementPreview) {
+			fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", name, strings.Join(scopes, " "))
+			if len(result.Old.Tokens) > 0 {
+				fmt.Fprintf(w, "this would revoke the old device's %s\n", describeTokens(result.Old.Tokens))
+			}
+			printFateOfFiles(w, result.Old, countWaiting(ctx, c.node, []httpapi.RevokedSite{result.Old}))
+		})
+	}
+	if result.Token == nil {
+		return fmt.Errorf("the member at %s returned no token; repeat the command", c.node.Addr())
+	}
+	inv.Name, inv.Token, inv.Subdirectories = name, result.Token.Text, result.Request.Subdirectories
+	inv.Send, inv.Collect = namedClusters(clustersIn(scopes, scopeSend)), namedClusters(clustersIn(scopes, scopeCollect))
+	chooseSiteServers(c, &inv, members)
+	describeInvitation(c.stderr, inv, result.Request, *result.Token)
+	if len(result.Old.Tokens) > 0 {
+		fmt.Fprintf(c.stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", describeTokens(result.Old.Tokens))
+	}
+	printFateOfFiles(c.stderr, result.Old, nil)
+	fmt.Fprintln(c.stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
+	return show(c, invited{inv.Text(), inv.Name, inv.Servers, result.Token.ID, result.Token.Expires, &result.Old}, nil, printInvited)
+}
+
+// explainReplacement distinguishes an unknown site from a member that lacks the route.
+func explainReplacement(ctx context.Context, c *call, name string, err error) error {
+	if !errors.Is(err, httpapi.ErrNotFound) {
+		return err
+	}
+	if _, err := c.node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: []string{name}, DryRun: true}); errors.Is(err, httpapi.ErrMethod) {
+		return fmt.Errorf("the member at %s runs an older version that cannot replace sites; upgrade the members first", c.node.Addr())
+	}
+	return fmt.Errorf("the network has no site %q; 'bucket-relay sites' lists the sites; to invite a new site, omit --replace", name)
+}
+
+// clustersIn returns the clusters of the scopes of one kind, such as scopeSend.
+func clustersIn(scopes []string, kind string) (clusters []string) {
+	for _, scope := range scopes {
+		if cluster, ok := strings.CutPrefix(scope, kind); ok {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return clusters
+}

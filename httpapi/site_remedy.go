@@ -1,0 +1,31 @@
+package httpapi
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+)
+
+// AwaitsDevice reports whether a site has a valid invitation besides the token with the given id.
+func AwaitsDevice(table fsm.Table, site, token string) bool {
+	now := time.Now().UnixMilli()
+	return slices.ContainsFunc(table.Grants, func(g fsm.Grant) bool {
+		if g.Token == token || !strings.EqualFold(g.Site, site) {
+			return false
+		}
+		_, revoked := slices.BinarySearch(table.Revoked, g.Token)
+		return !revoked && (g.Renews() || g.ExpiresMS > now)
+	})
+}
+
+// LockedOutRemedy returns the next step for a site whose token is revoked or has expired. It does not ask for
+// a second invitation, which would revoke the first.
+func LockedOutRemedy(table fsm.Table, site, token string) string {
+	if AwaitsDevice(table, site, token) {
+		return fmt.Sprintf("pass the new invitation for %s to `bucket-relay join --start` on its new device", site)
+	}
+	return fmt.Sprintf("to put the site back in service, run `bucket-relay invite %s --replace`", site)
+}

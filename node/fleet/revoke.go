@@ -1,0 +1,234 @@
+package fleet
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Holder is a name with all devices and tokens that have it. It has no device if its invitation is unused.
+type Holder struct {
+	Name    string
+	Devices []httpapi.Site  // the device that is listed under Name comes first
+	Tokens  []httpapi.Token // the records, newest first; a record is dropped some time after its token expires
+}
+
+// Holders is the network's sites by name, as a revocation needs them.
+type Holders struct {
+	table  fsm.Table
+	byName map[string]*Holder  // by the name in lower case
+	users  map[string][]string // the names that use a token, by its id
+}
+
+// Holders combines the list of sites with the records of the network's tokens.
+func (t *Tracker) Holders(tokens []httpapi.Token) Holders {
+	table, _ := t.cfg.Table()
+	tokenNames := map[string]string{}
+	for _, e := range t.book.listed(time.Now()) {
+		tokenNames[e.Token] = cmp.Or(e.TokenName, tokenNames[e.Token])
+	}
+	return newHolders(table, t.List(), tokens, tokenNames)
+}
+
+// newHolders groups sites and tokens by name. tokenNames has the name in each token that a site has presented.
+// Only that links a token to its site if the token has no grant.
+func newHolders(table fsm.Table, sites []httpapi.Site, tokens []httpapi.Token, tokenNames map[string]string) Holders {
+	h := Holders{table: table, byName: map[string]*Holder{}, users: map[string][]string{}}
+	nameIn := func(token string) string {
+		grant, _ := table.Grant(token)
+		return cmp.Or(grant.Site, tokenNames[token])
+	}
+	for _, s := range sites { // sorted, so NAME precedes NAME~ID
+		holder := h.holder(cmp.Or(nameIn(s.Token), s.Name))
+		holder.Devices = append(holder.Devices, s)
+		if s.Token != "" && nameIn(s.Token) == "" {
+			h.users[s.Token] = append(h.users[s.Token], s.Name)
+		}
+	}
+	tokens = slices.SortedStableFunc(slices.Values(tokens), func(x, y httpapi.Token) int { return y.Made.Compare(x.Made) })
+	for _, token := range tokens {
+		if name := nameIn(token.ID); name != "" {
+			h.users[token.ID] = []string{name}
+		}
+		for _, name := range h.users[token.ID] {
+			holder := h.holder(name)
+			holder.Tokens = append(holder.Tokens, token)
+		}
+	}
+	return h
+}
+
+func (h Holders) holder(name string) *Holder {
+	key := strings.ToLower(name)
+	if h.byName[key] == nil {
+		h.byName[key] = &Holder{Name: name}
+	}
+	return h.byName[key]
+}
+
+// Select returns the holders that match names, node ids or patterns, sorted by name. It returns ErrNotFound
+// if one of these matches nothing, and ErrConflict unless the selected sites, and no others, can be locked out.
+func (h Holders) Select(patterns []string) ([]Holder, error) {
+	if len(patterns) == 0 {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "sites is empty: want a name or a pattern such as shop-*")
+	}
+	selected := map[string]Holder{}
+	for _, pattern := range patterns {
+		found, err := h.match(pattern)
+		if err != nil {
+			return nil, err
+		}
+		for _, holder := range found {
+			selected[holder.Name] = holder
+		}
+	}
+	all := slices.SortedFunc(maps.Values(selected), func(x, y Holder) int { return httpapi.CompareNames(x.Name, y.Name) })
+	for _, holder := range all {
+		if err := h.checkRevocable(holder, selected); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+func (h Holders) match(pattern string) (found []Holder, err error) {
+	lower := strings.ToLower(pattern)
+	if holder := h.byName[lower]; holder != nil {
+		return []Holder{*holder}, nil
+	}
+	if _, err := path.Match(lower, ""); err != nil {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "%.120q is not a valid pattern: want a name, or a pattern such as shop-*", pattern)
+	}
+	for key, holder := range h.byName {
+		i := slices.IndexFunc(holder.Devices, func(s httpapi.Site) bool { return s.NodeID == pattern || strings.EqualFold(s.Name, pattern) })
+		if i >= 0 && len(holder.Devices) > 1 { // the caller may expect the other devices to keep working
+			return nil, httpapi.Problemf(httpapi.ErrConflict, "%s is one of %d machines of the site %s, whose tokens can be revoked only together; use the name %[3]s",
+				holder.Devices[i].Name, len(holder.Devices), holder.Name)
+		}
+		if matches, _ := path.Match(lower, key); matches && !holder.isGone() || i >= 0 {
+			found = append(found, *holder)
+		}
+	}
+	if len(found) == 0 {
+		return nil, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, pattern)
+	}
+	return found, nil
+}
+
+func (h Holders) checkRevocable(holder Holder, selected map[string]Holder) error {
+	for _, s := range holder.Devices {
+		hasRecord := slices.ContainsFunc(holder.Tokens, func(t httpapi.Token) bool { return t.ID == s.Token })
+		switch {
+		case s.Token == "":
+			return httpapi.Problemf(httpapi.ErrConflict, "site %s connects without a token, so it has none to revoke; to lock it out, close the network with a network key "+
+				"and without insecure or plain_from", s.Name)
+		case !hasRecord && (s.TokenExpires == nil || time.Now().Before(*s.TokenExpires)):
+			return httpapi.Problemf(httpapi.ErrConflict, "the network has no record of the token %s of site %s; to lock the site out, replace the network key", s.Token, s.Name)
+		}
+	}
+	for _, token := range holder.Tokens {
+		others := slices.DeleteFunc(slices.Clone(h.users[token.ID]), func(name string) bool {
+			_, isSelected := selected[h.byName[strings.ToLower(name)].Name]
+			return isSelected
+		})
+		if len(others) > 0 && !token.Revoked {
+			return httpapi.Problemf(httpapi.ErrConflict, "site %s shares its token with %d more, such as %s; to lock them all out, run `bucket-relay token revoke %s`",
+				holder.Name, len(others), others[0], token.ID)
+		}
+	}
+	return nil
+}
+
+// Describe returns the effect of revoking the tokens of a holder.
+func (h Holders) Describe(holder Holder) httpapi.RevokedSite {
+	out := httpapi.RevokedSite{Name: holder.Name, Tokens: []string{}, Inboxes: []httpapi.SiteInbox{}}
+	for _, token := range holder.Tokens {
+		if !token.Revoked {
+			out.Tokens = append(out.Tokens, token.ID)
+		}
+	}
+	slices.Sort(out.Tokens)
+	for _, s := range holder.Devices {
+		out.Backlog += s.Backlog
+		for _, id := range s.Collectors {
+			if c, listed := h.table.Collector(fsm.CollectorID(id)); listed {
+				cluster := h.table.Clusters[c.Cluster]
+				failsOver := cluster.Mode != fsm.ModeAll && len(cluster.Collectors) > 1
+				out.Inboxes = append(out.Inboxes, httpapi.SiteInbox{Cluster: string(c.Cluster), Collector: id, FailsOver: failsOver})
+			}
+		}
+	}
+	return out
+}
+
+// Successor returns the request for the token of a holder's next device: its current rights, and those that r adds.
+func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Time) (httpapi.TokenRequest, error) {
+	if fsm.CheckIdent(holder.Name) != nil {
+		return httpapi.TokenRequest{}, httpapi.Problemf(httpapi.ErrConflict, "the name of %s belongs to another node; invite the new device under a name of its own", holder.Name)
+	}
+	current := holder.currentToken()
+	grant, isGranted := h.table.Grant(current.ID)
+	if !isGranted {
+		grant = impliedGrant(holder.Name, current)
+	}
+	// A token that was not made by invite may have further scopes, which an invitation never carries.
+	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") })
+	req := httpapi.TokenRequest{
+		Site: holder.Name, Scopes: scopes, Replace: union(grant.Replace, r.Replace), Subdirectories: grant.Subdirectories || r.Subdirectories,
+	}
+	for _, cluster := range r.Send {
+		req.Scopes = append(req.Scopes, "send:"+cluster)
+	}
+	for _, cluster := range r.Collect {
+		req.Scopes = append(req.Scopes, "collect:"+cluster)
+	}
+	if req.Scopes = union(req.Scopes); len(req.Scopes) == 0 {
+		return req, httpapi.Problemf(httpapi.ErrInvalid, "the network no longer knows any rights of site %s; add --send CLUSTER or --collect CLUSTER", holder.Name)
+	}
+	switch left := time.UnixMilli(grant.ExpiresMS).Sub(now).Truncate(time.Second); {
+	case r.Valid != "":
+		req.Valid = r.Valid
+	case grant.LifetimeMS > 0:
+		req.Valid, req.Renew = (time.Duration(grant.LifetimeMS) * time.Millisecond).String(), true
+	case grant.HardLimit && left >= time.Minute:
+		req.Valid = left.String()
+	default:
+		req.Valid, req.Renew = defaultLifetime.String(), true
+	}
+	return req, nil
+}
+
+// currentToken returns the token whose rights are the site's: the one in use, or else an unused invitation, or
+// else the newest revoked token. It is zero if no record is left.
+func (h Holder) currentToken() httpapi.Token {
+	rank := func(t httpapi.Token) int {
+		switch {
+		case t.Revoked:
+			return 2
+		case len(h.Devices) > 0 && h.Devices[0].Token == t.ID:
+			return 0
+		}
+		return 1
+	}
+	if len(h.Tokens) == 0 {
+		return httpapi.Token{}
+	}
+	return slices.MinFunc(h.Tokens, func(x, y httpapi.Token) int { return cmp.Compare(rank(x), rank(y)) })
+}
+
+// isGone reports whether a site was revoked and removed. Only its exact name still selects it.
+func (h Holder) isGone() bool {
+	return len(h.Devices) == 0 && !slices.ContainsFunc(h.Tokens, func(t httpapi.Token) bool { return !t.Revoked })
+}
+
+// union returns the sorted values of lists, without duplicates.
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}

@@ -1,0 +1,120 @@
+package fleet
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Heir identifies a device by its token, which names a site.
+type Heir struct {
+	Site, Token string
+}
+
+// Inheritance returns the collectors of a cluster that a device may take over, because they belong to former
+// devices of its site. Collectors whose site is proven by a token come first.
+func (t *Tracker) Inheritance(table fsm.Table, cluster fsm.ClusterName, heir Heir) []fsm.CollectorID {
+	var proven, others []fsm.CollectorID
+	for _, c := range table.Clusters[cluster].Collectors {
+		switch owner := t.book.ownerOf(table, c); {
+		case !heir.succeeds(table, c, owner):
+		case owner.TokenName != "":
+			proven = append(proven, c.ID)
+		default:
+			others = append(others, c.ID)
+		}
+	}
+	return slices.Concat(proven, others)
+}
+
+// Inherits reports whether a device may take over a collector; see [Tracker.Inheritance].
+func (t *Tracker) Inherits(table fsm.Table, c fsm.Collector, heir Heir) bool {
+	return heir.succeeds(table, c, t.book.ownerOf(table, c))
+}
+
+// succeeds reports whether a collector's owner had the heir's name and can no longer connect. A device that
+// still has a valid token never loses a collector, so a copy of an invitation cannot divert a site's files.
+func (h Heir) succeeds(table fsm.Table, c fsm.Collector, owner httpapi.SiteRecord) bool {
+	name, _ := requestedName(owner)
+	switch {
+	case !c.External || h.Site == "" || !strings.EqualFold(name, h.Site):
+		return false
+	case h.Token == "" || h.Token == owner.Token || isRevoked(table, h.Token):
+		return false
+	case c.Token != "" && c.Token != owner.Token && !isRevoked(table, c.Token): // the record is out of date
+		return false
+	}
+	return isLockedOut(table, owner, time.Now())
+}
+
+// ownerOf returns the name and the token of a collector's node. Without a record, they come from the table.
+func (b *Book) ownerOf(table fsm.Table, c fsm.Collector) httpapi.SiteRecord {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.entries[c.Node]; e != nil && !e.Removed {
+		return httpapi.SiteRecord{Token: e.Token, TokenName: e.TokenName, TokenExpires: e.TokenExpires, Report: e.Report}
+	}
+	grant, _ := table.Grant(c.Token)
+	return httpapi.SiteRecord{Token: c.Token, TokenName: grant.Site}
+}
+
+func isRevoked(table fsm.Table, token string) bool {
+	_, found := slices.BinarySearch(table.Revoked, token)
+	return found
+}
+
+// isLockedOut reports whether the token of a site's last contact is revoked or has expired.
+func isLockedOut(table fsm.Table, r httpapi.SiteRecord, now time.Time) bool {
+	return isRevoked(table, r.Token) || !r.TokenExpires.IsZero() && now.After(r.TokenExpires)
+}
+
+// nameDevices returns the entries to list, and their names. A device that is locked out loses its name to the
+// site's next device, and is then listed only while it has a collector.
+func nameDevices(entries []entry, around Surroundings, collectors map[string][]string, now time.Time) (listed []entry, names []string) {
+	assigned := assignNames(entries, around.Members, func(e entry) bool { return isLockedOut(around.Table, e.SiteRecord, now) })
+	verified := map[string]bool{}
+	for i, e := range entries {
+		requested, _ := requestedName(e.SiteRecord)
+		key := strings.ToLower(requested)
+		if verified[key] && len(collectors[e.NodeID]) == 0 && isLockedOut(around.Table, e.SiteRecord, now) {
+			continue
+		}
+		verified[key] = verified[key] || assigned[i] == e.TokenName // assignNames sorts the name's holder first
+		listed, names = append(listed, e), append(names, assigned[i])
+	}
+	return listed, names
+}
+
+// lockedOutRemedy returns the next step for a device whose token is revoked or has expired.
+func (e entry) lockedOutRemedy(s httpapi.Site, table fsm.Table) string {
+	switch {
+	case strings.Contains(s.Name, "~"):
+		return fmt.Sprintf("another device has its name; unless that device is about to take over its collectors, run `bucket-relay sites rm %s`", s.Name)
+	case e.TokenName == "":
+		return fmt.Sprintf("give the site a token from `bucket-relay token new --site %s` with the scopes of its old token, and reload it", s.Name)
+	}
+	return httpapi.LockedOutRemedy(table, s.Name, e.Token)
+}
+
+// removeDevice removes a device from the list, together with the former devices of its site that it has hidden.
+func (t *Tracker) removeDevice(node string) {
+	table, _ := t.cfg.Table()
+	now, collectors, entries := time.Now(), collectorsByNode(table), t.book.listed(time.Now())
+	i := slices.IndexFunc(entries, func(e entry) bool { return e.NodeID == node })
+	if i < 0 {
+		return
+	}
+	site := entries[i].TokenName
+	isHolder := site != "" && slices.ContainsFunc(t.List(), func(s httpapi.Site) bool { return s.NodeID == node && s.Verified })
+	t.book.Remove(node)
+	for _, e := range entries {
+		name, _ := requestedName(e.SiteRecord)
+		if isHolder && strings.EqualFold(name, site) && isLockedOut(table, e.SiteRecord, now) && len(collectors[e.NodeID]) == 0 {
+			t.book.Remove(e.NodeID)
+		}
+	}
+}
