@@ -34,8 +34,9 @@ type failureState struct {
 	queried time.Time
 }
 
-// unreachedSites tracks the outages of collectors on client nodes. The zero value is ready to use. Safe
-// for concurrent use.
+// unreachedSites tracks the outages of collectors on client nodes. A site also has its address tested, but
+// only a member learns that result, and the test says nothing about the path from another sender.
+// The zero value is ready to use. Safe for concurrent use.
 type unreachedSites struct {
 	mu       sync.Mutex
 	outages  map[connectFailure]failureState
