@@ -85,7 +85,7 @@ type simulatedFleet struct {
 func startFleet(t testing.TB, count int) *simulatedFleet {
 	t.Helper()
 	w := newWorld(t)
-	f, key := &simulatedFleet{t: t, hub: w.member("hub", w.netInbox("centre", "centre"))}, w.networkKey("key")
+	f, key := &simulatedFleet{t: t, hub: w.member("hub", w.netInbox("centre", "centre"), w.outbox("shops", "shops", "compress: always"))}, w.networkKey("key")
 	bootstrapTogether(f.hub)
 	withKey(key, f.hub)
 	f.hub.startReady()
@@ -153,9 +153,12 @@ func numberAfter(t testing.TB, text, label string) float64 {
 
 // simulatedSite is the network side of a client node. It implements network.Host.
 type simulatedSite struct {
-	t      testing.TB
-	access *access.Control
-	tunnel *tunnel.Site
+	t         testing.TB
+	access    *access.Control
+	tunnel    *tunnel.Site
+	cfg       config.Config
+	networkID func() string
+	endpoints tunnel.Endpoints
 }
 
 // openSimulatedSite starts a site that runs until the test ends.
@@ -168,7 +171,7 @@ func openSimulatedSite(t testing.TB, file string) (*simulatedSite, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, log := &simulatedSite{t: t}, slog.New(slog.DiscardHandler)
+	s, log := &simulatedSite{t: t, cfg: cfg}, slog.New(slog.DiscardHandler)
 	s.access, err = access.Open(access.Config{Name: cfg.Name, DataDir: cfg.DataDir, Identity: id, Settings: access.Settings{Security: cfg.Security}, Logger: log})
 	if err != nil {
 		return nil, err
@@ -178,10 +181,11 @@ func openSimulatedSite(t testing.TB, file string) (*simulatedSite, error) {
 		return nil, err
 	}
 	s.access.Attach(n)
+	s.networkID = n.ID
 	n.ReportWith(healthySite(cfg.Name))
 	s.tunnel = tunnel.NewSite(tunnel.SiteConfig{
 		NodeID: id.Get().NodeID, Servers: cfg.Network.Servers, Access: s.access.Outgoing(), Interval: cfg.Network.Heartbeat,
-		Ready: s.access.CertificateErr, Resumed: n.Resumed,
+		Ready: s.access.CertificateErr, Resumed: n.Resumed, Endpoints: &s.endpoints,
 	})
 	var loops sync.WaitGroup
 	t.Cleanup(func() { // t.Context has ended

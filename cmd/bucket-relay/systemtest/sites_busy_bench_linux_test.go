@@ -1,29 +1,49 @@
 package systemtest
 
 import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
-	"strings"
+	"strconv"
 	"testing"
+	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
+	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool"
+	spoolinbox "github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// BenchmarkBusyFleet measures one member process with sites that send and receive files of 1 KiB. Each
-// site is a process with a token, a tunnel, an outbox and an inbox. All connections are compressed, as they
-// are between distant nodes. Run it with -benchtime 1x. 1,000 sites need about 12 GiB of memory.
+// BenchmarkBusyFleet is BenchmarkFleet with sites that send and receive files of 1 KiB. Each site has a real
+// inbox, and sends its files as one batch. All connections are compressed, as they are between distant nodes.
+// Run it with -benchtime 1x. 1,000 sites need an open-file limit of 20,000.
 func BenchmarkBusyFleet(b *testing.B) {
 	const broadcasts, filesPerSite, burst = 5, 20, 100
-	for _, count := range []int{100, 200, 1000} {
+	for _, count := range []int{100, 1000} {
 		b.Run(fmt.Sprint("sites=", count), func(b *testing.B) {
 			f := startBusyFleet(b, count)
 			pid := f.hub.cmd.Process.Pid
 			reportCPU := func(unit string, filesPerSite int, work func()) {
 				before := costOf(b, pid).cpu
 				work()
+				defer func() {
+					b.Logf("after %s: %v of CPU, peak %.0f MiB", unit, costOf(b, pid).cpu-before, procValue(b, pid, "status", "VmHWM:")/1024)
+				}()
 				b.ReportMetric(float64((costOf(b, pid).cpu-before).Microseconds())/float64(count*filesPerSite), unit)
 			}
 			f.broadcast(1) // opens the connections
@@ -56,82 +76,113 @@ func TestBusyFleetRelaysBothWays(t *testing.T) {
 
 // busyFleet is a member that broadcasts to its sites and collects from them.
 type busyFleet struct {
-	t                testing.TB
-	hub              *node
-	sites            []*node
-	broadcasts, sent int // files so far: to each site, and from each site
+	*simulatedFleet
+	senders          []*transfer.Client // one for each site
+	broadcasts, sent int                // files so far: to each site, and from each site
 }
 
 func startBusyFleet(t testing.TB, count int) *busyFleet {
 	t.Helper()
-	w := newWorld(t)
-	const compressed = "compress: always"
-	f := &busyFleet{t: t, hub: w.member("hub", w.outbox("prices", "prices", compressed), w.netInbox("sales", "sales"))}
-	key := w.networkKey("key")
-	bootstrapTogether(f.hub)
-	withKey(key, f.hub)
-	f.hub.startReady()
+	f := &busyFleet{simulatedFleet: startFleet(t, count)}
 	f.hub.http = withLocalToken(f.hub)
-	for i := range count {
-		name := fmt.Sprint("shop-", i)
-		site := w.site(name, w.siteToken(key, name, "send:sales", "collect:prices"), []*node{f.hub},
-			w.outbox(name, "sales", compressed), w.netInbox(name, "prices"))
-		site.net.heartbeat = "" // the default
-		site.start()
-		f.sites = append(f.sites, site)
+	f.hub.mustChange("cluster", "set", "shops", "--mode", "all")
+	for _, s := range f.sites {
+		s.serveInbox()
+		f.senders = append(f.senders, s.newSender())
 	}
-	nodetest.Within(t, waitLimit, "all collectors", func() (bool, string) {
-		n := len(f.hub.table().Clusters["prices"].Collectors)
-		return n == count, fmt.Sprintf("%d are registered\n%s", n, f.hub.tail())
-	})
-	f.hub.mustChange("cluster", "set", "prices", "--mode", "all")
 	return f
+}
+
+// serveInbox opens the site's inbox behind its tunnel until the test ends.
+func (s *simulatedSite) serveInbox() {
+	s.t.Helper()
+	c, log := s.cfg.Collectors[0], slog.New(slog.DiscardHandler)
+	in, err := spoolinbox.Open(s.t.Context(), spoolinbox.Config{Dir: c.Spool, ReserveBytes: -1})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	server := access.NewServer(s.t.Context(), transfer.NewCollector(transfer.CollectorConfig{
+		ID: string(c.ID), Cluster: string(c.Cluster), Network: s.networkID, Inbox: func() transfer.Inbox { return in }, Logger: log,
+	}), log)
+	secured := s.access.Guard().ListenAll(s.endpoints.Listen(string(c.ID)))
+	server.Start(compress.NewListener(transfer.Listener{Listener: secured}, compress.DefaultLimit, log), func(error) {}) // this listener cannot fail
+	s.t.Cleanup(func() {
+		if err := errors.Join(server.Close(context.Background()), in.Close()); err != nil {
+			s.t.Error(err)
+		}
+	})
+}
+
+// newSender returns a client that sends through the member's gateway.
+func (s *simulatedSite) newSender() *transfer.Client {
+	out := s.access.Outgoing()
+	out.Route = (&tunnel.Dialer{Servers: s.cfg.Network.Servers, Access: out, Always: true}).Dial
+	client := transfer.NewClient(transfer.ClientConfig{Access: out, Compress: compress.Always})
+	s.t.Cleanup(client.Close)
+	return client
 }
 
 // broadcast puts files into the member's outbox, and waits until every site has them.
 func (f *busyFleet) broadcast(files int) {
 	f.t.Helper()
+	partial := filepath.Join(f.hub.w.dir, "partial")
 	for range files {
 		f.broadcasts++
-		f.put(f.hub.outboxes[0], fmt.Sprintf("prices-%d.csv", f.broadcasts))
-	}
-	for _, site := range f.sites {
-		f.awaitFiles(site.inboxes[0], f.broadcasts)
-	}
-}
-
-// sendFromAll puts files into the outbox of every site, and waits until the member has them.
-func (f *busyFleet) sendFromAll(files int) {
-	f.t.Helper()
-	for _, site := range f.sites {
-		for i := range files {
-			f.put(site.outboxes[0], fmt.Sprintf("%s-%d.csv", site.name, f.sent+i))
+		f.hub.w.writeFile(partial, string(randomDigits()))
+		if err := os.Rename(partial, filepath.Join(f.hub.outboxes[0].dir, fmt.Sprintf("prices-%d.csv", f.broadcasts))); err != nil {
+			f.t.Fatal(err)
 		}
 	}
-	f.sent += files
-	f.awaitFiles(f.hub.inboxes[0], f.sent*len(f.sites))
+	for _, s := range f.sites {
+		nodetest.Within(f.t, waitLimit, "the files at "+s.cfg.Name, func() (bool, string) {
+			names, err := filepath.Glob(filepath.Join(s.cfg.Collectors[0].Spool, "*.csv"))
+			return len(names) == f.broadcasts, fmt.Sprint(len(names), err)
+		})
+	}
 }
 
-// put renames a file of 1 KiB of digits into an outbox.
-func (f *busyFleet) put(out *outbox, name string) {
+// sendFromAll lets all sites send a batch at once, and waits for the receipts.
+func (f *busyFleet) sendFromAll(files int) {
 	f.t.Helper()
-	var text strings.Builder
-	for range 128 {
-		fmt.Fprintf(&text, "%07d\n", rand.IntN(1e7))
+	centre := f.hub.awaitCollector("centre")
+	to := link.Endpoint{Address: net.JoinHostPort(centre.Address, strconv.Itoa(centre.Port))}
+	var all errgroup.Group
+	for i, sender := range f.senders {
+		var offers []link.Offer
+		for n := range files {
+			name, content := fmt.Sprintf("shop-%d-%d.csv", i, f.sent+n), randomDigits()
+			o := link.Offer{Cluster: "centre", Body: bytes.NewReader(content)}
+			o.Key, o.Name, o.Size, o.Digest = name, name, int64(len(content)), new(spool.Digest(sha256.Sum256(content)))
+			offers = append(offers, o)
+		}
+		all.Go(func() error { return putWithRetries(f.t.Context(), sender, to, offers) })
 	}
-	partial := filepath.Join(f.hub.w.dir, "partial")
-	f.hub.w.writeFile(partial, text.String())
-	if err := os.Rename(partial, filepath.Join(out.dir, name)); err != nil {
+	if err := all.Wait(); err != nil {
 		f.t.Fatal(err)
 	}
+	f.sent += files
 }
 
-func (f *busyFleet) awaitFiles(in *inbox, want int) {
-	f.t.Helper()
-	nodetest.Within(f.t, waitLimit, fmt.Sprintf("%d files in %s", want, in.id), func() (bool, string) {
-		names, err := filepath.Glob(filepath.Join(in.dir, "*.csv"))
-		return len(names) == want, fmt.Sprint(len(names), err)
-	})
+// putWithRetries repeats a batch until all files have receipts, because an overloaded member may time out.
+func putWithRetries(ctx context.Context, sender *transfer.Client, to link.Endpoint, offers []link.Offer) error {
+	for deadline := time.Now().Add(waitLimit); ; {
+		results, err := sender.PutBatch(ctx, to, offers)
+		for _, r := range results {
+			err = cmp.Or(err, r.Err)
+		}
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+		<-time.After(time.Second)
+	}
+}
+
+// randomDigits returns 1 KiB of text that compresses like a CSV file.
+func randomDigits() (text []byte) {
+	for range 128 {
+		text = fmt.Appendf(text, "%07d\n", rand.IntN(1e7))
+	}
+	return text
 }
 
 // historyBytes returns the size of the member's history.
