@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -81,4 +83,18 @@ func TestStatusWarnsOfAHistoryThatCannotBeOpened(t *testing.T) {
 	if warnings := mustOpen(t, cfg).Status().Warnings; !strings.Contains(strings.Join(warnings, "\n"), "cannot open the file history") {
 		t.Errorf("warnings: %q", warnings)
 	}
+}
+
+func TestStatusWarnsOfAHistoryThatCoversLessThanAWeek(t *testing.T) {
+	t.Parallel()
+	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+	cfg.Log.HistoryBytes = 1e6
+	n := mustOpen(t, cfg)
+	for range 1000 {
+		n.history.Add([]history.Event{{At: time.Now(), Kind: history.Delivered, Name: strings.Repeat("x", 1000)}})
+	}
+	nodetest.Within(t, time.Minute, "the warning", func() (bool, string) {
+		warnings := strings.Join(n.Status().Warnings, "\n")
+		return strings.Contains(warnings, "to cover 7 days, set history_size to"), warnings
+	})
 }
