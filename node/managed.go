@@ -47,10 +47,11 @@ func (n *Node) applyRights() (complete bool) {
 	if n.life.Err() != nil {
 		return true
 	}
-	was, next := n.inForce, n.withRights(n.state.Config())
+	loaded := n.state.Config()
+	was, next := n.inForce, n.withRights(loaded)
 	complete = !slices.ContainsFunc(next.Unmet, config.Unmet.Failed)
 	changes := config.SpoolDifferences(was, next)
-	if len(changes) == 0 || next.Managed.BaseDir == "" {
+	if len(changes) == 0 || next.Managed.BaseDir == "" && len(config.SpoolDifferences(loaded, next)) == 0 {
 		n.state.SetConfig(next)
 		return complete
 	}

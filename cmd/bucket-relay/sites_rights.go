@@ -13,7 +13,7 @@ import (
 // The steps that a site needs before it follows the centre.
 const (
 	noteUpgrade  = "too old for renewed tokens and new rights; upgrade bucket-relay there"
-	noteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, and reload"
+	noteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
 	noteOptedOut = "opted out with 'managed: false'; a new cluster needs an entry in the configuration there"
 )
 

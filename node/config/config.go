@@ -90,6 +90,7 @@ type source struct {
 	positions positions
 	warnings  Problems               // about the way in which the file spells a value
 	reload    func() (Config, error) // see Again
+	listed    []Collector            // the file's inboxes, if WithRights has left some out; otherwise nil
 }
 
 // Log configures the log, which goes to standard error, and the file history.

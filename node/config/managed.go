@@ -86,14 +86,18 @@ func (c Config) rights() keyring.Token {
 	return token
 }
 
-// WithRights returns the configuration with the managed outboxes and inboxes of a token. It inspects
-// directories but changes nothing; see [Config.CreateManaged].
+// WithRights returns the configuration with the managed outboxes and inboxes of a token, and without
+// the file's inboxes whose rights were withdrawn. It inspects directories but changes nothing;
+// see [Config.CreateManaged].
 func (c Config) WithRights(token keyring.Token) Config {
 	if token.ID == "" {
 		return c
 	}
 	c.Uploaders = slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool { return u.Managed })
 	c.Collectors = slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool { return col.Managed })
+	if c.source.listed != nil {
+		c.Collectors, c.source.listed = slices.Clone(c.source.listed), nil
+	}
 	c.Unmet, c.Overridden = nil, nil
 	d := derivation{Config: &c, token: token, taken: c.directories(), subdirectories: c.Managed.Subdirectories || token.Subdirectories}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(token.Scopes))) {
@@ -102,6 +106,12 @@ func (c Config) WithRights(token keyring.Token) Config {
 		} else if cluster, ok := strings.CutPrefix(scope, keyring.ScopeCollect); ok && cluster != "*" {
 			d.addInbox(fsm.ClusterName(cluster))
 		}
+	}
+	// An inbox whose right the centre has withdrawn could never register, and would keep the site stuck.
+	withdrawn := func(col Collector) bool { return token.Revision > 0 && !token.MayCollect(string(col.Cluster)) }
+	if slices.ContainsFunc(c.Collectors, withdrawn) {
+		c.source.listed = slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool { return col.Managed })
+		c.Collectors = slices.DeleteFunc(c.Collectors, withdrawn)
 	}
 	return c
 }
@@ -303,8 +313,14 @@ func makeShared(path string) error {
 	return errors.Join(err, parent.Close())
 }
 
-// managedWarnings reports the managed directories that cannot be used.
+// managedWarnings reports the managed directories that cannot be used, and the file's inboxes that are closed.
 func (c Config) managedWarnings(ps *Problems) {
+	for i, col := range c.source.listed {
+		if !slices.Contains(c.Collectors, col) {
+			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), fmt.Sprintf("to open it, run 'bucket-relay sites set %s --collect %s' on a member", c.Name, col.Cluster),
+				"the inbox %s is closed, because this site has no right to collect for cluster %s", col.Spool, col.Cluster)
+		}
+	}
 	for _, u := range c.Unmet {
 		if u.Failed() {
 			*ps = append(*ps, u.Problem)

@@ -133,3 +133,19 @@ func TestCreateManagedCreatesOnlyNewDirectories(t *testing.T) {
 		t.Errorf("got %s, and created %v", got, entries)
 	}
 }
+
+func TestListedInboxFollowsItsRight(t *testing.T) {
+	c, dir := mustLoadSite(t, keyring.Token{Scopes: []string{"send:*"}}, "collectors: [{spool: own, cluster: b}]")
+	for _, step := range []struct {
+		token keyring.Token
+		want  string
+	}{
+		{keyring.Token{ID: "1", Scopes: []string{"send:*"}}, "own<b,suffix"}, // a mistake in the file, which the node reports
+		{keyring.Token{ID: "1", Scopes: []string{"send:*"}, Revision: 1}, ""},
+		{keyring.Token{ID: "1", Scopes: []string{"collect:b"}, Revision: 2}, "own<b,suffix"},
+	} {
+		if c = c.WithRights(step.token); describeSpools(c, dir) != step.want {
+			t.Errorf("revision %d: got %q, want %q", step.token.Revision, describeSpools(c, dir), step.want)
+		}
+	}
+}
