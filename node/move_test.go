@@ -211,7 +211,7 @@ func TestInboxMovesToTheFormerDirectoryOfAnother(t *testing.T) {
 	m.reload("new", "second")
 
 	done := m.reload("new", "old")
-	if text := strings.Join(done.Changed, "\n"); !strings.Contains(text, string(second.ID)+" moved") {
+	if text := strings.Join(done.Changed, "\n"); !strings.Contains(text, "("+string(second.ID)+") moved") {
 		t.Fatalf("the reload reports %q", text)
 	}
 	if failed := strings.Join(done.Failed, "\n"); !strings.Contains(failed, ".relay/ledger*") {

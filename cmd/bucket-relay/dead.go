@@ -109,11 +109,11 @@ func printDead(w io.Writer, list deadList, filtered, wide bool) {
 	}
 	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "OUTBOX", "WHY")
 	for _, d := range list.Dead {
-		reason := d.Reason
+		where, reason := withID(d.CollectorName, d.Spool, wide), d.Reason
 		if d.Collector != "" {
-			reason = withID(d.CollectorName, d.Collector, wide) + ": " + reason
+			where, reason = d.Spool, withID(d.CollectorName, d.Collector, wide)+": "+reason
 		}
-		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), d.Spool, reason)
+		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), where, reason)
 	}
 	if filtered {
 		printOr(w, t, "no dead letters match the filter flags")

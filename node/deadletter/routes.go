@@ -38,6 +38,9 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 		for i := range list.Dead {
 			d := &list.Dead[i]
 			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), names.InText(d.Reason)
+			if d.Cluster == "" && d.Collector == "" { // in an inbox, which has the id of its collector
+				d.CollectorName = names.Name(d.Spool)
+			}
 		}
 	}
 	return admin.WriteJSON(w, list)
