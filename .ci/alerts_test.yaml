@@ -51,3 +51,28 @@ tests:
             exp_annotations:
               summary: The token of site old has expired or expires within 14 days.
               manual: deploy/manual/metrics.md#relaysitetokenexpires
+
+  - name: late senders cause one alert, and one member that cannot tell causes none
+    interval: 1m
+    input_series:
+      - { series: 'relay_expect_missing_senders{job="relay", instance="n1", expect="sales"}', values: 2x30 }
+      - { series: 'relay_expect_missing_senders{job="relay", instance="n2", expect="sales"}', values: 0x30 }
+      - { series: 'relay_expect_missing_senders{job="relay", instance="n1", expect="stock"}', values: 0x30 }
+      - { series: 'relay_expect_unknown{job="relay", instance="n1", expect="sales"}', values: 0x30 }
+      - { series: 'relay_expect_unknown{job="relay", instance="n2", expect="sales"}', values: 1x30 }
+      - { series: 'relay_expect_unknown{job="relay", instance="n1", expect="stock"}', values: 1x30 }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RelayFileMissing
+        exp_alerts:
+          - exp_labels: { job: relay, expect: sales, severity: critical }
+            exp_annotations:
+              summary: The expected file of sales is overdue from 2 of its senders.
+              manual: deploy/manual/metrics.md#relayfilemissing
+      - eval_time: 16m
+        alertname: RelayExpectUnknown
+        exp_alerts:
+          - exp_labels: { job: relay, expect: stock, severity: warning }
+            exp_annotations:
+              summary: No member can tell whether the expected files of stock have arrived.
+              manual: deploy/manual/metrics.md#relayexpectunknown

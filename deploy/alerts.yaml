@@ -109,3 +109,20 @@ groups:
         annotations:
           summary: The token of site {{ $labels.site }} has expired or expires within 14 days.
           manual: deploy/manual/metrics.md#relaysitetokenexpires
+
+      # Every member with the setting expect exports these. The aggregation gives one alert for each entry.
+      - alert: RelayFileMissing
+        expr: max by (job, expect) (relay_expect_missing_senders) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The expected file of {{ $labels.expect }} is overdue from {{ $value }} of its senders.
+          manual: deploy/manual/metrics.md#relayfilemissing
+
+      - alert: RelayExpectUnknown
+        expr: min by (job, expect) (relay_expect_unknown) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: No member can tell whether the expected files of {{ $labels.expect }} have arrived.
+          manual: deploy/manual/metrics.md#relayexpectunknown

@@ -20,7 +20,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
 	schemas, err := wiretest.GenerateSchemas(".", names,
 		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
-		History{}, HistoryPage{}, Resend{}, Resent{},
+		History{}, HistoryPage{}, SharedSettings{}, Resend{}, Resent{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},

@@ -825,6 +825,17 @@ paths:
       responses:
         '204': { description: The records are merged }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/settings:
+    get:
+      operationId: getSharedSettings
+      tags: [internal]
+      x-right: member
+      summary: Get the checksums of the settings that all members should share
+      responses:
+        '200':
+          description: The checksums
+          content: { application/json: { schema: { $ref: '#/components/schemas/SharedSettings' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/internal/bootstrap-check:
     post:
       operationId: checkBootstrap
@@ -1316,6 +1327,21 @@ components:
         backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked or must retry an upload, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
+    Expectation:
+      description: 'A member''s result for one entry of its setting expect.'
+      type: object
+      required: [name, cluster, state, senders, status]
+      properties:
+        name: { type: string }
+        cluster: { type: string }
+        state: { type: string, description: 'ok, missing, unknown (the member cannot tell) or pending (not evaluated yet)' }
+        senders: { type: integer, description: 'Counts the senders that must have delivered a file. An entry without `from` has at most one.' }
+        missing: { type: array, items: { type: string }, description: 'Has the sorted names of the senders whose file is overdue. The name * stands for any sender.' }
+        unknown: { type: array, items: { type: string }, description: 'Has the sorted names of the senders whose file was not found in an incomplete history.' }
+        status: { $ref: '#/components/schemas/Condition' }
+        reason: { type: string, description: 'why the status is not ok' }
+        remedy: { type: string, description: 'what an operator can do' }
+        since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
     Fetcher:
       description: 'The state of one ''bucket-relay fetch'', as of a few seconds ago.'
       type: object
@@ -1738,6 +1764,12 @@ components:
         site: { type: string, description: 'the name that the sender''s token was issued for' }
         files_per_s: { type: number }
         bytes_per_s: { type: number }
+    SharedSettings:
+      description: 'The response to GET /v1/internal/settings. It has a checksum of each setting that all members should share. A checksum is empty if the setting is absent.'
+      type: object
+      properties:
+        expect: { type: string }
+        notify: { type: string, description: 'too short to identify a webhook''s URL' }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object
@@ -1747,6 +1779,7 @@ components:
         node_id: { type: string }
         verified: { type: boolean, description: 'Set if the name comes from the site''s token instead of its configuration.' }
         version: { type: string, description: 'empty if the site has sent no report' }
+        first_seen: { type: string, format: date-time, description: 'the first contact of this machine; omitted if it is unknown' }
         last_contact: { type: string, format: date-time }
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
         address: { type: string, description: 'the IP address that the last contact came from' }
@@ -1998,12 +2031,13 @@ components:
         missed_events: { type: integer, format: int64, description: 'Counts the file events since the node started that are missing from its history.' }
         disk: { $ref: '#/components/schemas/Disk' }
         failing_webhooks: { type: integer, description: 'Counts the webhooks whose last notification failed. Warnings has the causes.' }
+        expectations: { type: array, items: { $ref: '#/components/schemas/Expectation' }, description: 'Has a result for each entry of the member''s setting expect, in the order of that setting.' }
         status: { $ref: '#/components/schemas/Condition' }
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, fetch, unregistered and webhook. Version 0.4.0 and older omit it.' }
-        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox or queue. It is omitted if the status is ok, and by version 0.4.0 and older.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
       type: object

@@ -27,6 +27,7 @@ type Site struct {
 	Verified bool   `json:"verified,omitempty"`
 	Version  string `json:"version,omitempty"` // empty if the site has sent no report
 
+	FirstSeen   time.Time `json:"first_seen,omitzero"` // the first contact of this machine; omitted if it is unknown
 	LastContact time.Time `json:"last_contact"`
 	Silent      bool      `json:"silent,omitempty"`  // the site has missed three heartbeats
 	Address     string    `json:"address,omitempty"` // the IP address that the last contact came from

@@ -46,6 +46,8 @@ type Status struct {
 
 	// FailingWebhooks counts the webhooks whose last notification failed. Warnings has the causes.
 	FailingWebhooks int `json:"failing_webhooks,omitempty"`
+	// Expectations has a result for each entry of the member's setting expect, in the order of that setting.
+	Expectations []Expectation `json:"expectations,omitempty"`
 
 	Standing
 }
@@ -60,7 +62,7 @@ type Standing struct {
 	// Code identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked,
 	// fetch, unregistered and webhook. Version 0.4.0 and older omit it.
 	Code spool.Code `json:"reason_code,omitempty"`
-	// Source is the kind of part that has the problem: node, outbox, inbox or queue. It is omitted if the
+	// Source is the kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the
 	// status is ok, and by version 0.4.0 and older.
 	Source string `json:"source,omitempty"`
 }

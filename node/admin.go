@@ -68,7 +68,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 		scraped.Polls = table.Waiting
 	}
 	return []admin.Handlers{
-		table.Handlers(), n.network.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
+		table.Handlers(), n.network.Handlers(), n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/expect"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -63,6 +64,7 @@ type Node struct {
 	reporter *status.Reporter
 	activity *status.Recorder
 	notifier *notify.Notifier
+	expected *expect.Monitor
 	overview *query.Overview
 	admin    *access.Server
 
@@ -143,9 +145,12 @@ func (n *Node) startSampling() {
 	n.loops.Go(func() { n.notifier.Loop(n.life, samples) })
 }
 
-// startLoops starts the loops that keep credentials, routes and pauses up to date.
+// startLoops starts the loops that keep credentials, routes, pauses and expectations up to date.
 func (n *Node) startLoops() {
 	n.loops.Go(n.outboxes.PauseLoop)
+	if n.cfg.Kind() == config.KindMember {
+		n.loops.Go(n.expectLoop)
+	}
 	n.loops.Go(func() { n.access.TokenLoop(n.life) })
 	n.loops.Go(func() { n.access.CertificateLoop(n.life, n.network) })
 	if n.access.Guard() != nil { // only a node in a secured network has credentials that expire

@@ -98,10 +98,11 @@ func (n *Node) connectReporting() {
 	n.dead = deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes, n.inboxes}, History: n.history, CollectorNames: n.collectorNames})
 	n.notifier = notify.New(notify.Config{Node: name, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Logger: n.log.With("component", "notify")})
 	n.notifier.Configure(n.cfg.Notify)
+	n.expected = n.newMonitor()
 	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
-		History: n.history, HistoryErr: n.historyErr, CollectorNames: n.collectorNames,
+		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, CollectorNames: n.collectorNames,
 	})
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config})
 	tracer := trace.New(trace.Config{

@@ -103,6 +103,9 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	}
 	n.access.Reload(accessSettings(next))
 	n.notifier.Configure(next.Notify)
+	if n.cfg.Kind() == config.KindMember {
+		n.expected.Configure(next.Expect, next.Notify)
+	}
 	next = n.withRights(next)
 	roles := n.reloadRoles(was, next)
 	select {

@@ -57,6 +57,7 @@ var allowedImports = map[string][]string{
 	"node/trace":             {"node/history", "httpapi", "spool"},
 	"node/notify":            {"node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
 	"node/query":             {"node/history", "node/network", "node/trace", "httpapi", "=spool"},
+	"node/expect":            {"node/sendwindow", "node/config", "node/health", "node/history", "node/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
 	"node/sending": {
 		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "link", "node/httplink",
 		"node/network", "node/routing", "node/site", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",

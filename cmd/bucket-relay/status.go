@@ -22,8 +22,8 @@ func newStatus() *cobra.Command {
 		Long: `Show a node's identity, its role in the network, and whether it is ready. If the
 node is not ready, the output gives the reason, and the exit code is 1.
 
-The status is the worst status of the node's outboxes, its inboxes and its
-connection to the network:
+The status is the worst status of the node's outboxes, its inboxes, its
+connection to the network and the files that its setting expect describes:
 
   ok        There is no problem.
   waiting   There is a problem that should clear up without an operator.
@@ -99,10 +99,27 @@ func printStatus(w io.Writer, s httpapi.Status) {
 	for _, p := range s.Pauses {
 		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+cmp.Or(p.CollectorName, p.Name)+strings.TrimPrefix(p.String(), "paused")))
 	}
+	for _, e := range s.Expectations {
+		fmt.Fprintf(w, "expect   %s\n", console.Printable(e.Name+": "+expectationText(e)))
+	}
 	for _, what := range s.NeedsRestart {
 		fmt.Fprintf(w, "restart  needed for %s\n", console.Printable(what))
 	}
 	for _, text := range s.Warnings {
 		fmt.Fprintf(w, "warning  %s\n", console.Printable(text))
 	}
+}
+
+// expectationText describes an expectation even if another problem is the node's condition.
+func expectationText(e httpapi.Expectation) string {
+	switch e.State {
+	case httpapi.ExpectOK:
+		if e.Senders == 0 {
+			return "ok, no file is due yet"
+		}
+		return "ok, " + console.Count(e.Senders, "sender", "senders")
+	case httpapi.ExpectPending:
+		return "not checked yet"
+	}
+	return e.Reason
 }

@@ -84,7 +84,7 @@ func TestThreatOnlyMembersForwardRequests(t *testing.T) {
 func TestThreatEachRouteChecksItsRight(t *testing.T) {
 	t.Parallel()
 	special := map[string]httpapi.Right{
-		"GET /healthz": httpapi.RightNone, "GET /readyz": httpapi.RightNone, "GET /v1/ca": httpapi.RightNone,
+		"GET /healthz": httpapi.RightNone, "GET /readyz": httpapi.RightNone, "GET /v1/ca": httpapi.RightNone, "GET /v1/internal/settings": httpapi.RightMember,
 		"GET /v1/tokens": httpapi.RightOperate, "POST /v1/login-links": httpapi.RightRead, "POST /v1/internal/tokens": httpapi.RightMember,
 		"GET /v1/clusters": httpapi.RightFollow, "GET /v1/clusters/{name}": httpapi.RightFollow, "GET /clusters": httpapi.RightFollow,
 		"GET /v1/tunnel": httpapi.RightFollow, "GET /v1/tunnel/{address}": httpapi.RightFollow, "GET /v1/tunnels": httpapi.RightRead, "GET /v1/reach/{address}": httpapi.RightFollow,

@@ -82,6 +82,7 @@ var api = []Route{
 	{"PUT /v1/snapshot?force", httpapi.RightOperate, consensus},
 	{"POST /v1/leader/transfer", httpapi.RightOperate, consensus},
 	{"POST /v1/leave", httpapi.RightOperate, consensus},
+	{"GET /v1/internal/settings", httpapi.RightMember, 0},
 	{"POST /v1/internal/bootstrap-check", httpapi.RightMember, consensus},
 
 	{"GET /v1/sites", httpapi.RightRead, consensus},

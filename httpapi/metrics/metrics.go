@@ -107,6 +107,9 @@ func (s scrape) status(st httpapi.Status) {
 	}
 	s.disk("node", st.Name, st.Disk)
 	s.condition("node", st.Name, st.Condition())
+	for _, e := range st.Expectations {
+		s.expectation(e)
+	}
 }
 
 func (s scrape) disk(kind, name string, d *httpapi.Disk) {

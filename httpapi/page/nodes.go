@@ -60,6 +60,9 @@ func (s *survey) newNodeRows() []NodeRow {
 			ID: n.id(), Name: n.Name, Version: n.Status.Version, Role: n.Status.Role,
 			Disk: n.Status.Disk, Warnings: n.Status.Warnings, Condition: conditionOf(n.Status.Condition()),
 		}
+		if n.Status.Source == httpapi.SourceExpect { // a missing file has its own entry, and is no fault of a member
+			row.Condition = spool.Condition{Status: spool.StatusOK}
+		}
 		switch {
 		case n.NotQueryable:
 			row.Condition = spool.Condition{Status: statusUnknown, Reason: n.Error}

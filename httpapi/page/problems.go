@@ -48,7 +48,7 @@ type PauseRow struct {
 // findProblems returns everything that is not ok, worst first. A node and its spools repeat the
 // worst condition of their parts, so each condition is listed only for the innermost part.
 func (s *survey) findProblems() []Problem {
-	all := slices.Concat(s.nodeProblems(), s.webhookProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+	all := slices.Concat(s.nodeProblems(), s.webhookProblems(), s.expectProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
 	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
 	return all
 }

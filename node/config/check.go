@@ -30,6 +30,7 @@ func (c Config) check() Problems {
 	c.checkSecurity(ps)
 	c.checkManaged(ps)
 	c.checkTests(ps)
+	c.checkExpect(ps)
 	c.checkDirectories(ps)
 	c.checkArchives(ps)
 	return *ps
@@ -50,6 +51,7 @@ func (c Config) FindWarnings() Problems {
 	c.webhookWarnings(ps)
 	c.ruleWarnings(ps)
 	c.sendWindowWarnings(ps)
+	c.expectWarnings(ps)
 	*ps = append(*ps, c.source.warnings...)
 	return ps.sorted(c.File)
 }

@@ -73,6 +73,8 @@ type Config struct {
 	Clusters []fsm.Cluster `setting:"clusters"`
 	// Notify lists the webhooks that are told about problems, in the order of the file.
 	Notify []Webhook `setting:"notify,reload"`
+	// Expect lists the files that must arrive regularly, in the order of the file. Only a member has any.
+	Expect []Expectation `setting:"expect,reload"`
 	// Tests state where files with given names should be routed. RunTests checks them.
 	Tests []RouteTest `setting:"tests,reload"`
 	// Table is the content of the static file, with Index 1. Without a static file it is empty, and
@@ -171,6 +173,7 @@ func (f fileReader) read(doc ast.Node) {
 		field{"managed", f.managed},
 		field{"clusters", f.clusters},
 		field{"notify", f.notify},
+		field{"expect", f.expect},
 		field{"tests", f.tests},
 	)
 }

@@ -125,7 +125,7 @@ func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool
 func (e entry) site(name string, now time.Time) httpapi.Site {
 	s := httpapi.Site{
 		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact, Silent: e.Silent,
-		Address: e.Address, Server: e.Server, Token: e.Token,
+		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token,
 	}
 	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)
 	if now.Before(s.LastContact) { // the clock of another member is ahead

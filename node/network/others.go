@@ -30,15 +30,23 @@ func (n *Network) Others() (others []Other, oneIsEnough bool) {
 		return others, true
 	}
 	known := map[string]bool{n.id.Get().NodeID: true}
+	others = n.OtherMembers()
+	for _, o := range others {
+		known[o.NodeID] = true
+	}
+	return append(others, n.nonMembers(known)...), false
+}
+
+// OtherMembers returns the other members, sorted by name. It returns nil unless this node is a member.
+func (n *Network) OtherMembers() (others []Other) {
 	if m, _ := n.parts(); m != nil {
 		for _, one := range m.members().Members {
-			if !known[one.NodeID] {
-				known[one.NodeID] = true
+			if one.NodeID != n.id.Get().NodeID {
 				others = append(others, n.otherMember(one))
 			}
 		}
 	}
-	return append(others, n.nonMembers(known)...), false
+	return others
 }
 
 func (n *Network) otherMember(one httpapi.Member) Other {

@@ -16,5 +16,7 @@
 // sites, none of them is queried. Neither is a site for a history that selects a receiver. Histories store
 // ids, so the names of collectors and receivers are added when a query is answered.
 //
+// [History.Members] gives package expect the pages of each member, unmerged.
+//
 // Packages status and trace answer for this node alone.
 package query

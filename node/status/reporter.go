@@ -53,7 +53,12 @@ type Webhooks interface {
 	Issues() []health.Issue
 }
 
-// Config configures a Reporter. All fields but History, HistoryErr and Webhooks are required.
+// Expectations are the files that must arrive. See expect.Monitor.
+type Expectations interface {
+	Report(st *httpapi.Status, since func(health.Issue) health.Issue) []health.Issue
+}
+
+// Config configures a Reporter. All fields but History, HistoryErr, Expectations and Webhooks are required.
 type Config struct {
 	Name, NodeID string
 	DataDir      string
@@ -66,6 +71,7 @@ type Config struct {
 	Inboxes      Inboxes
 	Tunnels      Tunnels
 	Webhooks     Webhooks
+	Expectations Expectations
 	History      *history.Log
 	HistoryErr   error // why the history could not be opened
 	// CollectorNames returns the current names of the collectors. It may be nil.
@@ -217,6 +223,9 @@ func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status)
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
 	issues = append(issues, r.webhookIssues(&st)...)
+	if r.cfg.Expectations != nil {
+		issues = append(issues, r.cfg.Expectations.Report(&st, r.sampler.withSince)...)
+	}
 	st.Ready = st.Reason == ""
 	worst := r.worst(issues)
 	st.SetCondition(worst.ForNode())

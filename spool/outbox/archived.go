@@ -173,6 +173,13 @@ func parseArchiveName(at string) Archived {
 	return f
 }
 
+// ClaimTime returns when an outbox claimed the file with the given id, by that outbox's clock. ok is false if the
+// id has no plausible time.
+func ClaimTime(id spool.ID) (at time.Time, ok bool) {
+	at, ok = claimTime(id.Seq)
+	return at, ok && at.Year() >= 2000
+}
+
 // claimTime returns the time that a seq encodes. ok is false if the seq is not a value that this package
 // allocates: such a suffix is part of the file's own name. Seqs count from firstSeq while the clock
 // shows the first days of 1970.

@@ -1,0 +1,60 @@
+package httpapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// SourceExpect is the source of a problem that an [Expectation] reports.
+const SourceExpect = "expect"
+
+// The states of an [Expectation].
+const (
+	ExpectOK      = "ok"      // no file is overdue
+	ExpectMissing = "missing" // a file is overdue
+	ExpectUnknown = "unknown" // no file is known to be overdue, but the member cannot tell for all senders
+	ExpectPending = "pending" // the member has not read the history yet
+)
+
+// Expectation is a member's result for one entry of its setting expect.
+type Expectation struct {
+	Name    string `json:"name"`
+	Cluster string `json:"cluster"`
+	State   string `json:"state"` // ok, missing, unknown (the member cannot tell) or pending (not evaluated yet)
+	// Senders counts the senders that must have delivered a file. An entry without `from` has at most one.
+	Senders int `json:"senders"`
+	// Missing has the sorted names of the senders whose file is overdue. The name * stands for any sender.
+	Missing []string `json:"missing,omitempty"`
+	// Unknown has the sorted names of the senders whose file was not found in an incomplete history.
+	Unknown []string `json:"unknown,omitempty"`
+
+	Status string     `json:"status" schema:"Condition"`
+	Reason string     `json:"reason,omitempty"` // why the status is not ok
+	Remedy string     `json:"remedy,omitempty"` // what an operator can do
+	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+}
+
+// SetCondition sets Status, Reason, Remedy and Since.
+func (e *Expectation) SetCondition(c spool.Condition) {
+	e.Status, e.Reason, e.Remedy, e.Since = conditionFields(c)
+}
+
+// Condition returns the expectation's condition.
+func (e Expectation) Condition() spool.Condition {
+	return newCondition(e.Status, e.Reason, e.Remedy, e.Since)
+}
+
+// SharedSettings is the response to GET /v1/internal/settings. It has a checksum of each setting that all
+// members should share. A checksum is empty if the setting is absent.
+type SharedSettings struct {
+	Expect string `json:"expect,omitempty"`
+	Notify string `json:"notify,omitempty"` // too short to identify a webhook's URL
+}
+
+// SharedSettings returns the checksums of a member's settings. Only members may call it. A node of an
+// older version returns ErrNotFound.
+func (c *Client) SharedSettings(ctx context.Context) (SharedSettings, error) {
+	return get[SharedSettings](ctx, c, "/v1/internal/settings")
+}

@@ -1,0 +1,107 @@
+package expect
+
+import (
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const remedyGap = "look for the files in the inbox; the problem ends with the next file of each sender, and `bucket-relay history` lists the gaps"
+
+// doubt says why a member cannot tell whether a file has arrived.
+type doubt struct {
+	reason, remedy string
+	failingSince   time.Time // set if a member cannot be read, which may end without an operator
+}
+
+func (d doubt) exists() bool { return d.reason != "" }
+
+// coverage says how much of one member's history a tally has.
+type coverage struct {
+	until     time.Time // when the last complete reading began; zero if there was none
+	failure   doubt     // why the last reading failed
+	gapUntil  time.Time // the end of the latest gap; zero if there is none
+	gap       doubt     // describes that gap
+	began     time.Time // the member's first start, if its history reaches back that far
+	isWitness bool      // the member was a witness at the last reading
+}
+
+// addPage records the gaps of a page that was requested at the time now, for the period from since. It returns
+// a failure if records are missing for a reason that has no period.
+func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now time.Time) (failure string) {
+	if c.began = (time.Time{}); page.FromStart && page.Since != nil {
+		c.began = *page.Since
+	}
+	if page.Gap == "" {
+		return ""
+	}
+	var until time.Time
+	if page.Since != nil && !page.FromStart && page.Since.After(since) {
+		until = *page.Since
+	}
+	for _, g := range page.Gaps {
+		if g.Until == nil {
+			g.Until = &now
+		}
+		until = later(until, *g.Until)
+	}
+	if until.IsZero() {
+		return page.Gap
+	}
+	if until.After(c.gapUntil) {
+		c.gapUntil, c.gap = until, doubt{reason: member + " " + page.Gap, remedy: remedyGap}
+	}
+	return ""
+}
+
+// finish records the end of a reading that began at the time now.
+func (c *coverage) finish(member, failure string, now time.Time) {
+	if failure == "" {
+		c.until, c.failure = now, doubt{}
+		return
+	}
+	if !c.failure.exists() {
+		c.failure.failingSince = now
+	}
+	c.failure.reason = member + " " + failure
+	c.failure.remedy = "start or repair " + member + "; `bucket-relay history` shows whether its history can be read"
+}
+
+// evidence is the coverage that all witnesses have in common.
+type evidence coverage
+
+// hasGapAfter reports whether records from the given time on may be missing.
+func (e evidence) hasGapAfter(start time.Time) bool {
+	return e.until.IsZero() || !e.gapUntil.IsZero() && !e.gapUntil.Before(start)
+}
+
+// coverageOf combines the coverage of the members with the given node ids.
+func (t *tally) coverageOf(witnesses []string, now time.Time) evidence {
+	all := evidence{until: now}
+	for i, id := range witnesses {
+		c := t.read[id]
+		if c.failure.exists() && (!all.failure.exists() || c.until.Before(all.until)) {
+			all.until, all.failure = c.until, c.failure
+		}
+		if c.gapUntil.After(all.gapUntil) {
+			all.gapUntil, all.gap = c.gapUntil, c.gap
+		}
+		if i == 0 || c.began.Before(all.began) {
+			all.began = c.began
+		}
+	}
+	return all
+}
+
+// networkBegan returns the first start of the oldest member, or zero if that is unknown.
+func (t *tally) networkBegan() (began time.Time) {
+	for _, c := range t.read {
+		if c.began.IsZero() {
+			return time.Time{}
+		}
+		if began.IsZero() || c.began.Before(began) {
+			began = c.began
+		}
+	}
+	return began
+}

@@ -1,0 +1,115 @@
+package expect
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// maxNamed limits the senders that a reason names.
+	maxNamed = 20
+	// failureGrace is how long a member may be unreadable before that needs an operator. A restart takes less.
+	failureGrace = 2 * time.Minute
+)
+
+// result is what a member publishes about one rule.
+type result struct {
+	httpapi.Expectation
+	issue health.Issue // its condition is ok if there is no problem
+}
+
+// pending returns the result of a rule that has not been evaluated.
+func (r rule) pending() result {
+	return r.result(httpapi.Expectation{State: httpapi.ExpectPending}, spool.Condition{}, time.Time{})
+}
+
+func (r rule) result(e httpapi.Expectation, c spool.Condition, deadline time.Time) result {
+	e.Name, e.Cluster = r.Name, r.Cluster
+	issue := health.Subject{Kind: health.KindExpect, Name: r.Name}.Issue("overdue", c)
+	issue.Files, issue.Deadline = len(e.Missing), deadline
+	return result{e, issue}
+}
+
+// report describes a verdict.
+func (t *tally) report(v verdict, s scope, now time.Time) result {
+	e := httpapi.Expectation{State: httpapi.ExpectOK, Senders: v.senders, Missing: v.missing, Unknown: v.unknown}
+	var c spool.Condition
+	switch {
+	case len(v.missing) > 0:
+		e.State, c = httpapi.ExpectMissing, t.missingCondition(v, s)
+	case len(v.unknown) > 0:
+		e.State = httpapi.ExpectUnknown
+		c = spool.Stuck(fmt.Sprintf("cannot tell whether a %s%s: %s", t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)
+		if since := v.doubt.failingSince; !since.IsZero() && now.Sub(since) < failureGrace {
+			c.Status = spool.StatusWaiting
+		}
+	case len(s.senders) == 0:
+		e.State = httpapi.ExpectUnknown
+		c = spool.Waiting(fmt.Sprintf("no site matches %s, so no file is expected", strings.Join(t.From, ", ")),
+			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined, and until it is revoked")
+	}
+	return t.result(e, c, v.deadline)
+}
+
+func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
+	reason := "no " + t.arrival() + fromList(v.missing, v.senders)
+	if len(v.unknown) > 0 {
+		reason += fmt.Sprintf("; cannot tell for %s: %s", list(v.unknown), v.doubt.reason)
+	}
+	remedy := "check the program that writes the file at each of these senders; `bucket-relay sites` shows whether a site is silent or has waiting files"
+	switch {
+	case !s.hasCollector:
+		remedy = fmt.Sprintf("cluster %s has no collector; compare the name with `bucket-relay clusters`", t.Cluster)
+	case len(t.From) == 0:
+		remedy = "check the program that writes the file; `bucket-relay spools --all` shows whether it waits in an outbox"
+	}
+	c := spool.Stuck(reason, remedy)
+	if t.Every == 0 {
+		c.Since = t.window.Closes
+	}
+	return c
+}
+
+// arrival describes the expected event, as in "file sales*.csv arrived in cluster sales in the last 15m".
+func (t *tally) arrival() string {
+	period := "in the last " + shortDuration(t.Every)
+	if t.Every == 0 {
+		period = "for the window that closed at " + t.window.Closes.Format("2006-01-02 15:04 MST")
+	}
+	return fmt.Sprintf("%s arrived in cluster %s %s", strings.TrimSpace("file "+t.Match), t.Cluster, period)
+}
+
+// fromList names some of the senders, as in " from 2 of 5 senders: shop-2, shop-5".
+func fromList(names []string, total int) string {
+	switch {
+	case names[0] == anySender:
+		return ""
+	case total == 1:
+		return " from " + names[0]
+	}
+	return fmt.Sprintf(" from %d of %d senders (%s)", len(names), total, list(names))
+}
+
+func list(names []string) string {
+	if len(names) > maxNamed {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	}
+	return strings.Join(names, ", ")
+}
+
+// shortDuration omits the zero minutes and seconds of a duration.
+func shortDuration(d time.Duration) string {
+	text := d.String()
+	if d%time.Minute == 0 {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if d%time.Hour == 0 {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}

@@ -1,0 +1,91 @@
+package expect
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/query"
+)
+
+// surroundings is the network at one moment.
+type surroundings struct {
+	table   fsm.Table
+	sites   []httpapi.Site
+	members []query.Member // this node first
+}
+
+// sender must deliver files.
+type sender struct {
+	name   string
+	joined time.Time // it owes no file for a period that began earlier; zero if unknown
+	// unrecorded is set if the sender may deliver files that no member sends or receives.
+	unrecorded doubt
+}
+
+// scope says whom a rule concerns.
+type scope struct {
+	senders []sender // sorted by name
+	// witnesses has the node ids of the members whose history must be complete to prove that a file is missing.
+	witnesses    []string
+	hasCollector bool
+}
+
+// scopeOf returns the rule's scope in a network.
+func (r rule) scopeOf(net surroundings) (s scope) {
+	isMember, collects := map[string]bool{}, map[string]bool{}
+	for _, m := range net.members {
+		isMember[m.NodeID] = true
+	}
+	var unrecorded doubt
+	for _, c := range net.table.Clusters[fsm.ClusterName(r.Cluster)].Collectors {
+		if s.hasCollector, collects[c.Node] = true, true; !isMember[c.Node] && !unrecorded.exists() {
+			unrecorded = doubt{
+				reason: fmt.Sprintf("cluster %s has a collector that is not on a member, and no member records the files that sites send there", r.Cluster),
+				remedy: "collect the cluster only on members, or remove the entry from expect",
+			}
+		}
+	}
+	for _, m := range net.members {
+		isSender := slices.Contains(r.From, m.Name)
+		if isSender {
+			s.senders = append(s.senders, sender{name: m.Name})
+		}
+		if collects[m.NodeID] || !s.hasCollector || unrecorded.exists() && (isSender || len(r.From) == 0) {
+			s.witnesses = append(s.witnesses, m.NodeID)
+		}
+	}
+	if len(r.From) > 0 {
+		s.senders = append(s.senders, r.sitesOf(net, unrecorded)...)
+		slices.SortFunc(s.senders, func(a, b sender) int { return httpapi.CompareNames(a.name, b.name) })
+		return s
+	}
+	if !slices.ContainsFunc(net.sites, r.isSentBy) {
+		unrecorded = doubt{}
+	}
+	s.senders = []sender{{name: anySender, unrecorded: unrecorded}}
+	return s
+}
+
+// sitesOf returns the sites that match from and are not revoked. A machine that was replaced is listed with a
+// suffix, but delivers under the name in its token. All machines of a name are therefore one sender.
+func (r rule) sitesOf(net surroundings, unrecorded doubt) (all []sender) {
+	verified := map[string]bool{}
+	for _, site := range net.sites {
+		verified[site.Name] = site.Verified
+	}
+	for _, site := range net.sites {
+		name, _, hasSuffix := strings.Cut(site.Name, "~")
+		if !site.Revoked && !(hasSuffix && verified[name]) && r.matches(site.Name) {
+			all = append(all, sender{name: site.Name, joined: site.FirstSeen, unrecorded: unrecorded})
+		}
+	}
+	return all
+}
+
+func (r rule) isSentBy(site httpapi.Site) bool {
+	return slices.ContainsFunc(site.Sends, func(q httpapi.SiteQueue) bool { return q.Cluster == r.Cluster })
+}
