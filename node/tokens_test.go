@@ -197,7 +197,7 @@ func TestOpenAPIHasTheCredentialsOfAClientNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := errors.Join(
-		api.CompareType("Credentials", reflect.TypeFor[keyring.Credentials](), false),
+		api.CompareType("Credentials", reflect.TypeFor[access.Certified](), false),
 		api.CompareType("PublicKey", reflect.TypeFor[keyring.PublicKey](), false),
 	); err != nil {
 		t.Error(err)

@@ -171,7 +171,7 @@ func (cc *clientCredentials) certificateErr() error {
 
 // renew requests a certificate from a member, which may add the next token. After an error the node keeps both.
 func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) error {
-	var got certified
+	var got Certified
 	err := server.Certificate(ctx, cc.key.Public(), &got)
 	if err == nil && got.Token != "" {
 		err = keyring.CheckRenewal(cc.current.Load().text, got.Token)

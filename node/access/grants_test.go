@@ -173,7 +173,7 @@ func TestSiteStoresOnlyRenewalsAndRetriesAFailedWrite(t *testing.T) {
 	renewWith := func(next string) error {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(certified{Token: next})
+			_ = json.NewEncoder(w).Encode(Certified{Token: next})
 		}))
 		defer server.Close()
 		client, err := httpapi.NewClient(server.URL)

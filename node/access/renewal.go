@@ -7,8 +7,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// certified is the response to POST /v1/certificate.
-type certified struct {
+// Certified is the response to POST /v1/certificate.
+type Certified struct {
 	keyring.Credentials
 	// Token is the site's next token, if one is due. The certificate was then issued for that token.
 	Token string `json:"token,omitempty"`

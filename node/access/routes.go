@@ -86,7 +86,7 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 	if token.ID == "" {
 		return httpapi.Problemf(httpapi.ErrInvalid, "a certificate request requires a token")
 	}
-	var out certified
+	var out Certified
 	if next, due := t.nextToken(r.Context(), token); due {
 		token, out.Token = next, ring.SignAgain(next, next.Key)
 	}
