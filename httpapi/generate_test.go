@@ -24,7 +24,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
-		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
+		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, InvitationRequest{}, SiteInvitation{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{},
 	)
 	if err != nil {

@@ -741,12 +741,28 @@ paths:
           description: The certificates in PEM format
           content: { application/x-pem-file: { schema: { type: string } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/invitations:
+    post:
+      operationId: inviteSite
+      tags: [tokens]
+      x-right: operate
+      summary: Create the invitation for a new site
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/InvitationRequest' } } }
+      responses:
+        '200':
+          description: The secret invitation, which cannot be retrieved later
+          content: { application/json: { schema: { $ref: '#/components/schemas/SiteInvitation' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/login-links:
     post:
       operationId: makeLoginLink
       tags: [tokens]
       x-right: read
       summary: Create a link that opens the web page once, with the rights of the caller's token
+      parameters:
+        - { name: invite, in: query, schema: { type: boolean }, description: Let the session invite sites. This needs the right operate }
       responses:
         '200':
           description: The secret code of the link
@@ -1447,6 +1463,17 @@ components:
       required: [collectors]
       properties:
         collectors: { type: array, items: { type: string }, description: 'Has the ids of the cluster''s collectors that belong to locked-out devices of the caller''s site. The caller takes over such a collector by registering its id.' }
+    InvitationRequest:
+      description: 'The body of POST /v1/invitations.'
+      type: object
+      required: [name]
+      properties:
+        name: { type: string, description: 'of the new site; no site or member may have it' }
+        send: { type: array, items: { type: string }, description: 'clusters that get an outbox' }
+        collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
+        replace: { type: array, items: { type: string }, description: 'clusters in `collect` whose inboxes replace files of the same name' }
+        servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
+        dry_run: { type: boolean, description: 'check the request without creating a token' }
     LoginLink:
       description: 'The response to POST /v1/login-links.'
       type: object
@@ -1854,6 +1881,15 @@ components:
         cluster: { type: string }
         collector: { type: string, description: 'its id' }
         fails_over: { type: boolean, description: 'Set if other collectors of the cluster take the files of unordered outboxes, because the cluster has the mode one or key.' }
+    SiteInvitation:
+      description: 'The response to POST /v1/invitations.'
+      type: object
+      required: [servers]
+      properties:
+        invitation: { type: string, description: 'The secret text for ''bucket-relay join''. It cannot be retrieved later. A dry run omits it.' }
+        token_id: { type: string }
+        servers: { type: array, items: { type: string }, description: 'https URLs' }
+        warnings: { type: array, items: { type: string }, description: 'what may keep the site from working' }
     SiteList:
       description: 'The response to GET /v1/sites.'
       type: object

@@ -69,6 +69,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	}
 	return []admin.Handlers{
 		table.Handlers(), n.network.Handlers(), n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
+		access.Invitations{Tokens: n.access.Tokens(n.network), Network: n.network}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
 }

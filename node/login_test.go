@@ -101,6 +101,7 @@ func TestThreatSessionDependsOnItsToken(t *testing.T) {
 	session, _ := c.logIn(c.link(token))
 	c.want(200, "GET /page/network.json", session, "")
 	c.want(403, "POST /v1/pause", session, `{"kind":"outbox","name":"out"}`)
+	c.want(403, "POST /v1/login-links?invite", "Bearer "+token, "")
 
 	exposed := c.link(token)
 	if resp, _ := fetch(t, c.client, "POST", "http://"+n.Addr()+"/page/session", "", exposed); resp.StatusCode != 403 {

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"runtime"
 	"slices"
@@ -21,10 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
-
-// siteServers is how many members a site connects to by default. Two tolerate the failure of either,
-// and each further tunnel costs idle traffic.
-const siteServers = 2
 
 func newInvite() *cobra.Command {
 	cmd := &cobra.Command{
@@ -195,7 +189,7 @@ func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []ht
 // chooseSiteServers sets the servers of a site's invitation, unless --server has named them.
 func chooseSiteServers(c *call, inv *setup.Invitation, members []httpapi.Member) {
 	if len(inv.Servers) == 0 {
-		inv.Servers = chooseServers(members, inv.Name, siteServers)
+		inv.Servers = httpapi.ChooseServers(members, inv.Name, httpapi.SiteServers)
 		inv.Fallbacks = localFallbacks(inv.Servers)
 		warnAboutLoopback(c, members)
 	}
@@ -232,7 +226,7 @@ func inviteMember(c *call, inv setup.Invitation, members []httpapi.Member, confi
 	}
 	inv.Keys = string(keys)
 	if len(inv.Servers) == 0 {
-		inv.Servers = chooseServers(members, inv.Name, maxExampleServers)
+		inv.Servers = httpapi.ChooseServers(members, inv.Name, maxExampleServers)
 		warnAboutLoopback(c, members)
 	}
 	for _, m := range members[:min(len(members), maxSeeds)] {
@@ -253,16 +247,6 @@ func seedOf(m httpapi.Member) string {
 		return m.Address
 	}
 	return net.JoinHostPort(host, port)
-}
-
-// chooseServers returns the URLs of up to n members. The choice depends on the new node's name, which
-// spreads a fleet over all members.
-func chooseServers(members []httpapi.Member, name string, n int) (urls []string) {
-	first := int(crc32.ChecksumIEEE([]byte(name)) % uint32(len(members)))
-	for i := range min(n, len(members)) {
-		urls = append(urls, "https://"+members[(first+i)%len(members)].HTTP)
-	}
-	return urls
 }
 
 // maxFallbacks limits the IP addresses of a server in an invitation.
@@ -327,18 +311,11 @@ func serverURLs(addresses []string) (urls []string, err error) {
 		if strings.Contains(address, ",") {
 			return nil, fmt.Errorf("--server %q: want one address; repeat --server for each member", address)
 		}
-		text := address
-		if !strings.Contains(text, "://") {
-			text = "https://" + text
-		}
-		u, err := url.Parse(text)
-		if err != nil || u.Hostname() == "" || strings.TrimSuffix(text, "/") != "https://"+u.Host {
+		url, ok := httpapi.ServerURL(address)
+		if !ok {
 			return nil, fmt.Errorf("--server %q: want host, host:port or https://host:port", address)
 		}
-		if u.Port() == "" && text != address {
-			u.Host = net.JoinHostPort(u.Hostname(), httpapi.DefaultPort)
-		}
-		urls = append(urls, "https://"+u.Host)
+		urls = append(urls, url)
 	}
 	return urls, nil
 }

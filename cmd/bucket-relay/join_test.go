@@ -192,7 +192,7 @@ func TestSitesAreSpreadOverTheMembers(t *testing.T) {
 	members := []httpapi.Member{{HTTP: "n1:1"}, {HTTP: "n2:1"}, {HTTP: "n3:1"}}
 	load := map[string]int{}
 	for i := range 300 {
-		servers := chooseServers(members, fmt.Sprint("truck-", i), siteServers)
+		servers := httpapi.ChooseServers(members, fmt.Sprint("truck-", i), httpapi.SiteServers)
 		if len(servers) != 2 || servers[0] == servers[1] {
 			t.Fatalf("got %v", servers)
 		}

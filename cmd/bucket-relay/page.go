@@ -36,15 +36,20 @@ The session has the rights of the command's token, limited to what the page
 does. On a member's machine, run the command as root or as the node's user. If
 the page needs no login, the command prints its plain address.
 
+The session may invite sites only with --invite, because an invitation stays
+valid after the session has ended.
+
 The browser warns about the certificate, because the network signs its own
 certificates and the browser does not know that authority. The connection is
 still encrypted, but the browser cannot verify who is at its other end. To avoid
 the warning, import the output of 'bucket-relay key ca' into the browser as an
 authority, or give the node a certificate of your own with the setting https.`,
 		Example: `  sudo bucket-relay page
+  sudo bucket-relay page --invite
   sudo bucket-relay page --host relay.example.com`,
 	}
 	host := cmd.Flags().String("host", "", "host or host:port by which the browser reaches the node (default: the advertised address, or --addr)")
+	invite := cmd.Flags().Bool("invite", false, "let the session invite new sites; needs the scope admin")
 	noCompletion(cmd, "host")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		chosen, err := url.Parse("//" + *host)
@@ -55,7 +60,11 @@ authority, or give the node a certificate of your own with the setting https.`,
 		if err != nil {
 			return err
 		}
-		link, err := c.node.NewLoginLink(ctx)
+		newLink := c.node.NewLoginLink
+		if *invite {
+			newLink = c.node.NewInvitingLoginLink
+		}
+		link, err := newLink(ctx)
 		if errors.Is(err, httpapi.ErrNotFound) {
 			return fmt.Errorf("the node at %s offers no login links; upgrade it, or open that address and enter a token as the password", to)
 		} else if err != nil {

@@ -90,7 +90,7 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 		if s.Version == "" {
 			backlog, dead = "-", "-"
 		}
-		rights, _ := rightsState(s)
+		rights, _ := s.RightsState()
 		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
 			backlog, oldestAge(s), dead, tokenCell(s), rights, conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)

@@ -4,41 +4,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
-
-// The steps that a site needs before it follows the centre.
-const (
-	noteUpgrade  = "too old for renewed tokens and new rights; upgrade bucket-relay there"
-	noteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
-	noteOptedOut = "opted out with 'managed: false'; a new cluster needs an entry in the configuration there"
-)
-
-// rightsState returns the word for a site in the column RIGHTS, and the note that explains it, if any.
-func rightsState(s httpapi.Site) (word, note string) {
-	switch {
-	case s.Token == "" || s.Revoked || s.Rights == nil && !s.Verified:
-		return "-", ""
-	case s.Managed == "":
-		return "upgrade", noteUpgrade
-	case s.Rights != nil && s.Rights.State == httpapi.RightsPending:
-		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
-	case s.Managed == httpapi.ManagedToken:
-		return "no-base-dir", noteBaseDir
-	case s.Managed == httpapi.ManagedOff && len(s.Unopened) > 0:
-		return "opted-out", noteOptedOut
-	case s.Managed == httpapi.ManagedOff:
-		return "opted-out", ""
-	case len(s.Unopened) > 0: // the site's status has the cause
-		return "pending", "no directory for " + strings.Join(s.Unopened, ", ")
-	case len(s.Overridden) > 0:
-		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") + " lacks an option of 'sites set', and wins"
-	}
-	return "current", ""
-}
 
 // lagsBehind reports whether a site does not do what the centre has chosen for it. A site that merely
 // could not follow a future change does not lag.
@@ -53,7 +22,7 @@ func lagsBehind(s httpapi.Site) bool {
 func printRightsNotes(w io.Writer, sites []httpapi.Site) {
 	var notes siteNotes
 	for _, s := range sites {
-		if _, note := rightsState(s); note != "" {
+		if _, note := s.RightsState(); note != "" {
 			notes.add(note, s.Name)
 		}
 	}

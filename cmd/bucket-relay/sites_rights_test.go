@@ -46,7 +46,7 @@ func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll, Overridden: []string{"b"}}, "overridden", false},
 	} {
 		tc.site.Token = "1"
-		if got, _ := rightsState(tc.site); got != tc.want || lagsBehind(tc.site) != tc.lags {
+		if got, _ := tc.site.RightsState(); got != tc.want || lagsBehind(tc.site) != tc.lags {
 			t.Errorf("%+v: got %s and %v, want %s and %v", tc.site, got, lagsBehind(tc.site), tc.want, tc.lags)
 		}
 	}

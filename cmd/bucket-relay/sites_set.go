@@ -250,11 +250,11 @@ func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 	case site.NodeID == "":
 		notes = append(notes, "has not joined yet, and catches up when it does")
 	case site.Managed == "":
-		notes = append(notes, noteUpgrade)
+		notes = append(notes, httpapi.NoteUpgrade)
 	case gains && site.Managed == httpapi.ManagedToken:
-		notes = append(notes, noteBaseDir)
+		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:
-		notes = append(notes, noteOptedOut)
+		notes = append(notes, httpapi.NoteOptedOut)
 	case s.Silent:
 		notes = append(notes, "silent, and catches up at its next contact")
 	}

@@ -26,6 +26,8 @@ const (
 	// forPage lets a session of the web page use the route. No such route may return a token, a
 	// certificate or a login link, because these would outlive the session.
 	forPage
+	// invites lets a session use the route only if its link was requested with the right to invite sites.
+	invites
 	pageFile // a session may use the route, and its cookie is enough for a static file
 )
 
@@ -98,7 +100,8 @@ var api = []Route{
 	{"GET /v1/tokens", httpapi.RightOperate, 0},
 	{"POST /v1/tokens", httpapi.RightOperate, 0},
 	{"DELETE /v1/tokens/{id}", httpapi.RightOperate, 0},
-	{"POST /v1/login-links", httpapi.RightRead, 0},
+	{"POST /v1/invitations", httpapi.RightOperate, consensus | invites},
+	{"POST /v1/login-links?invite", httpapi.RightRead, 0},
 	{"POST /v1/internal/tokens", httpapi.RightMember, 0},
 
 	{"GET /register?cluster&id&address&port", httpapi.RightLegacy, consensus},
@@ -132,6 +135,9 @@ func (rt Route) Pattern() string {
 
 // AllowsSession reports whether a session of the web page may use the route.
 func (rt Route) AllowsSession() bool { return rt.has(forPage | pageFile) }
+
+// Invites reports whether the route creates invitations, which a session may do only by an explicit right.
+func (rt Route) Invites() bool { return rt.has(invites) }
 
 // IsPageFile reports whether the route serves the web page, its static files or its display data.
 func (rt Route) IsPageFile() bool { return rt.has(pageFile) }

@@ -33,11 +33,17 @@ func idOf(kind secretKind, secret string) secretID {
 	return secretID{kind, sha256.Sum256([]byte(secret))}
 }
 
+// grant is what a login permits.
+type grant struct {
+	authorization string // the Authorization header of the request that created the link
+	mayInvite     bool   // that request asked for the right to invite sites
+}
+
 // login is an unused link, or the session that it started.
 type login struct {
-	authorization string // the Authorization header of the request that created the link
-	token         string // the id of the token in that header, which has many spellings
-	expires       time.Time
+	grant   grant
+	token   string // the id of the token in the grant's header, which has many spellings
+	expires time.Time
 }
 
 // logins holds the links and sessions of the web page. They exist only in memory, so a restart ends
@@ -48,7 +54,7 @@ type logins struct {
 }
 
 // newLink returns the code of a new link. ok is false if the token has too many logins.
-func (l *logins) newLink(authorization, token string) (code string, ok bool) {
+func (l *logins) newLink(g grant, token string) (code string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, count := time.Now(), 0
@@ -61,14 +67,14 @@ func (l *logins) newLink(authorization, token string) (code string, ok bool) {
 	if count >= maxLogins {
 		return "", false
 	}
-	return l.addLocked(linkSecret, &login{authorization, token, now.Add(linkLifetime)}), true
+	return l.addLocked(linkSecret, &login{g, token, now.Add(linkLifetime)}), true
 }
 
 // newSession returns the two secrets of a new session.
-func (l *logins) newSession(authorization, token string) (secret, cookie string) {
+func (l *logins) newSession(g grant, token string) (secret, cookie string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	session := &login{authorization, token, time.Now().Add(sessionLifetime)}
+	session := &login{g, token, time.Now().Add(sessionLifetime)}
 	return l.addLocked(sessionSecret, session), l.addLocked(cookieSecret, session)
 }
 
@@ -81,16 +87,16 @@ func (l *logins) addLocked(kind secretKind, one *login) string {
 	return secret
 }
 
-// find returns the Authorization header that a secret stands for. ok is false if the secret is unknown
+// find returns the grant that a secret stands for. ok is false if the secret is unknown
 // or has expired.
-func (l *logins) find(kind secretKind, secret string) (authorization string, ok bool) {
+func (l *logins) find(kind secretKind, secret string) (_ grant, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.secrets[idOf(kind, secret)].current()
 }
 
 // take is like find, and also ends the link or session.
-func (l *logins) take(kind secretKind, secret string) (authorization string, ok bool) {
+func (l *logins) take(kind secretKind, secret string) (_ grant, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	found := l.secrets[idOf(kind, secret)]
@@ -100,10 +106,10 @@ func (l *logins) take(kind secretKind, secret string) (authorization string, ok 
 	return found.current()
 }
 
-// current returns the login's Authorization header, unless the login is nil or has expired.
-func (l *login) current() (authorization string, ok bool) {
+// current returns the login's grant, unless the login is nil or has expired.
+func (l *login) current() (_ grant, ok bool) {
 	if l == nil || !time.Now().Before(l.expires) {
-		return "", false
+		return grant{}, false
 	}
-	return l.authorization, true
+	return l.grant, true
 }

@@ -10,8 +10,8 @@ func TestLinksAndSessionsExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var l logins
-		code, _ := l.newLink("header", "token")
-		secret, cookie := l.newSession("header", "token")
+		code, _ := l.newLink(grant{authorization: "header"}, "token")
+		secret, cookie := l.newSession(grant{authorization: "header"}, "token")
 		want := func(when string, link, session bool) {
 			t.Helper()
 			_, hasLink := l.find(linkSecret, code)
@@ -35,21 +35,21 @@ func TestLoginsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l logins
 		for range maxLogins {
-			if _, ok := l.newLink("header", "token"); !ok {
+			if _, ok := l.newLink(grant{authorization: "header"}, "token"); !ok {
 				t.Fatal("a link below the limit was rejected")
 			}
 		}
-		if _, ok := l.newLink("header", "token"); ok {
+		if _, ok := l.newLink(grant{authorization: "header"}, "token"); ok {
 			t.Error("a link above the limit was created")
 		}
-		if _, ok := l.newLink("another header", "token"); ok {
+		if _, ok := l.newLink(grant{authorization: "another header"}, "token"); ok {
 			t.Error("another spelling of the token got a link above the limit")
 		}
-		if _, ok := l.newLink("another header", "another token"); !ok {
+		if _, ok := l.newLink(grant{authorization: "another header"}, "another token"); !ok {
 			t.Error("the links of one token lock out another token")
 		}
 		time.Sleep(linkLifetime)
-		if _, ok := l.newLink("header", "token"); !ok || len(l.secrets) != 1 {
+		if _, ok := l.newLink(grant{authorization: "header"}, "token"); !ok || len(l.secrets) != 1 {
 			t.Errorf("%d secrets remain after the others have expired", len(l.secrets))
 		}
 	})

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"context"
 	"crypto/rand"
 	"net/http"
 	"strings"
@@ -40,14 +41,21 @@ func (s *Sessions) Handlers() admin.Handlers {
 }
 
 func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
+	mayInvite, err := r.Flag("invite")
+	if err == nil && mayInvite {
+		err = r.Authorize(httpapi.RightOperate, "")
+	}
+	if err != nil {
+		return err
+	}
 	link, authorization := httpapi.LoginLink{Address: s.publicAddress}, r.Header.Get("Authorization")
 	if authorization != "" && s.authorize != nil {
-		code, ok := s.logins.newLink(authorization, r.Caller().Token)
+		code, ok := s.logins.newLink(grant{authorization, mayInvite}, r.Caller().Token)
 		if !ok {
 			return httpapi.Problemf(httpapi.ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
 		}
 		link.Code, link.ValidS = code, linkLifetime.Seconds()
-		r.ChangeLog().Info("login link created", "token", r.Caller().Token)
+		r.ChangeLog().Info("login link created", "token", r.Caller().Token, "invite", mayInvite)
 	}
 	return admin.WriteJSON(w, link)
 }
@@ -60,18 +68,18 @@ func (s *Sessions) startSession(w http.ResponseWriter, r *admin.Request) error {
 	if err := r.Decode(&body); err != nil {
 		return err
 	}
-	authorization, ok := s.logins.take(linkSecret, body.Code)
+	g, ok := s.logins.take(linkSecret, body.Code)
 	if !ok {
 		return httpapi.Problemf(httpapi.ErrForbidden, "this link was already used, has expired or is for another node; %s", remedyLogin)
 	}
 	if !httpapi.IsEncrypted(r.Request) {
 		return httpapi.Problemf(httpapi.ErrForbidden, "a login link works only over HTTPS; %s", remedyLogin)
 	}
-	r.Request = withAuthorization(r.Request, authorization)
+	r.Request = withGrant(r.Request, g)
 	if err := r.Authorize(httpapi.RightRead, ""); err != nil {
 		return httpapi.Problemf(httpapi.ErrForbidden, "the token that created this link is no longer accepted (%v); %s", err, remedyLogin)
 	}
-	secret, cookie := s.logins.newSession(authorization, r.Caller().Token)
+	secret, cookie := s.logins.newSession(g, r.Caller().Token)
 	s.setCookie(w, cookie, sessionLifetime)
 	r.ChangeLog().Info("page session started", "token", r.Caller().Token)
 	return admin.WriteJSON(w, map[string]string{"session": secret})
@@ -104,14 +112,17 @@ func (s *Sessions) Resolve(r *http.Request, rt admin.Route) (*http.Request, erro
 		}
 		return r, nil
 	}
-	authorization, ok := s.logins.find(sessionSecret, secret)
+	g, ok := s.logins.find(sessionSecret, secret)
 	if !ok {
 		return r, httpapi.Problemf(httpapi.ErrNoToken, "the session has ended; %s", remedyLogin)
 	}
-	if !rt.AllowsSession() {
+	if rt.Invites() && !g.mayInvite {
+		return r, httpapi.Problemf(httpapi.ErrForbidden, "this session may not invite sites; log in with a link from `bucket-relay page --invite`")
+	}
+	if !rt.AllowsSession() && !rt.Invites() {
 		return r, httpapi.Problemf(httpapi.ErrForbidden, "a session of the web page does not permit this request; use a token")
 	}
-	return withAuthorization(r, authorization), nil
+	return withGrant(r, g), nil
 }
 
 // resolveCookie authorizes a request for a static file by the session's cookie. It ignores a cookie that
@@ -121,8 +132,8 @@ func (s *Sessions) resolveCookie(r *http.Request) *http.Request {
 	if err != nil {
 		return r
 	}
-	if authorization, ok := s.logins.find(cookieSecret, cookie.Value); ok {
-		if resolved := withAuthorization(r, authorization); s.authorize.Check(resolved, httpapi.RightRead, "") == nil {
+	if g, ok := s.logins.find(cookieSecret, cookie.Value); ok {
+		if resolved := withGrant(r, g); s.authorize.Check(resolved, httpapi.RightRead, "") == nil {
 			return resolved
 		}
 	}
@@ -133,8 +144,18 @@ func sessionOf(r *http.Request) (secret string, ok bool) {
 	return strings.CutPrefix(r.Header.Get("Authorization"), httpapi.SessionScheme)
 }
 
-func withAuthorization(r *http.Request, authorization string) *http.Request {
-	r = r.Clone(r.Context())
-	r.Header.Set("Authorization", authorization)
+// mayInviteKey is the context key for the field mayInvite of a session's grant.
+type mayInviteKey struct{}
+
+// MayInvite reports whether a request that [Sessions.Resolve] has returned could invite sites, as far as its session
+// decides that. It is true for a request without a session. The token's rights apply in either case.
+func MayInvite(r *http.Request) bool {
+	may, isSession := r.Context().Value(mayInviteKey{}).(bool)
+	return may || !isSession
+}
+
+func withGrant(r *http.Request, g grant) *http.Request {
+	r = r.Clone(context.WithValue(r.Context(), mayInviteKey{}, g.mayInvite))
+	r.Header.Set("Authorization", g.authorization)
 	return r
 }

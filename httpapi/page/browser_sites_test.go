@@ -48,3 +48,64 @@ func TestPageOfSites(t *testing.T) {
 		b.Want("the site of a problem", text("#sites", `shop-2.*Query the site`))
 	}
 }
+
+// fill replaces the text of an input.
+func fill(b *pagetest.Browser, selector, value string) {
+	b.Want(selector, `document.querySelector('`+selector+`')`)
+	b.Run(pagetest.Eval(`Object.assign(document.querySelector('` + selector + `'), { value: '` + value + `' }).dispatchEvent(new Event('input'))`))
+}
+
+// Nothing changes before the operator has seen the result of a dry run and confirmed it.
+func TestPageInvitesChangesAndRevokes(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	wantChanges := func(n int) {
+		t.Helper()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if len(s.changes) != n {
+			t.Fatalf("want %d changes, got %q", n, s.changes)
+		}
+	}
+	addr := s.serve(t, nil)
+	b.Scheme("light", "reduce")
+	b.Visit(addr+"#sites", 390, 800)
+	press(b, "#sites", "Invite")
+	fill(b, "#site-name", "shop-6")
+	fill(b, "#send", "sales, alarms")
+	fill(b, "#collect", "prices")
+	click(b, "#dialog .check input")
+	b.Shot("invite-form")
+	press(b, "#dialog", "Continue")
+	b.Want("the plan, with the warning as text", text("#dialog", `sends to sales, alarms; collects prices \(replace\).*n1:10088.*<b>alarms<`))
+	wantChanges(0)
+	press(b, "#dialog", "Create the invitation")
+	b.Want("the invitation", `document.querySelector('#invitation')?.value.startsWith('bucket-relay-invite-1:') && document.querySelector('#dialog').open`)
+	b.Shot("invite-result")
+	press(b, "#dialog", "Close")
+	wantChange(t, b, s, "invite shop-6 [sales alarms] [prices] [prices]")
+	b.Want("no invitation in the document", `!document.querySelector('#invitation')`)
+
+	const row = `#sites [data-name="shop-3"]`
+	click(b, row+" summary")
+	press(b, row, "Change")
+	press(b, "#dialog", "Continue")
+	b.Want("no empty change", text("#dialog", `Nothing has been changed`))
+	fill(b, "#send", "forbidden")
+	press(b, "#dialog", "Continue")
+	b.Want("the node's objection", text("#dialog", `too many scopes`))
+	fill(b, "#send", "alarms")
+	click(b, "#dialog .check input")
+	press(b, "#dialog", "Continue")
+	b.Want("the effect", text("#dialog", `Before: sends to sales.*After: sends to alarms.*ends at once`))
+	wantChanges(1)
+	press(b, "#dialog", "Change the site")
+	wantChange(t, b, s, "set [shop-3] [alarms] [sales] [] [] [prices] []")
+
+	press(b, row, "Revoke")
+	b.Want("the fate of the files", text("#dialog", `Files for prices on shop-3 wait.*30 files.*invite shop-3 --replace`))
+	b.Shot("revoke")
+	wantChanges(2)
+	press(b, "#dialog", "Revoke the site")
+	wantChange(t, b, s, "revoke [shop-3]")
+	b.WantClean(addr)
+}

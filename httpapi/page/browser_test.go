@@ -89,6 +89,7 @@ func TestPageShowsAllFiguresOfASite(t *testing.T) {
 	click(b, "#view-sites")
 	b.Want("the figures in the list", text("#sites", figures))
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'prices.csv'; document.querySelector('#search button').click()`))
+	b.Want("the answer", text("#trace-summary", `^Delivered to 3 of 5; waiting for shop-2 \(silent for 3 h\) and shop-5$`))
 	b.Want("the figures in the trace", text("#trace-sites", figures))
 	b.Want("the counts of the omitted sites", text("#trace-nodes", `involves 999 more sites.*from 991 more nodes`))
 	b.Want("a short list of notes", `document.querySelectorAll('#trace-nodes li').length === 12`)
@@ -245,6 +246,7 @@ func TestPageOnAPhoneByKeyboard(t *testing.T) {
 // A viewer with only the read right sees a notice and no buttons for changes.
 func TestPageWithReadOnlyToken(t *testing.T) {
 	b, s := pagetest.Open(t), newStuckNetwork()
+	s.sites = newShopsNetwork(1).sites
 	addr := s.serve(t, func(_ *http.Request, right httpapi.Right, _ string) error {
 		if right == httpapi.RightOperate {
 			return httpapi.ErrForbidden
@@ -253,13 +255,16 @@ func TestPageWithReadOnlyToken(t *testing.T) {
 	})
 	b.Visit(addr, 1280, 800)
 	b.Want("the clusters", drawn)
-	const noChanges = `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /^(Drain|Move|Pause|Retry|Remove|Set mode)/.test(b.textContent))`
+	const noChanges = `![...document.querySelectorAll('button')].some((b) => b.checkVisibility() && /^(Change|Invite|Revoke|Drain|Move|Pause|Retry|Remove|Set mode)/.test(b.textContent))`
 	b.Want("the read-only notice", `document.querySelector('#read-only').checkVisibility()`)
 	for tab, rows := range map[string]string{"clusters": ".row", "nodes": ".row", "dead": ".letters li"} {
 		click(b, "#tab-"+tab)
 		click(b, "#"+tab+" summary")
 		b.Want("no button that changes anything in "+tab, `document.querySelector('#`+tab+` `+rows+`') && `+noChanges)
 	}
+	click(b, "#view-sites")
+	click(b, "#sites summary")
+	b.Want("no button that changes a site", text("#sites", "Query the site")+` && `+noChanges)
 	b.WantClean(addr)
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -54,6 +55,31 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 		"POST /v1/clusters/{name}/collectors/{id}/drain": change(s, func(r *admin.Request, _ struct{}) (string, any) {
 			undo, _ := r.Flag("undo") // an invalid value records the wrong change
 			return fmt.Sprintf("drain %s %s %v", r.PathValue("name"), r.PathValue("id"), !undo), nil
+		}),
+		"POST /v1/invitations": change(s, func(_ *admin.Request, r httpapi.InvitationRequest) (string, any) {
+			made := httpapi.SiteInvitation{Servers: []string{"https://n1:10088"}, Warnings: []string{"the cluster <b>alarms</b> does not exist yet"}}
+			if r.DryRun {
+				return "", made
+			}
+			made.Invitation, made.TokenID = "bucket-relay-invite-1:"+strings.Repeat("c2VjcmV0", 100), "0123456789abcdef"
+			return fmt.Sprint("invite ", r.Name, " ", r.Send, r.Collect, r.Replace), made
+		}),
+		"POST /v1/sites/rights": change(s, func(_ *admin.Request, c httpapi.SiteChange) (string, any) {
+			effect := httpapi.SiteChanged{Name: c.Sites[0], Changed: true, Before: *s.sites[0].Rights, After: httpapi.SiteRights{Send: c.Send, Collect: c.Replace, Replace: c.Replace}}
+			if slices.Contains(c.Send, "forbidden") {
+				effect.Skipped = "its token has too many scopes"
+			}
+			if c.DryRun {
+				return "", httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
+			}
+			return fmt.Sprint("set ", c.Sites, c.Send, c.StopSend, c.Collect, c.StopCollect, c.Replace, c.StopReplace), httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
+		}),
+		"POST /v1/sites/revoke": change(s, func(_ *admin.Request, r httpapi.SiteRevocation) (string, any) {
+			revoked := httpapi.RevokedSites{Sites: []httpapi.RevokedSite{{Name: r.Sites[0], Backlog: 30, Inboxes: []httpapi.SiteInbox{{Cluster: "prices"}}}}}
+			if r.DryRun {
+				return "", revoked
+			}
+			return fmt.Sprint("revoke ", r.Sites), revoked
 		}),
 		"DELETE /v1/sites/{site}": change(s, func(r *admin.Request, _ struct{}) (string, any) { return "remove " + r.PathValue("site"), nil }),
 	}

@@ -82,6 +82,9 @@ func (s *fakeNetwork) trace(name string) httpapi.Trace {
 	}
 	if name == "prices.csv" { // a file that went to all sites
 		out.Sites, out.MoreSites = s.sites[:1], len(s.sites)-1
+		out.Summary = &httpapi.TraceSummary{Delivered: 3, Missing: []httpapi.Recipient{
+			{Name: "shop-2", Step: httpapi.StepWaiting, SilentSince: new(time.Now().Add(-200 * time.Minute))}, {Name: "shop-5", Step: httpapi.StepWaiting},
+		}}
 		for _, site := range s.sites {
 			out.Nodes = append(out.Nodes, httpapi.TracedNode{Name: site.Name, Error: "not queried"})
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/login"
 )
 
 //go:embed static
@@ -99,6 +100,7 @@ func (h *handler) view(r *http.Request) (View, error) {
 	}
 	v := s.view(filterOf(r))
 	v.Operate = h.cfg.Authorize.Check(r, httpapi.RightOperate, "") == nil
+	v.Invite = v.Operate && login.MayInvite(r)
 	return v, nil
 }
 

@@ -71,6 +71,12 @@ func (p *closedPage) post(path, authorization, body, field string) string {
 
 func (p *closedPage) newCode() string { return p.post("v1/login-links", "Bearer secret", "", "code") }
 
+// newSession returns the Authorization header of a session whose link was requested with a query.
+func (p *closedPage) newSession(query string) string {
+	code := p.post("v1/login-links"+query, "Bearer secret", "", "code")
+	return "Session " + p.post("page/session", "", `{"code":"`+code+`"}`, "session")
+}
+
 func (p *closedPage) newLink() string { return p.addr + "login#" + p.newCode() }
 
 func TestPageLoginLink(t *testing.T) {
@@ -85,6 +91,11 @@ func TestPageLoginLink(t *testing.T) {
 	b.Want("the page after a reload", drawn+` && document.documentElement.scrollWidth <= innerWidth`)
 	b.WantClean(p.addr)
 
+	click(b, "#view-sites")
+	press(b, "#sites", "Invite")
+	b.Want("the way to a login that may invite", text("#dialog", "page --invite"))
+	press(b, "#dialog", "Close")
+	click(b, "#view-overview")
 	press(b, ".tabs", "Recent")
 	click(b, "#recent a[download]")
 	b.Want("the response to the download", text("#notice", "Cannot download")) // this server has no history
@@ -114,7 +125,7 @@ func TestPageLoginLink(t *testing.T) {
 func TestSessionPermitsTheRequestsOfTheScripts(t *testing.T) {
 	t.Parallel()
 	p, checked := serveClosed(t), 0
-	session := "Session " + p.post("page/session", "", `{"code":"`+p.newCode()+`"}`, "session")
+	session := p.newSession("?invite")
 	paths, variable := regexp.MustCompile("['`](v1/[^'`?]+)"), regexp.MustCompile(`\$\{[^}]+\}`)
 	for _, name := range assetNames(t) {
 		raw, err := static.ReadFile(name)
@@ -134,5 +145,24 @@ func TestSessionPermitsTheRequestsOfTheScripts(t *testing.T) {
 	}
 	if checked == 0 {
 		t.Error("no request was found in the scripts")
+	}
+}
+
+// An invitation outlives the session that creates it.
+func TestSessionInvitesOnlyIfItsLinkAsksForThat(t *testing.T) {
+	t.Parallel()
+	p := serveClosed(t)
+	for authorization, mayInvite := range map[string]bool{p.newSession(""): false, p.newSession("?invite"): true, "Bearer secret": true} {
+		var v View
+		if err := json.Unmarshal(p.send(http.MethodGet, "page/network.json", authorization, "").Body.Bytes(), &v); err != nil {
+			t.Fatal(err)
+		}
+		status := p.send(http.MethodPost, "v1/invitations", authorization, `{"name":"shop-6"}`).Code
+		if v.Invite != mayInvite || (status == http.StatusOK) != mayInvite {
+			t.Errorf("want %v, but the view says %v and the request has status %d", mayInvite, v.Invite, status)
+		}
+		if status := p.send(http.MethodPost, "v1/tokens", authorization, "{}").Code; authorization != "Bearer secret" && status != http.StatusForbidden {
+			t.Errorf("a session's request for a token has status %d", status)
+		}
 	}
 }

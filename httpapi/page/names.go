@@ -6,28 +6,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// collectorNames holds the names of the collectors in the table, such as "prices on shop-4", by id.
-type collectorNames map[string]string
+// collectorNames names the subjects of the page, such as "prices on shop-4".
+type collectorNames struct{ httpapi.CollectorNames }
 
-// newCollectorNames adds the id to a name only if a node has several collectors of one cluster.
-func (s *survey) newCollectorNames() collectorNames {
-	nodes, names, uses := s.nodeNames(), collectorNames{}, map[string]int{}
-	for name, cluster := range s.clusters.Clusters {
-		for _, c := range cluster.Collectors {
-			names[c.ID] = name + " on " + cmp.Or(nodes[c.Node], c.Address)
-			uses[names[c.ID]]++
-		}
-	}
-	for id, name := range names {
-		if uses[name] > 1 {
-			names[id] = name + " (" + id + ")"
-		}
-	}
-	return names
-}
-
-// ofCollector returns the id for a collector that has left the table.
-func (n collectorNames) ofCollector(id string) string { return cmp.Or(n[id], id) }
+// ofCollector returns the id if the collector has left the table, or if its node has no name.
+func (n collectorNames) ofCollector(id string) string { return cmp.Or(n.Name(id), id) }
 
 // ofQueue names the destination of a queue or pool.
 func (n collectorNames) ofQueue(cluster, collector string) string {
@@ -39,7 +22,7 @@ func (n collectorNames) ofQueue(cluster, collector string) string {
 
 // ofSpool names an outbox or inbox with its node.
 func (n collectorNames) ofSpool(sp httpapi.Spool, node string) string {
-	if name := n[sp.Name]; sp.Kind == httpapi.KindInbox && name != "" {
+	if name := n.Name(sp.Name); sp.Kind == httpapi.KindInbox && name != "" {
 		return name
 	}
 	return sp.Name + " on " + node

@@ -184,21 +184,23 @@ func (s *fakeNetwork) addQueue(node int, queue string, files int, oldestS float6
 func newShopsNetwork(n int) *fakeNetwork {
 	s, now := newHealthyNetwork(), time.Now()
 	s.addInbox(0, "sales@sales-0a1b", float64(n-2)/10)
-	s.table.Revoked = []string{"token4"}
 	for i := 1; i <= n; i++ {
 		site := httpapi.Site{
 			Name: fmt.Sprint("shop-", i), NodeID: fmt.Sprint("site", i), Verified: true, Version: "v0.5.0", Status: httpapi.StatusOK,
 			LastContact: now.Add(-time.Duration(i%50) * time.Second), Address: "192.0.2.17", Server: "n1", Sends: []httpapi.SiteQueue{{Cluster: "sales"}},
 			Token: fmt.Sprint("token", i), TokenExpires: new(now.Add(time.Duration(30+i%300) * 24 * time.Hour)),
 			Collectors: []string{fmt.Sprintf("prices-%012x", 9999-i)}, // the ids sort in the opposite order
+			Rights:     &httpapi.SiteRights{Send: []string{"sales"}, Collect: []string{"prices"}, Renews: i%5 > 0, State: httpapi.RightsCurrent},
+			Managed:    httpapi.ManagedAll, LastSent: new(now.Add(-time.Duration(i) * time.Minute)), LastReceived: new(now.Add(-5 * time.Hour)),
 		}
 		switch i {
 		case 2:
-			site.Silent, site.LastContact = true, now.Add(-3*time.Hour)
+			site.Silent, site.LastContact, site.Rights.State = true, now.Add(-3*time.Hour), httpapi.RightsPending
 			site.SetCondition(spool.Waiting("silent: no contact", "check the site's power and its link"))
 		case 3:
 			site.Backlog, site.Sends[0].Queued, site.Oldest = 30, 30, new(now.Add(-time.Minute))
 		case 4:
+			site.Revoked = true
 			site.SetCondition(spool.Stuck("its token token4 was revoked", "run `bucket-relay invite shop-4 --replace` for a new device"))
 		}
 		if site.Status == httpapi.StatusOK {

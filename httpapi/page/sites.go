@@ -21,22 +21,29 @@ const (
 
 // SiteRow is one site, as of its last report.
 type SiteRow struct {
-	ID           string     `json:"id"`
-	Name         string     `json:"name"`
-	Version      string     `json:"version"`
-	LastContact  time.Time  `json:"last_contact,omitzero"`
-	Silent       bool       `json:"silent"`
-	Address      string     `json:"address,omitempty"`
-	Server       string     `json:"server,omitempty"`
-	Files        int        `json:"files"`
-	OldestS      float64    `json:"oldest_s"`
-	Dead         int        `json:"dead"`
-	TokenExpires *time.Time `json:"token_expires,omitempty"`
-	TokenSoon    bool       `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
-	Collectors   []string   `json:"collectors,omitempty"`
-	Revoked      bool       `json:"revoked,omitempty"`
-	Sends        []string   `json:"sends"`    // clusters
-	Collects     []string   `json:"collects"` // clusters
+	ID           string              `json:"id"`
+	Name         string              `json:"name"`
+	Version      string              `json:"version"`
+	LastContact  time.Time           `json:"last_contact,omitzero"`
+	Silent       bool                `json:"silent"`
+	Address      string              `json:"address,omitempty"`
+	Server       string              `json:"server,omitempty"`
+	Files        int                 `json:"files"`
+	OldestS      float64             `json:"oldest_s"`
+	Dead         int                 `json:"dead"`
+	TokenExpires *time.Time          `json:"token_expires,omitempty"`
+	TokenSoon    bool                `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
+	Collectors   []string            `json:"collectors,omitempty"`
+	Revoked      bool                `json:"revoked,omitempty"`
+	Sends        []string            `json:"sends,omitempty"`    // clusters
+	Collects     []string            `json:"collects,omitempty"` // clusters
+	Verified     bool                `json:"verified,omitempty"` // the name comes from the site's token
+	LastSent     *time.Time          `json:"last_sent,omitempty"`
+	LastReceived *time.Time          `json:"last_received,omitempty"`
+	Rights       *httpapi.SiteRights `json:"rights,omitempty"`
+	// RightsState and RightsNote are set if the site does not follow the centre, or needs a step before it can.
+	RightsState string `json:"rights_state,omitempty"`
+	RightsNote  string `json:"rights_note,omitempty"`
 	spool.Condition
 
 	lockedOut string // why the network rejects the site's token; empty if it is valid
@@ -45,7 +52,7 @@ type SiteRow struct {
 }
 
 func (r SiteRow) matches(f filter) bool {
-	return f.matches(r.Name, r.Version, string(r.Status), r.Address) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
+	return f.matches(r.Name, r.Version, string(r.Status), r.Address, r.RightsState) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
 		r.Revoked && f.matches("revoked")
 }
 
@@ -76,14 +83,12 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		row := SiteRow{
 			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent,
 			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
-			TokenExpires: site.TokenExpires, TokenSoon: site.TokenExpires != nil && site.TokenExpires.Sub(now) < tokenWarning,
+			TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
+			Verified: site.Verified, LastSent: site.LastSent, LastReceived: site.LastReceived, Rights: site.Rights,
 			Condition: conditionOf(site.Condition()), sends: site.Sends, spools: site.Spools,
 		}
-		row.Collects = slices.Compact(collects[site.NodeID])
-		for _, q := range site.Sends {
-			row.Sends = append(row.Sends, q.Cluster)
-		}
-		if _, row.Revoked = slices.BinarySearch(table.Revoked, site.Token); row.Revoked {
+		row.setClusters(site, slices.Compact(collects[site.NodeID]))
+		if row.Revoked = site.Revoked; row.Revoked {
 			row.lockedOut = "the site's token was revoked"
 		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
 			row.lockedOut = "the site's token has expired"
@@ -100,6 +105,30 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		return cmp.Or(worseFirst(a.Status, b.Status), httpapi.CompareNames(a.Name, b.Name))
 	})
 	return rows
+}
+
+// expiresSoon reports whether a site's token needs an operator. A site in contact renews its own token in time.
+func expiresSoon(site httpapi.Site, now time.Time) bool {
+	if site.TokenExpires == nil {
+		return false
+	}
+	renews := site.Rights != nil && site.Rights.Renews && site.Rights.State != httpapi.RightsUpgrade && !site.Silent
+	return now.After(*site.TokenExpires) || !renews && site.TokenExpires.Sub(now) < tokenWarning
+}
+
+// setClusters sets what the site may send and collect. Without a record of its rights, it sets what the site does.
+func (r *SiteRow) setClusters(site httpapi.Site, collects []string) {
+	if state, note := site.RightsState(); note != "" {
+		r.RightsState, r.RightsNote = state, note
+	}
+	if site.Rights != nil {
+		r.Sends, r.Collects = site.Rights.Send, site.Rights.Collect
+		return
+	}
+	r.Collects = collects
+	for _, q := range site.Sends {
+		r.Sends = append(r.Sends, q.Cluster)
+	}
 }
 
 // lockedOutSites returns why the network rejects a site's token, by the site's id.
@@ -193,6 +222,9 @@ func (s *survey) siteProblems() (all []Problem) {
 		case site.TokenSoon:
 			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
 			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
+			if site.Verified {
+				p.Remedy = fmt.Sprintf("run `bucket-relay sites set %s --renew`", site.Name)
+			}
 		default:
 			continue
 		}

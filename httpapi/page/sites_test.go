@@ -33,7 +33,7 @@ func TestEdgesFromSitesHaveTheRatesOfTheReceivers(t *testing.T) {
 func TestIdleInboxOfASiteWithoutAValidTokenIsUnreachable(t *testing.T) {
 	t.Parallel()
 	for why, change := range map[string]func(*fakeNetwork){
-		"revoked": func(s *fakeNetwork) { s.table.Revoked = []string{"token1"} },
+		"revoked": func(s *fakeNetwork) { s.sites[0].Revoked = true },
 		"expired": func(s *fakeNetwork) { s.sites[0].TokenExpires = new(time.Now().Add(-time.Hour)) },
 	} {
 		s := newShopsNetwork(1)
@@ -85,7 +85,7 @@ func TestSitesAreSortedAndSearched(t *testing.T) {
 	h := New(Config{Network: newShopsNetwork(5), CacheTime: time.Hour})
 	for query, want := range map[string]string{
 		"": "42135", "sort=unknown": "42135", "sort=name": "12345", "sort=name&reverse=yes": "54321", "sort=contact": "25431",
-		"sort=backlog": "34215", "sort=token": "12345", "filter=revoked": "4", "filter=%22prices%22&sort=name": "12345",
+		"sort=backlog": "34215", "sort=token": "12345", "filter=revoked": "4", "filter=pending": "2", "filter=%22prices%22&sort=name": "12345",
 	} {
 		var list SiteList
 		get(t, h, "/page/sites.json?"+query, &list)
@@ -118,5 +118,18 @@ func TestBroadcastCountsAsOneQueuedFile(t *testing.T) {
 		if !slices.ContainsFunc(v.Problems.Rows, func(p Problem) bool { return p.Deliveries == 10 && p.Files == 0 }) {
 			t.Errorf("no problem has 10 deliveries: %+v", v.Problems.Rows)
 		}
+	}
+}
+
+func TestTokenThatRenewsItselfIsNoProblem(t *testing.T) {
+	t.Parallel()
+	s := newShopsNetwork(1)
+	s.sites[0].TokenExpires = new(time.Now().Add(time.Hour))
+	if problems := viewOf(t, s, "").Problems.Rows; len(problems) > 0 {
+		t.Errorf("got %q", titles(problems))
+	}
+	s.sites[0].Rights.Renews = false
+	if problems := viewOf(t, s, "").Problems.Rows; len(problems) != 1 || !strings.Contains(problems[0].Remedy, "sites set shop-1 --renew") {
+		t.Errorf("a token with a fixed end: %+v", problems)
 	}
 }

@@ -12,6 +12,7 @@ type View struct {
 	Node     string        `json:"node"` // the reporting node
 	Time     time.Time     `json:"time"`
 	Operate  bool          `json:"operate"` // the viewer may make changes
+	Invite   bool          `json:"invite"`  // the viewer may also invite sites
 	Static   bool          `json:"static"`  // the clusters are read from a file
 	Summary  Summary       `json:"summary"`
 	Problems List[Problem] `json:"problems"` // worst first; a filter never hides a problem

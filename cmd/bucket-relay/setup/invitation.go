@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,8 +17,8 @@ import (
 
 const (
 	// Prefix starts the text of every invitation. The format's version and a colon follow it.
-	Prefix  = "bucket-relay-invite-"
-	version = "1"
+	Prefix  = keyring.InvitationPrefix
+	version = keyring.InvitationVersion
 	// MaxBytes limits the text of an invitation. One with 100 clusters takes less than half of it.
 	MaxBytes = 128 << 10
 )
@@ -116,7 +115,7 @@ func parseCompact(text string) (Invitation, error) {
 		return Invitation{}, ErrDamaged
 	}
 	decoder := json.NewDecoder(bytes.NewReader(raw))
-	if fields := raw[:max(0, len(raw)-len(checksum(nil)))]; string(raw[len(fields):]) != checksum(fields) {
+	if fields := raw[:max(0, len(raw)-len(keyring.InvitationChecksum(nil)))]; string(raw[len(fields):]) != keyring.InvitationChecksum(fields) {
 		// Release 0.4.0 writes no checksum. A wrong checksum is an unknown field, even if its name is damaged.
 		decoder.DisallowUnknownFields()
 	}
@@ -130,13 +129,7 @@ func parseCompact(text string) (Invitation, error) {
 // Text returns the invitation as one line.
 func (inv Invitation) Text() string {
 	raw, _ := json.Marshal(inv) // strings always encode
-	fields := raw[:len(raw)-1]
-	return Prefix + version + ":" + base64.RawURLEncoding.EncodeToString(append(fields, checksum(fields)...))
-}
-
-// checksum returns the end of an invitation's JSON object: a field with the CRC of all bytes before it.
-func checksum(fields []byte) string {
-	return fmt.Sprintf(`,"crc32":"%08x"}`, crc32.ChecksumIEEE(fields))
+	return keyring.InvitationText(raw)
 }
 
 // IsMember reports whether the invitation is for a member rather than a site.

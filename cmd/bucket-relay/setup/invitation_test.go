@@ -78,7 +78,7 @@ func TestOnlyAnInvitationWithAChecksumMayHaveUnknownFields(t *testing.T) {
 	for raw, want := range map[string]error{
 		fields + `}`:                nil,
 		fields + `,"colect":["a"]}`: ErrDamaged,
-		fields + `,"later":1` + checksum([]byte(fields+`,"later":1`)): nil,
+		fields + `,"later":1` + keyring.InvitationChecksum([]byte(fields+`,"later":1`)): nil,
 	} {
 		if _, err := Parse(Prefix + "1:" + base64.RawURLEncoding.EncodeToString([]byte(raw))); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", raw[len(fields):], err, want)

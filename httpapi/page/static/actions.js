@@ -8,7 +8,7 @@ import { changed, state } from './state.js';
 const dialog = document.querySelector('#dialog');
 
 // confirm opens a dialog that runs action when the user submits it, and returns the submit button. If mustType is
-// above 10, the user must first type that number.
+// above 10, the user must first type that number. If action returns a function, it is called after the dialog has closed.
 export function confirm({ title, body, button, mustType = 0, danger = false }, action) {
   const submit = el('button', { className: danger ? 'danger' : 'main' }, button);
   const typed = mustType > 10 && el('input', { inputMode: 'numeric', autocomplete: 'off', id: 'typed' });
@@ -17,13 +17,15 @@ export function confirm({ title, body, button, mustType = 0, danger = false }, a
       event.preventDefault();
       if (submit.disabled) return;
       submit.disabled = true;
+      let next;
       try {
-        await action();
+        next = await action();
       } catch (err) {
         notify(`The action failed and may be incomplete: ${err.message}`, true);
       }
       dialog.close();
       changed();
+      next?.();
     },
   }, el('h2', { id: 'dialog-title' }, title), ...body);
   if (typed) {
@@ -32,10 +34,21 @@ export function confirm({ title, body, button, mustType = 0, danger = false }, a
     form.append(el('label', { htmlFor: 'typed' }, `Type ${mustType} to confirm`), typed);
   }
   form.append(el('p', { className: 'buttons' }, el('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'), submit));
-  dialog.replaceChildren(form);
-  dialog.showModal();
+  openDialog(form);
   return submit;
 }
+
+// openDialog shows a form in the dialog, in place of any other.
+export function openDialog(form) {
+  dialog.close();
+  dialog.replaceChildren(form);
+  dialog.showModal();
+}
+
+export const closeDialog = () => dialog.close();
+
+// A closed dialog must not keep an invitation in the document.
+dialog.addEventListener('close', () => dialog.open || dialog.replaceChildren());
 
 const p = (text) => el('p', {}, text);
 

@@ -93,7 +93,7 @@ function drawBox(box, end, lane, select) {
   const [one, many] = NOUNS[end.kind];
   const isGroup = end.count > 1;
   const title = end.name || count(end.count, one, many);
-  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name && !end.collector ? `on ${end.node}` : one;
+  const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== end.name && (!end.collector || end.collector === end.name) ? `on ${end.node}` : one;
   const trouble = end.troubled && (end.troubled < end.count ? `${number(end.troubled)} not ok` : end.status);
   const details = join(place, end.unread && `${number(end.unread)} unread`);
   box.className = `box ${colour(end, end.count)}`;

@@ -57,7 +57,7 @@ function actions(p) {
     ...(p.queue ? queueButtons(p.queue, { brief: true }) : []),
     p.pause && operate && ['Resume', () => resume(p.pause), 'main'],
     p.dead && ['Review', () => show('dead', p.dead.spool), 'main'],
-    p.site?.silent && operate && ['Remove …', () => removeSite(p.site)],
+    (p.site?.silent || p.site?.revoked) && operate && ['Remove …', () => removeSite(p.site)],
     p.site && ['Details', () => show('sites', p.site.name)],
     p.cluster && ['Details', () => show('clusters', p.cluster)],
     p.node && ['Details', () => show('nodes', p.node)],

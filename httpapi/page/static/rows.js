@@ -43,7 +43,7 @@ function describe(row, item, name, ...details) {
 const queueName = (q) => (q.collector ? q.name : `pool of ${q.cluster}`);
 
 function updateQueue(row, q) {
-  const place = q.collector ? !q.state && 'no longer in the table' : 'for any collector';
+  const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any collector';
   describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q)));
   row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));

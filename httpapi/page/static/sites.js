@@ -7,6 +7,7 @@ import { badge, el, message, setButtons, setChildren, setText, syncList, when } 
 import { backlog, count, join, number, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
+import { changeSite, inboxNames, inviteSite, revokeSite } from './site_actions.js';
 import { state } from './state.js';
 
 const STATUSES = ['stuck', 'silent', 'waiting', 'ok'];
@@ -19,13 +20,21 @@ export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => ti
 
 // siteCells returns the cells of a row of page/sites.json.
 export function siteCells(s) {
-  const clusters = (verb, names) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '));
-  const all = cells(s, [clusters('sends', s.sends), clusters('collects', s.collects)],
+  const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
+    last && el('span', { className: 'soft' }, ' · last ', when(last)));
+  const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], replace: s.rights?.replace }), s.last_received),
+    s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
     join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
-    s.token_expires && !s.revoked ? el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires)) : '');
+    tokenCell(s));
   if (s.revoked) all[0].replaceChildren(badge('stuck', 'revoked'));
   return all;
+}
+
+function tokenCell(s) {
+  if (!s.token_expires || s.revoked) return '';
+  if (s.rights?.renews && s.rights.state !== 'upgrade' && !s.token_soon) return el('span', {}, el('i', {}, 'token '), 'renews');
+  return el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires));
 }
 
 // siteView fills parent with the view. Its method search(text) fills in the search field and loads the list.
@@ -70,6 +79,7 @@ export function siteView(parent) {
       if (group && !response.total) choose(''); // the group no longer exists
       const { sites } = state.view.summary;
       setText(total, response.total < sites ? `${number(response.total)} of ${count(sites, 'site')}` : count(sites, 'site'));
+      setButtons(buttons, [state.view.operate && !state.view.static && ['Invite …', inviteSite, 'main']]);
       grouping.hidden = sites <= FEW_SITES;
       groups.hidden = grouping.hidden || (response.groups.length < 2 && !group);
       syncList(groups, response.groups, (g) => g.name, (g) => el('button', { type: 'button', className: 'group', onclick: () => choose(group === g.name ? '' : g.name) }),
@@ -125,9 +135,11 @@ function siteBody(row) {
     element: el('div', {}, notes, buttons, status, spools.element, dead),
     load() {
       const site = row.item;
-      setChildren(notes, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', join(
+      setChildren(notes, site.status === 'silent' && message('reason', site.reason), message('remedy', site.remedy), message('reason', site.rights_note && `Rights: ${site.rights_note}`), message('reason', join(
         site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`, `node id ${site.id}`)));
-      setButtons(buttons, [['Query the site', query], state.view.operate && site.silent && ['Remove …', () => removeSite(site), 'danger']]);
+      const { operate } = state.view, hasToken = operate && site.token_expires && !site.revoked;
+      setButtons(buttons, [!site.revoked && ['Query the site', query], hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
+        hasToken && ['Revoke …', () => revokeSite(site), 'danger'], operate && (site.silent || site.revoked) && ['Remove …', () => removeSite(site), 'danger']]);
       if (!queriedAt) spools.load();
     },
   };

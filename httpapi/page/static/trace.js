@@ -2,11 +2,12 @@
 
 import { call, hasSession, readResponse, request } from './api.js';
 import { el, message, notify, when } from './dom.js';
-import { count, localize, secondsSince, timestamp } from './format.js';
+import { count, duration, localize, number, secondsSince, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
 
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
 const MAX_FAILED_NODES = 10;
+const MAX_NAMED = 5; // collectors in each list of the summary
 
 const box = document.querySelector('#trace');
 
@@ -15,11 +16,11 @@ const stepTexts = {
   taken: (s) => `was picked up from outbox ${s.spool}`,
   delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}`),
   received: (s) => `was published in the inbox of ${recipient(s)}`,
-  moved: (s) => `was moved from queue ${s.queue} to ${s.to}`,
+  moved: (s) => `was moved from ${s.collector_name || `queue ${s.queue}`} to ${s.to_name || s.to}`,
   'set-aside': () => 'became a dead letter',
   retried: () => 'was requeued',
   removed: () => 'was removed',
-  vanished: (s) => `disappeared from queue ${s.queue} for an unknown reason`,
+  vanished: (s) => `disappeared from the queue for ${recipient(s)} for an unknown reason`,
   waiting: (s) => `is queued in outbox ${s.spool} for ${recipient(s)}`,
   'not-taken': (s) => `is in outbox ${s.spool} and has not been picked up`,
   unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
@@ -28,19 +29,20 @@ const stepTexts = {
 
 function recipient(s) {
   const [cluster, collector] = (s.queue || `@${s.spool || ''}`).split('@');
-  return collector || `any collector of ${cluster}`;
+  return s.collector_name || collector || `any collector of ${cluster}`;
 }
 
-const onPeer = (s) => (s.peer ? ` on ${s.peer}` : '');
+const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');
 
 let searches = 0;
 
 async function find(name) {
   const search = ++searches;
-  const title = document.querySelector('#trace-title');
+  const title = document.querySelector('#trace-title'), answer = document.querySelector('#trace-summary');
   const steps = document.querySelector('#steps'), sites = document.querySelector('#trace-sites'), notes = document.querySelector('#trace-nodes');
   box.hidden = false;
   title.textContent = `Searching for ${name} …`;
+  answer.textContent = '';
   steps.replaceChildren();
   sites.replaceChildren();
   notes.replaceChildren();
@@ -53,16 +55,29 @@ async function find(name) {
   }
   if (search !== searches) return; // a newer search has replaced this one
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
+  if (found.summary) answer.textContent = summaryText(found.summary);
   steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
   if (found.sites) sites.replaceChildren(siteHeading(), ...found.sites.map(siteLine));
   notes.replaceChildren(...traceNotes(found).map((text) => el('li', {}, text)));
   box.focus();
 }
 
+// summaryText says which collectors lack a file, like the first line of `bucket-relay trace`.
+function summaryText({ delivered, missing = [], partial }) {
+  const nameOf = (r) => `${r.name || r.queue}${r.silent_since ? ` (silent for ${duration(secondsSince(r.silent_since))})` : ''}`;
+  const parts = Object.entries({ waiting: 'waiting for', 'set-aside': 'a dead letter for', removed: 'dropped for', vanished: 'lost for' }).map(([step, words]) => {
+    const all = missing.filter((r) => r.step === step), names = all.slice(0, MAX_NAMED).map(nameOf);
+    if (all.length > MAX_NAMED) names.push(`${number(all.length - MAX_NAMED)} more`);
+    return all.length && `${words} ${new Intl.ListFormat('en-GB').format(names)}`;
+  });
+  return [`Delivered to ${number(delivered)} of ${number(delivered + missing.length)}`, ...parts,
+    partial && "the sender's records are incomplete, so there may be more collectors"].filter(Boolean).join('; ');
+}
+
 // siteLine draws a site of a trace like a row in the list of sites.
 function siteLine(s) {
   const status = s.silent && s.status !== 'stuck' ? 'silent' : s.status;
-  return el('div', { className: 'cells' }, ...siteCells({ ...s, status, sends: s.sends?.map((q) => q.cluster), files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
+  return el('div', { className: 'cells' }, ...siteCells({ ...s, status, sends: s.rights?.send || s.sends?.map((q) => q.cluster), collects: s.rights?.collect, files: s.backlog, oldest_s: s.oldest ? secondsSince(s.oldest) : 0 }));
 }
 
 // traceNotes describes what a trace omits.

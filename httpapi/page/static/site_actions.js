@@ -1,0 +1,156 @@
+// The actions that invite, change and revoke sites. Each asks the node for a dry run, and shows its result for
+// confirmation.
+
+import { closeDialog, confirm, openDialog } from './actions.js';
+import { call } from './api.js';
+import { el, message, notify, setChildren, syncList } from './dom.js';
+import { files } from './format.js';
+import { state } from './state.js';
+
+const p = (text, className = '') => text && el('p', {}, message(className, text));
+const words = (input) => [...new Set(input.value.split(/[\s,]+/).filter(Boolean))];
+const without = (all = [], others = []) => all.filter((one) => !others.includes(one));
+const title = (text) => el('h2', { id: 'dialog-title' }, text);
+const closeButton = (label) => el('button', { type: 'button', onclick: closeDialog }, label);
+const textInput = (id, value = '', placeholder = '') => el('input', { id, value, placeholder, autocomplete: 'off', autocapitalize: 'off', spellcheck: false });
+const labelled = (label, input) => el('p', {}, el('label', { htmlFor: input.id }, label), input);
+const checkbox = (label, properties) => el('label', { className: 'check' }, el('input', { type: 'checkbox', ...properties }), el('span', {}, label));
+
+// ask opens a form. dryRun is called when the user submits it, and returns the arguments of confirm. If it throws, the
+// form stays open and shows the error.
+function ask(heading, fields, dryRun) {
+  const failure = el('p', { className: 'failure', role: 'alert' }), submit = el('button', { className: 'main' }, 'Continue');
+  const form = el('form', {
+    onsubmit: async (event) => {
+      event.preventDefault();
+      submit.disabled = true;
+      try {
+        const confirmation = await dryRun();
+        if (form.isConnected) confirm(...confirmation); // the user may have cancelled
+      } catch (err) {
+        setChildren(failure, message('', err.message));
+      }
+      submit.disabled = false;
+    },
+  }, title(heading), ...fields, failure, el('p', { className: 'buttons' }, closeButton('Cancel'), submit));
+  openDialog(form);
+}
+
+// rightsFields returns the inputs for a site's rights, and a function that reads them.
+function rightsFields({ send = [], collect = [], replace = [] }) {
+  const sends = textInput('send', send.join(', '), 'clusters, separated by commas'), collects = textInput('collect', collect.join(', '), 'clusters, separated by commas');
+  const options = el('div');
+  const drawOptions = () => syncList(options, without(words(collects), ['*']), (cluster) => cluster,
+    (cluster) => checkbox(`In ${cluster}, a new file replaces a file of the same name`, { value: cluster, checked: replace.includes(cluster) }), () => {});
+  collects.addEventListener('input', drawOptions);
+  drawOptions();
+  return {
+    fields: [labelled('Sends to', sends), labelled('Collects', collects), options],
+    read: () => ({ send: words(sends), collect: words(collects), replace: [...options.querySelectorAll(':checked')].map((box) => box.value) }),
+  };
+}
+
+// inboxNames marks the clusters whose inboxes replace files.
+export const inboxNames = ({ collect = [], replace = [] }) => collect.map((cluster) => (replace.includes(cluster) ? `${cluster} (replace)` : cluster));
+
+function describeRights(rights) {
+  return `sends to ${rights.send?.join(', ') || 'no cluster'}; collects ${inboxNames(rights).join(', ') || 'no cluster'}${rights.renews ? '; its token renews itself' : ''}`;
+}
+
+export function inviteSite() {
+  if (!state.view.invite) {
+    openDialog(el('form', {}, title('Invite a site'), p('This login may not invite sites, because an invitation stays valid after you log out.'),
+      p('Run `sudo bucket-relay page --invite` on a member, and open its link.'), el('p', { className: 'buttons' }, closeButton('Close'))));
+    return;
+  }
+  const name = textInput('site-name', '', 'shop-6'), rights = rightsFields({}), servers = textInput('servers', '', 'the advertised addresses of two members');
+  ask('Invite a site', [labelled('Name', name), ...rights.fields, labelled('Servers (optional)', servers)], async () => {
+    const request = { name: name.value.trim(), ...rights.read(), servers: words(servers) };
+    const planned = await call('v1/invitations', {}, { ...request, dry_run: true });
+    return [{
+      title: `Invite ${request.name}?`, button: 'Create the invitation',
+      body: [p(`The site ${describeRights(request)}.`), p(`It connects to ${planned.servers.join(' and ')}.`), ...warnings(planned)],
+    }, async () => {
+      const made = await call('v1/invitations', {}, request);
+      return () => showInvitation(request.name, made);
+    }];
+  });
+}
+
+const warnings = (invited) => (invited.warnings || []).map((text) => p(`Warning: ${text}`, 'warn'));
+
+function showInvitation(name, made) {
+  const text = el('textarea', { id: 'invitation', value: made.invitation, readOnly: true, rows: 5, spellcheck: false, 'aria-label': 'Invitation', onfocus: () => text.select() });
+  const copy = el('button', {
+    type: 'button', className: 'main',
+    onclick: async () => {
+      text.select();
+      try {
+        await navigator.clipboard.writeText(made.invitation);
+        copy.textContent = 'Copied';
+      } catch {
+        copy.textContent = 'Copy the selected text';
+      }
+    },
+  }, 'Copy');
+  openDialog(el('form', {}, title(`Invitation for ${name}`), p('Keep it as secret as a password. It is shown only once.'), text,
+    p('At the site, run `sudo bucket-relay join` and paste it. The site appears in the list when it has started.'),
+    p(`To cancel the invitation, run \`bucket-relay token revoke ${made.token_id}\`.`, 'soft'), ...warnings(made), el('p', { className: 'buttons' }, closeButton('Close'), copy)));
+}
+
+// changeSite requests only the differences, so that it does not undo a change that another operator has made meanwhile.
+export function changeSite(site) {
+  const before = site.rights || { send: site.sends || [], collect: site.collects || [] };
+  const rights = rightsFields(before), renew = !before.renews && checkbox('Renew its token automatically', { id: 'renew' });
+  ask(`Change ${site.name}`, [...rights.fields, renew], async () => {
+    const after = rights.read(), request = { sites: [site.name], renew: Boolean(renew && renew.firstChild.checked) };
+    for (const kind of ['send', 'collect', 'replace']) {
+      request[kind] = without(after[kind], before[kind]);
+      request[`stop_${kind}`] = without(before[kind], after[kind]);
+    }
+    request.stop_replace = without(request.stop_replace, request.stop_collect);
+    if (!request.renew && Object.values(request).flat().filter(Boolean).length === 1) throw new Error('Nothing has been changed.');
+    const planned = await setRights({ ...request, dry_run: true });
+    if (!planned.changed) throw new Error('The site already has these rights.');
+    const withdraws = request.stop_send.length + request.stop_collect.length > 0;
+    return [{
+      title: `Change ${site.name}?`, button: 'Change the site', danger: withdraws,
+      body: [p(`Before: ${describeRights(planned.before)}`, 'soft'), p(`After: ${describeRights(planned.after)}`),
+        p(withdraws && "A withdrawn right ends at once. The files on the site's disk stay there."),
+        p(planned.removed_collectors && 'Its inbox for a withdrawn cluster leaves the network. Files that are queued for that inbox wait until you move them.'),
+        p(planned.silent && 'The site is out of contact, and catches up when it returns.'), p(site.rights_note && `Note: ${site.rights_note}`, 'warn')],
+    }, async () => {
+      await setRights(request);
+      notify(`The rights of ${site.name} are changed.`);
+    }];
+  });
+}
+
+// setRights returns the effect on the one site of a request, and throws if the node has skipped that site.
+async function setRights(request) {
+  const { sites: [effect] } = await call('v1/sites/rights', {}, request);
+  if (effect.skipped) throw new Error(effect.skipped);
+  return effect;
+}
+
+export async function revokeSite(site) {
+  const request = { sites: [site.name] };
+  let planned;
+  try {
+    ({ sites: [planned] } = await call('v1/sites/revoke', {}, { ...request, dry_run: true }));
+  } catch (err) {
+    notify(`Cannot revoke ${site.name}: ${err.message}`, true);
+    return;
+  }
+  const fate = (inbox) => p(inbox.fails_over ? `The other collectors of ${inbox.cluster} take over its files, except those of ordered outboxes.`
+    : `Files for ${inbox.cluster} on ${site.name} wait at their senders until a new device takes over.`);
+  confirm({
+    title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,
+    body: [p("The network rejects all of the site's tokens and closes its tunnels. This cannot be undone."), ...(planned.inboxes || []).map(fate),
+      p(planned.backlog && `The device cannot send the ${files(planned.backlog)} that it last reported in its outboxes.`),
+      p(`To put a device in its place, run \`bucket-relay invite ${site.name} --replace\`.`, 'soft')],
+  }, async () => {
+    await call('v1/sites/revoke', {}, request);
+    notify(`Site ${site.name} is revoked.`);
+  });
+}

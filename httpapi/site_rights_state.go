@@ -1,0 +1,34 @@
+package httpapi
+
+import "strings"
+
+// The steps that a site needs before it follows the centre.
+const (
+	NoteUpgrade  = "too old for renewed tokens and new rights; upgrade bucket-relay there"
+	NoteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
+	NoteOptedOut = "opted out with 'managed: false'; a new cluster needs an entry in the configuration there"
+)
+
+// RightsState returns one word that says whether the site follows the centre, and a note if it needs a step or
+// lags behind. The word is "-" for a site whose rights the network does not manage.
+func (s Site) RightsState() (word, note string) {
+	switch {
+	case s.Token == "" || s.Revoked || s.Rights == nil && !s.Verified:
+		return "-", ""
+	case s.Managed == "":
+		return "upgrade", NoteUpgrade
+	case s.Rights != nil && s.Rights.State == RightsPending:
+		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
+	case s.Managed == ManagedToken:
+		return "no-base-dir", NoteBaseDir
+	case s.Managed == ManagedOff && len(s.Unopened) > 0:
+		return "opted-out", NoteOptedOut
+	case s.Managed == ManagedOff:
+		return "opted-out", ""
+	case len(s.Unopened) > 0: // the site's status has the cause
+		return "pending", "no directory for " + strings.Join(s.Unopened, ", ")
+	case len(s.Overridden) > 0:
+		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") + " lacks an option of 'sites set', and wins"
+	}
+	return "current", ""
+}

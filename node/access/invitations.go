@@ -1,0 +1,180 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// invitedLifetime is the lifetime of each token of an invited site.
+const invitedLifetime = "8760h"
+
+// Inviter is the network that a site is invited to.
+type Inviter interface {
+	ID() string
+	Table() (fsm.Table, <-chan struct{})
+	Sites() []httpapi.Site
+	Members() (httpapi.Members, error)
+}
+
+// Invitations creates invitations for new sites, for callers that cannot run `bucket-relay invite`.
+type Invitations struct {
+	Tokens  Tokens
+	Network Inviter
+}
+
+// siteInvitation has the fields of an invitation that a site with default directories needs.
+type siteInvitation struct {
+	Name      string              `json:"name"`
+	Servers   []string            `json:"servers"`
+	Send      []string            `json:"send,omitempty"`
+	Collect   []string            `json:"collect,omitempty"`
+	Token     string              `json:"token"`
+	NetworkID string              `json:"network_id"`
+	Options   map[string][]string `json:"options,omitempty"`
+}
+
+// Handlers returns the handler of the admin API for invitations.
+func (in Invitations) Handlers() admin.Handlers {
+	return admin.Handlers{"POST /v1/invitations": func(w http.ResponseWriter, r *admin.Request) error {
+		var req httpapi.InvitationRequest
+		if err := r.Decode(&req); err != nil {
+			return err
+		}
+		made, err := in.invite(r.Context(), req)
+		if err != nil {
+			return err
+		}
+		if !req.DryRun {
+			r.ChangeLog().Info("site invited", "site", req.Name, "token", made.TokenID, "send", req.Send, "collect", req.Collect, "by", peerOf(r.Context()).caller)
+		}
+		return admin.WriteJSON(w, made)
+	}}
+}
+
+func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
+	if _, err := in.Tokens.ring(); err != nil {
+		return out, err
+	}
+	scopes, err := invitedScopes(req)
+	if err != nil {
+		return out, err
+	}
+	members, err := in.Network.Members()
+	if err != nil {
+		return out, err
+	}
+	if err := in.checkUnused(req.Name, members.Members); err != nil {
+		return out, err
+	}
+	if out.Servers, err = in.servers(req, members.Members); err != nil {
+		return out, err
+	}
+	if out.Warnings = in.warnings(req, out.Servers); req.DryRun {
+		return out, nil
+	}
+	token, err := in.Tokens.NewToken(ctx, httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Replace: req.Replace})
+	if err != nil {
+		return out, err
+	}
+	if !token.Renews {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("a member is too old to renew tokens; after its upgrade, run `bucket-relay sites set %s --renew`", req.Name))
+	}
+	inv := siteInvitation{
+		Name: req.Name, Servers: out.Servers, Send: directoriesFor(req.Send), Collect: directoriesFor(req.Collect),
+		Token: token.Text, NetworkID: in.Network.ID(), Options: map[string][]string{},
+	}
+	for _, cluster := range directoriesFor(req.Replace) {
+		inv.Options[cluster] = []string{config.OptionReplace}
+	}
+	raw, _ := json.Marshal(inv) // strings always encode
+	out.Invitation, out.TokenID = keyring.InvitationText(raw), token.ID
+	return out, nil
+}
+
+// invitedScopes checks the names in a request, and returns the scopes of the site's token.
+func invitedScopes(req httpapi.InvitationRequest) (scopes []string, _ error) {
+	if req.Name == "" {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "the site needs a name")
+	}
+	for _, cluster := range req.Send {
+		scopes = append(scopes, keyring.ScopeSend+cluster)
+	}
+	for _, cluster := range req.Collect {
+		scopes = append(scopes, keyring.ScopeCollect+cluster)
+	}
+	if scopes = slices.Compact(slices.Sorted(slices.Values(scopes))); len(scopes) == 0 || len(scopes) > MaxScopes {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "name 1 to %d clusters that the site sends to or collects", MaxScopes)
+	}
+	for _, name := range slices.Concat([]string{req.Name}, directoriesFor(req.Send), directoriesFor(req.Collect)) {
+		if fsm.CheckIdent(name) != nil {
+			return nil, httpapi.Problemf(httpapi.ErrInvalid, "%.100q is not a valid name; use 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit", name)
+		}
+	}
+	for _, cluster := range req.Replace {
+		if !slices.Contains(directoriesFor(req.Collect), cluster) {
+			return nil, httpapi.Problemf(httpapi.ErrInvalid, "replace names the cluster %.100q, for which the site has no inbox", cluster)
+		}
+	}
+	return scopes, nil
+}
+
+// checkUnused rejects the name of a site or member, whose files the new site could otherwise forge or receive.
+func (in Invitations) checkUnused(name string, members []httpapi.Member) error {
+	if slices.ContainsFunc(members, func(m httpapi.Member) bool { return strings.EqualFold(m.Name, name) }) {
+		return httpapi.Problemf(httpapi.ErrConflict, "a member is already named %s; choose another name", name)
+	}
+	if slices.ContainsFunc(in.Network.Sites(), func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }) {
+		return httpapi.Problemf(httpapi.ErrConflict, "a site named %s exists; choose another name, or run `bucket-relay invite %[1]s --replace` for its new device", name)
+	}
+	return nil
+}
+
+// servers returns the URLs through which the site joins.
+func (in Invitations) servers(req httpapi.InvitationRequest, members []httpapi.Member) (urls []string, _ error) {
+	alive := slices.DeleteFunc(slices.Clone(members), func(m httpapi.Member) bool { return m.State != "alive" || m.Raft == "" })
+	if len(alive) == 0 || in.Network.ID() == "" {
+		return nil, httpapi.Problemf(httpapi.ErrUnavailable, "this node has no network yet; try again when it is ready")
+	}
+	if len(req.Servers) == 0 {
+		return httpapi.ChooseServers(alive, req.Name, httpapi.SiteServers), nil
+	}
+	for _, address := range req.Servers {
+		url, ok := httpapi.ServerURL(address)
+		if !ok {
+			return nil, httpapi.Problemf(httpapi.ErrInvalid, "server %.100q: want host, host:port or https://host:port", address)
+		}
+		urls = append(urls, url)
+	}
+	return urls, nil
+}
+
+func (in Invitations) warnings(req httpapi.InvitationRequest, servers []string) (all []string) {
+	for _, server := range servers {
+		if host, _, err := net.SplitHostPort(strings.TrimPrefix(server, "https://")); err == nil && config.IsLoopback(host) {
+			all = append(all, fmt.Sprintf("other machines cannot reach %s; name the servers that the site can reach", server))
+		}
+	}
+	table, _ := in.Network.Table()
+	for _, cluster := range directoriesFor(req.Send) {
+		if _, known := table.Clusters[fsm.ClusterName(cluster)]; !known && !slices.Contains(req.Collect, cluster) {
+			all = append(all, fmt.Sprintf("the cluster %s does not exist yet; files for it wait until it has a collector", cluster))
+		}
+	}
+	return all
+}
+
+// directoriesFor returns the clusters in order, without duplicates and without the wildcard.
+func directoriesFor(clusters []string) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(clusters))), func(name string) bool { return name == httpapi.EveryCluster })
+}
