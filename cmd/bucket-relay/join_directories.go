@@ -105,7 +105,7 @@ func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
 	for _, scope := range f.scopes() {
 		verb, cluster, _ := strings.Cut(scope, ":")
 		if !slices.Contains(token.Scopes, scope) && !slices.Contains(token.Scopes, verb+":*") {
-			return usageError{fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s'",
+			return usageError{fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s --replace'",
 				strings.Join(token.Scopes, " "), verb, inv.Name, shellWord(cluster))}
 		}
 	}

@@ -49,7 +49,11 @@ func verifyServers(ctx context.Context, c *call, p setup.Plan) ([]string, error)
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case rejected:
-		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite'", list)
+		invite := "--replace"
+		if p.IsMember() {
+			invite = "--member"
+		}
+		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite %s %s'", list, p.Name, invite)
 	case len(failures) == len(p.Servers):
 		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
 	}
