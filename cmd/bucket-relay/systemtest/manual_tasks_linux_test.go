@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -64,13 +65,19 @@ var (
 // follow runs all blocks of a page, and fails if it cannot interpret one.
 func (hosts taskHosts) follow(t *testing.T, page string) {
 	t.Helper()
+	hosts.followText(t, page, manualPage(t, page))
+}
+
+// followText is like follow for a part of the page.
+func (hosts taskHosts) followText(t *testing.T, page, text string) {
+	t.Helper()
 	host := func(name string) *taskHost {
 		if hosts[name] == nil {
 			t.Fatalf("%s names the unknown host %q", page, name)
 		}
 		return hosts[name]
 	}
-	for _, block := range codeBlock.FindAllStringSubmatch(manualPage(t, page), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(text, -1) {
 		switch file := hostFile.FindStringSubmatch(block[2]); {
 		case block[1] == "": // a diagram
 		case file != nil:
@@ -116,6 +123,10 @@ func (h *taskHost) edit(path, text string) {
 // command returns a shell command that runs a line of a page on this host.
 func (h *taskHost) command(line string) *exec.Cmd {
 	cmd := h.shell(h.w.t.Context(), h.localize(line))
+	if len(h.wrap) > 0 {
+		wrapped := exec.CommandContext(h.w.t.Context(), h.wrap[0], slices.Concat(h.wrap[1:], cmd.Args)...)
+		wrapped.Env, cmd = cmd.Env, wrapped
+	}
 	cmd.Dir = h.w.dir
 	return cmd
 }
@@ -127,12 +138,15 @@ func (h *taskHost) run(line string) {
 	case strings.HasPrefix(line, "systemctl stop"):
 		h.stop()
 	case strings.HasPrefix(line, "systemctl"):
-		h.process = startProcess(h.w.t, filepath.Join(h.root, "node.log"), relayBinary(h.w.t), nil, "start", "--config", h.config)
+		args := slices.Concat(h.wrap, []string{relayBinary(h.w.t), "start", "--config", h.config})
+		h.process = startProcess(h.w.t, filepath.Join(h.root, "node.log"), args[0], nil, args[1:]...)
 		h.awaitReady()
-	case strings.HasPrefix(line, "bucket-relay join"):
+	case strings.HasPrefix(line, "bucket-relay join"), strings.HasPrefix(line, "bucket-relay init"):
 		line, start := strings.CutSuffix(line, " --start")
-		h.mustRun(line + " --config /etc/bucket-relay/relay.yaml --dir /srv/relay --user $(id -un) --data-dir " + h.dataDir() +
-			" --http " + strings.TrimPrefix(h.admin, "http://"))
+		if len(h.wrap) == 0 { // a host with a network namespace can use the default port
+			line += " --http " + strings.TrimPrefix(h.admin, "http://")
+		}
+		h.mustRun(line + " --config /etc/bucket-relay/relay.yaml --dir /srv/relay --user $(id -un) --data-dir " + h.dataDir())
 		if start {
 			h.run("systemctl start bucket-relay")
 		}
@@ -158,7 +172,7 @@ func (h *taskHost) await(line, want string) {
 		out, err := h.command(line).CombinedOutput()
 		found := err == nil
 		for wanted := range strings.Lines(want) {
-			pattern := strings.NewReplacer("… ", `(.*\s)?`, " …", `(\b.*|\s.*)`, " ", " +").Replace(regexp.QuoteMeta(strings.TrimSpace(wanted)))
+			pattern := strings.NewReplacer("… ", `(.*\s)?`, " …", `(\b.*|\s.*)`, "…", ".*", " ", " +").Replace(regexp.QuoteMeta(strings.TrimSpace(wanted)))
 			found = found && regexp.MustCompile("(?m)^"+pattern+"$").Match(out)
 		}
 		return found, string(out)

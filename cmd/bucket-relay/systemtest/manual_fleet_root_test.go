@@ -1,0 +1,162 @@
+//go:build root && linux
+
+package systemtest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// The tutorial's hub is a network namespace, and each device is behind a router that masquerades it. The test
+// plays the tills: it uses the directories of a site, but runs no command there that the page does not have.
+func TestManualRunsAFleetOfShops(t *testing.T) {
+	t.Parallel()
+	shops := []string{"shop-1", "shop-2", "shop-3"}
+	w, hosts := startFleetHosts(t, append(shops, "new-device")...)
+	page := strings.NewReplacer("hub.example.com", w.hosts.ip(0), "15m", "3s").Replace(manualPage(t, "fleet.md"))
+	checkSitesOnlyJoin(t, page)
+
+	var tills sync.WaitGroup
+	t.Cleanup(tills.Wait)
+	startTill := func(name string) { tills.Go(func() { hosts[name].reportStock(t) }) }
+	var trialEnd time.Time
+	after := map[string]func(){
+		"A price list for all": func() {
+			for _, shop := range shops {
+				hosts[shop].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.45\n")
+			}
+		},
+		"A price list for one": func() { hosts["shop-2"].awaitOnly("/srv/relay/in/shop-2", "prices.csv", "apples,0.30\n") },
+		"A new cluster": func() {
+			for _, shop := range shops {
+				hosts[shop].awaitDir("/srv/relay/out/stock")
+			}
+			startTill("shop-1")
+			startTill("shop-3")
+			trialEnd = hosts["hub"].tokenExpiry("shop-3")
+		},
+		"A missing file": func() { startTill("shop-2") },
+		"A renewal": func() {
+			nodetest.Within(t, waitLimit, "shop-3 to use a later token", func() (bool, string) {
+				expires := hosts["hub"].tokenExpiry("shop-3")
+				return expires.After(trialEnd.AddDate(0, 1, 0)), expires.String()
+			})
+		},
+		"A theft": func() { hosts["shop-2"].edit("/srv/relay/out/sales/forged.csv", "forged") },
+		"A replacement": func() {
+			hosts["new-device"].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.50\n")
+			hosts["new-device"].awaitDir("/srv/relay/out/stock")
+			hosts["shop-2"].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.45\n")
+			hosts["hub"].checkFiles("/srv/sales/shop-2", "sales-2.csv", "sales.csv")
+		},
+	}
+	for section := range strings.SplitSeq(page, "\n## ") {
+		heading, _, _ := strings.Cut(section, "\n")
+		began := time.Now()
+		hosts.followText(t, "fleet.md", section)
+		if check := after[heading]; check != nil {
+			check()
+			delete(after, heading)
+		}
+		t.Logf("%s: %v", heading, time.Since(began).Round(time.Millisecond))
+	}
+	for heading := range after {
+		t.Errorf("the page has no section %q", heading)
+	}
+}
+
+// startFleetHosts returns the hub and the sites, none of which is configured yet.
+func startFleetHosts(t *testing.T, sites ...string) (*natWorld, taskHosts) {
+	t.Helper()
+	w := &natWorld{hosts: newHosts(t, 1+len(sites)), world: newWorld(t)}
+	hosts := taskHosts{}
+	add := func(name string, host int, ip string) {
+		n := w.nodeOn(host, name, "127.0.0.1:10088")
+		n.net = &netConfig{ip: ip}
+		w.mkdir(name + "/srv")
+		hosts[name] = &taskHost{node: n, root: w.mkdir(name), config: filepath.Join(w.mkdir(name+"/etc"), "relay.yaml")}
+	}
+	add("hub", 0, "0.0.0.0")
+	for i, name := range sites {
+		add(name, w.behind(1+i, false), siteAddress)
+	}
+	return w, hosts
+}
+
+// checkSitesOnlyJoin fails unless each site runs one command, which is join, and has no file edited outside its outboxes.
+func checkSitesOnlyJoin(t *testing.T, page string) {
+	t.Helper()
+	joined := map[string]bool{}
+	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
+		if file := hostFile.FindStringSubmatch(block[2]); file != nil && file[1] != "hub" && !strings.HasPrefix(file[2], "/srv/relay/out/") {
+			t.Errorf("the page edits %s on %s", file[2], file[1])
+		}
+		for _, c := range hostPrompt.FindAllStringSubmatch(block[2], -1) {
+			if c[1] != "hub" && (joined[c[1]] || !strings.HasPrefix(c[2], "sudo bucket-relay join ") || strings.ContainsAny(c[2], ";&|")) {
+				t.Errorf("the page runs a command on %s: %s", c[1], c[2])
+			}
+			joined[c[1]] = true
+		}
+	}
+}
+
+// reportStock writes a file into the host's outbox for stock at short intervals, until the test ends.
+func (h *taskHost) reportStock(t *testing.T) {
+	dir, tick := h.localize("/srv/relay/out/stock"), time.NewTicker(500*time.Millisecond)
+	defer tick.Stop()
+	for i := 0; t.Context().Err() == nil; i++ {
+		if err := os.WriteFile(filepath.Join(dir, fmt.Sprintf("stock-%d.csv", i)), []byte("apples,1\n"), 0o640); err != nil {
+			t.Error(err)
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-t.Context().Done():
+		}
+	}
+}
+
+func (h *taskHost) awaitDir(dir string) {
+	h.w.t.Helper()
+	nodetest.Within(h.w.t, waitLimit, dir+" on "+h.name, func() (bool, string) {
+		_, err := os.Stat(h.localize(dir))
+		return err == nil, fmt.Sprint(err)
+	})
+}
+
+// awaitOnly waits until a file has the given content and is the only one in its directory.
+func (h *taskHost) awaitOnly(dir, name, content string) {
+	h.w.t.Helper()
+	nodetest.Within(h.w.t, waitLimit, fmt.Sprintf("%q in %s/%s on %s", content, dir, name, h.name), func() (bool, string) {
+		all, _ := filepath.Glob(h.localize(dir) + "/[^.]*") // the pattern is valid
+		text, err := os.ReadFile(filepath.Join(h.localize(dir), name))
+		return string(text) == content && len(all) == 1, fmt.Sprintf("%q, %v, %q", text, err, all)
+	})
+}
+
+// tokenExpiry returns when the token expires that a site last presented.
+func (h *taskHost) tokenExpiry(site string) time.Time {
+	h.w.t.Helper()
+	var list httpapi.SiteList
+	out, err := h.command("bucket-relay sites --json").Output()
+	if err := errors.Join(err, json.Unmarshal(out, &list)); err != nil {
+		h.w.t.Fatalf("sites: %v\n%s", err, out)
+	}
+	for _, s := range list.Sites {
+		if s.Name == site && s.TokenExpires != nil {
+			return *s.TokenExpires
+		}
+	}
+	h.w.t.Fatalf("%s is not listed:\n%s", site, out)
+	return time.Time{}
+}
