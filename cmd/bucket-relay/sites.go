@@ -141,6 +141,8 @@ func describeSite(s httpapi.Site) string {
 	}
 	switch {
 	case s.TokenExpires == nil:
+	case tokenCell(s) == "renews":
+		text += ", token renews itself"
 	case time.Until(*s.TokenExpires) > 0:
 		text += ", token expires in " + tokenLeft(s)
 	default:

@@ -64,6 +64,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 			return err
 		}
 		noteNewClusters(ctx, c, change)
+		noteAbsentRights(c.stderr, change, result)
 		if err := show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(w, r, sites.Sites) }); err != nil {
 			return err
 		}
@@ -203,6 +204,20 @@ func noteNewClusters(ctx context.Context, c *call, change httpapi.SiteChange) {
 	}
 }
 
+// noteAbsentRights points out the withdrawal of a right that no site had, which is often a typing error.
+func noteAbsentRights(w io.Writer, change httpapi.SiteChange, r httpapi.SitesChanged) {
+	var send, collect []string
+	for _, s := range r.Sites {
+		send, collect = append(send, s.Before.Send...), append(collect, s.Before.Collect...)
+	}
+	for _, cluster := range added(send, change.StopSend) {
+		fmt.Fprintf(w, "warning: --no-send %s: no matching site had that right; check the name\n", cluster)
+	}
+	for _, cluster := range added(collect, change.StopCollect) {
+		fmt.Fprintf(w, "warning: --no-collect %s: no matching site had that right; check the name\n", cluster)
+	}
+}
+
 func countSkipped(r httpapi.SitesChanged) (n int) {
 	for _, s := range r.Sites {
 		if s.Skipped != "" {
@@ -262,7 +277,7 @@ func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 		notes = append(notes, "files that are not sent yet stay in the site's outbox")
 	}
 	if len(s.RemovedCollectors) > 0 {
-		notes = append(notes, "received files stay in the site's inbox; files that still wait for it stay at their senders, see 'bucket-relay queue ls'")
+		notes = append(notes, "received files stay in the site's inbox; files that still wait for it keep their senders stuck until you add the right again or run 'bucket-relay queue drop'")
 	}
 	return notes
 }
