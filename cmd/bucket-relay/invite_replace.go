@@ -47,6 +47,9 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 		fmt.Fprintf(c.stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", describeTokens(result.Old.Tokens))
 	}
 	printFateOfFiles(c.stderr, result.Old, nil)
+	if result.Token.Site == "" {
+		fmt.Fprintf(c.stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)
+	}
 	fmt.Fprintln(c.stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
 	return show(c, invited{inv.Text(), inv.Name, inv.Servers, result.Token.ID, result.Token.Expires, &result.Old}, nil, printInvited)
 }
