@@ -46,8 +46,8 @@ revoked one. It has the site's current rights, and those that --send and
 --collect add. All other tokens of the site are revoked at once, so run the
 command when the old device is no longer needed. Files for the site wait until
 the new device starts and takes over its name and its collectors. The network
-does not know the old device's directories or --server addresses, so give them
-again if they were not the defaults.
+does not know the old device's directories, its option by-sender or its --server
+addresses, so give them again if they were not the defaults.
 
 With --member, the invitation contains the network key. Run the command on a
 member's machine, as a user who can read the key file.

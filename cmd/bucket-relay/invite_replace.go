@@ -47,6 +47,9 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 		fmt.Fprintf(c.stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", describeTokens(result.Old.Tokens))
 	}
 	printFateOfFiles(c.stderr, result.Old, nil)
+	if len(inv.Collect) > 0 {
+		fmt.Fprintln(c.stderr, "note: the network does not record a site's own directories or the option by-sender; if the old device had them, repeat them, as in --collect CLUSTER=DIRECTORY,by-sender")
+	}
 	if result.Token.Site == "" {
 		fmt.Fprintf(c.stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)
 	}
