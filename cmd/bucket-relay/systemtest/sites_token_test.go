@@ -55,7 +55,7 @@ func TestRejectedCollectorIsShownInSpoolsAndMetrics(t *testing.T) {
 	_, token := hub.recordedToken("--site", "shop", "--collect", "allowed")
 	shop := w.site("shop", token, []*node{hub}, w.netInbox("good", "allowed"), w.netInbox("bad", "forbidden"))
 	shop.start()
-	shop.awaitMatch("spools", `inbox allowed on shop .* ok; `, `inbox bad .* stuck: not registered: .*forbidden`, `remedy: correct the cause`)
+	shop.awaitMatch("spools", `inbox allowed on shop .* ok; `, `inbox bad .* stuck: not registered: .*forbidden`, `remedy: run .bucket-relay sites set shop --collect forbidden`)
 	shop.awaitBody("/metrics", `relay_status{kind="inbox",name="bad",status="stuck"} 1`)
 	hub.awaitMatch("spools --all", `inbox bad .* stuck`)
 }
