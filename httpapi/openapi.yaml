@@ -1827,7 +1827,7 @@ components:
         rights: { $ref: '#/components/schemas/SiteRights' }
         managed: { type: string, description: 'from the site''s report' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option in `rights`, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options in `rights`, because the site''s own entry wins.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
     SiteBeat:
@@ -1952,7 +1952,7 @@ components:
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option of the token, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -2112,7 +2112,7 @@ components:
         version: { type: string }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
-        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox lacks an option of the token, because the site''s own entry wins.' }
+        overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }

@@ -30,7 +30,7 @@ type SiteReport struct {
 	Managed string `json:"managed,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
-	// Overridden has at most 16 clusters whose inbox lacks an option of the token, because the site's own entry wins.
+	// Overridden has at most 16 clusters whose inbox differs from the options of the token, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.

@@ -28,7 +28,7 @@ func (s Site) RightsState() (word, note string) {
 	case len(s.Unopened) > 0: // the site's status has the cause
 		return "pending", "no directory for " + strings.Join(s.Unopened, ", ")
 	case len(s.Overridden) > 0:
-		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") + " lacks an option of 'sites set', and wins"
+		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") + " differs from 'sites set' in the option replace, and wins; change on_conflict there"
 	}
 	return "current", ""
 }

@@ -59,7 +59,7 @@ type Site struct {
 	Managed string      `json:"managed,omitempty"` // from the site's report
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
-	// Overridden has at most 16 clusters whose inbox lacks an option in Rights, because the site's own entry wins.
+	// Overridden has at most 16 clusters whose inbox differs from the options in Rights, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`

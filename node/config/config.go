@@ -65,7 +65,7 @@ type Config struct {
 	Managed Managed `setting:"managed,reload"`
 	// Unmet lists the rights in a site's token that have no outbox or inbox, sorted by scope.
 	Unmet []Unmet `setting:"-"`
-	// Overridden lists the clusters whose entry in the file lacks an inbox option of the token.
+	// Overridden lists the clusters whose entry in the file differs from the inbox options of the token.
 	Overridden []string `setting:"-"`
 	// Clusters lists the clusters of the clusters section, in the order of the file. The node
 	// creates each of them, without collectors, if the network lacks it. Existing clusters are not

@@ -147,7 +147,10 @@ func (c *derivation) addOutbox(cluster fsm.ClusterName) {
 func (c *derivation) addInbox(cluster fsm.ClusterName) {
 	options := OptionsIn(c.token, string(cluster))
 	if i := slices.IndexFunc(c.Collectors, func(col Collector) bool { return col.Cluster == cluster }); i >= 0 {
-		if own := c.Collectors[i]; own.withOptions(options) != own {
+		own := c.Collectors[i]
+		// The token does not record no-replace, so any change of the rights may have been that.
+		keepsReplacing := c.token.Revision > 0 && own.OnConflict == "replace" && !slices.Contains(options, OptionReplace)
+		if keepsReplacing || own.withOptions(options) != own {
 			c.Overridden = append(c.Overridden, string(cluster))
 		}
 		return

@@ -81,6 +81,18 @@ func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
 	}
 }
 
+func TestOwnEntryThatStillReplacesIsOverridden(t *testing.T) {
+	for want, token := range map[string]keyring.Token{
+		"own<b,replace overridden(b)": {Scopes: []string{"collect:b"}, Revision: 1},
+		"own<b,replace":               {Scopes: []string{"collect:b"}, Revision: 1, Replace: []string{"b"}},
+	} {
+		c, dir := mustLoadSite(t, token, withBaseDir+"collectors: [{spool: own, cluster: b, on_conflict: replace}]")
+		if got := describeSpools(c, dir); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 // No right may expose a directory that has another purpose, or keep the site from starting.
 func TestRightsCannotReachOtherDirectories(t *testing.T) {
 	for name, tc := range map[string]struct{ cluster, settings string }{
