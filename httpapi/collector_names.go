@@ -20,6 +20,7 @@ type CollectorNames struct {
 type namedCollector struct {
 	cluster, node string
 	hasTwin       bool // the node has another collector in the cluster
+	isFormer      bool // see WithFormer
 }
 
 // NewCollectorNames names the collectors of a table. nodes maps node ids to names.
@@ -67,6 +68,30 @@ func (b *namesBuilder) add(cluster, id, nodeID string) {
 	b.byID[id] = c
 }
 
+// WithFormer adds collectors that have left the table while files still wait for them. nodes maps the names of
+// their queues to the names of their last nodes. Commands in messages keep the ids of these collectors.
+func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
+	if len(nodes) == 0 {
+		return n
+	}
+	byID, count := map[string]namedCollector{}, map[string]int{}
+	for id, c := range n.byID {
+		byID[id] = c
+		count[QueueName(c.cluster, c.node)]++
+	}
+	for queue, node := range nodes {
+		cluster, _, _ := strings.Cut(queue, "@")
+		count[QueueName(cluster, node)]++
+	}
+	for queue, node := range nodes {
+		if cluster, id, _ := strings.Cut(queue, "@"); n.Node(id) == "" {
+			byID[id] = namedCollector{cluster: cluster, node: node, hasTwin: count[QueueName(cluster, node)] > 1, isFormer: true}
+		}
+	}
+	n.byID = byID
+	return n
+}
+
 // For returns the names for the messages and spools of one node. If that node's collector cannot register
 // because another node has its id, the collector does not get the other collector's name.
 func (n CollectorNames) For(node string) CollectorNames {
@@ -112,7 +137,7 @@ func (n CollectorNames) Node(id string) string { return n.byID[id].node }
 // is unambiguous, and otherwise the id.
 func (n CollectorNames) Argument(id string) string {
 	c, named := n.byID[id]
-	if _, isID := n.byID[c.node]; !named || c.hasTwin || isID && c.node != id {
+	if _, isID := n.byID[c.node]; !named || c.hasTwin || c.isFormer || isID && c.node != id {
 		return id
 	}
 	return QueueName(c.cluster, c.node)

@@ -144,10 +144,10 @@ func (n *Node) nodeNames() map[string]string {
 	return names
 }
 
-// collectorNames returns the names of the collectors in the node's table.
+// collectorNames returns the names of the collectors in the node's table, and of former collectors with queued files.
 func (n *Node) collectorNames() httpapi.CollectorNames {
 	table, _ := n.network.Table()
-	return httpapi.NewCollectorNames(table, n.nodeNames())
+	return httpapi.NewCollectorNames(table, n.nodeNames()).WithFormer(n.outboxes.FormerCollectors())
 }
 
 // recordTransfers passes the deliveries from and to other nodes to the list of sites.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -102,7 +103,16 @@ func findQueue(ctx context.Context, c *httpapi.Client, outbox, name string) (htt
 	if err != nil {
 		return httpapi.Queue{}, err
 	}
-	if name, err = expandQueueName(loadDirectory(ctx, c), name, namesOfQueues(list)); err != nil {
+	d, former := loadDirectory(ctx, c), map[string]string{}
+	for _, q := range list.Queues {
+		if node, named := strings.CutPrefix(q.CollectorName, q.Cluster+" on "); named && d.OfQueue(q.Queue) == "" {
+			former[q.Queue], _, _ = strings.Cut(node, " (")
+		}
+	}
+	if _, id, _ := d.Resolve(name, d.queues); id == "" { // a registered collector takes precedence
+		d.CollectorNames = d.WithFormer(former)
+	}
+	if name, err = expandQueueName(d, name, namesOfQueues(list)); err != nil {
 		return httpapi.Queue{}, usageError{err}
 	}
 	var found []httpapi.Queue

@@ -121,10 +121,8 @@ func (d diagnosis) failure() string {
 // collector names the queue's collector, and its node if the name is known.
 func (d diagnosis) collector() string {
 	text := "collector " + string(d.q.id)
-	if nameOf, node := d.q.u.cfg.NodeName, d.q.collector.node; nameOf != nil && node != "" {
-		if name := nameOf(node); name != "" {
-			text += " on " + name
-		}
+	if name := d.q.nodeNameLocked(); name != "" {
+		text += " on " + name
 	}
 	return text
 }

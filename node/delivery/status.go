@@ -28,6 +28,8 @@ type QueueStatus struct {
 
 	State       State
 	Address     string    // the collector's host:port; empty if it has never been in the table
+	NodeName    string    // of the collector's last known node; may be empty
+	Token       string    // id of the collector's last known token; only raft members know it
 	Routed      bool      // the rules can select the cluster, or their clusters are not known in advance
 	Code        string    // code of the collector's last failure; empty if it is healthy
 	NextAttempt time.Time // end of the backoff in StateBackoff; may have passed
@@ -74,6 +76,30 @@ func (u *Uploader) Status() []QueueStatus {
 	return all
 }
 
+// FormerCollectors returns the name of the last known node for each queue that has files for a collector that
+// has left the table.
+func (u *Uploader) FormerCollectors() map[string]string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	nodes := map[string]string{}
+	for _, q := range u.queues {
+		q.mu.Lock()
+		if !q.collector.listed && q.dir != nil && q.dir.files.Depth().Files > 0 && q.nodeNameLocked() != "" {
+			nodes[q.name] = q.nodeNameLocked()
+		}
+		q.mu.Unlock()
+	}
+	return nodes
+}
+
+// nodeNameLocked returns the name of the collector's last known node, or "".
+func (q *queue) nodeNameLocked() string {
+	if nameOf, node := q.u.cfg.NodeName, q.collector.node; nameOf != nil && node != "" {
+		return nameOf(node)
+	}
+	return ""
+}
+
 func (q *queue) status() QueueStatus {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -82,6 +108,7 @@ func (q *queue) status() QueueStatus {
 		Name: q.name, Cluster: q.cluster, Collector: q.id, State: StateOK, Address: c.endpoint.Address, Code: c.failureCode(),
 		InFlight: q.schedule.FilesInFlight(), Limit: q.schedule.Limit(), AtLeastOnce: c.legacy, Totals: q.totals,
 	}
+	s.NodeName, s.Token = q.nodeNameLocked(), c.token
 	s.Totals.Failures = maps.Clone(s.Totals.Failures)
 	if q.dir != nil {
 		s.HasDirectory, s.Depth = true, q.dir.files.Depth()

@@ -1,32 +1,29 @@
 package sending
 
 import (
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/datadir"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
 )
 
-func TestFormerOutboxesWithOnePathAreAllRecorded(t *testing.T) {
-	t.Parallel()
-	entries := map[string]formerRecord{}
-	for _, id := range []string{"a", "b", "a", "b"} {
-		addFormer(entries, "/out", formerRecord{ID: id})
+func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
+	scopes := []string{"collect:prices"}
+	table := fsm.Table{
+		Grants:   []fsm.Grant{{Token: "new", Site: "shop", Scopes: scopes}, {Token: "old", Site: "shop", Scopes: scopes}},
+		Revoked:  []string{"old"},
+		Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": {Collectors: []fsm.Collector{{ID: "other"}, {ID: "b", Token: "new"}}}},
 	}
-	if len(entries) != 2 || entries["/out"].ID != "a" || entries["/out#b"].Path != "/out" {
-		t.Errorf("%+v", entries)
+	q := delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: "shop~1", Token: "old"}
+	if got := formerDeviceRemedy(q); !strings.Contains(got, "sites rm shop~1`") {
+		t.Errorf("before the removal: got %q", got)
 	}
-}
-
-func TestDamagedListOfFormerOutboxesIsAnError(t *testing.T) {
-	t.Parallel()
-	for _, text := range []string{"{", `{"version":2}`} {
-		dir := t.TempDir()
-		nodetest.MustWrite(t, filepath.Join(dir, datadir.FormersFile), text)
-		if _, err := New(t.Context(), Config{DataDir: dir}); err == nil || !strings.Contains(err.Error(), "remove it") {
-			t.Errorf("%s: %v", text, err)
-		}
+	if got := formerCollectorRemedy(table, q); !strings.Contains(got, "queue move prices@a --to prices@b`") {
+		t.Errorf("after the removal: got %q", got)
+	}
+	q.NodeName, q.Ordered = "shop", true
+	if got := formerDeviceRemedy(q) + formerCollectorRemedy(table, q); got != "" {
+		t.Errorf("an ordered queue of a device that has its name: got %q", got)
 	}
 }

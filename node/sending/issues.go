@@ -120,8 +120,10 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		fault.Since = c.Since
 		return fault
 	}
-	if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
-		c.Remedy = cmp.Or(tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
+	if q.State == delivery.StateGone {
+		c.Remedy = cmp.Or(formerCollectorRemedy(loopback.Table(), q), c.Remedy)
+	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
+		c.Remedy = cmp.Or(formerDeviceRemedy(q), tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
 		if fault := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); !fault.OK() {
 			fault.Since = c.Since
@@ -132,6 +134,36 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		}
 	}
 	return c
+}
+
+// formerCollectorRemedy returns the remedy for a site's collector that has left the table, because its right was
+// withdrawn or its device was replaced. It returns "" in other cases.
+func formerCollectorRemedy(table fsm.Table, q delivery.QueueStatus) string {
+	grant, found := table.Grant(q.Token)
+	if found && !slices.Contains(table.Revoked, q.Token) && !grant.Allows("collect:"+string(q.Cluster)) {
+		return fmt.Sprintf("the site's right was withdrawn; deliver the files with `bucket-relay sites set %s --collect %s`, "+
+			"or delete them with `bucket-relay queue drop %s`", grant.Site, q.Cluster, q.Name)
+	}
+	if !found || q.Ordered { // the next device may have later files already
+		return ""
+	}
+	for _, c := range table.Clusters[q.Cluster].Collectors {
+		if next, _ := table.Grant(c.Token); c.Token != q.Token && strings.EqualFold(next.Site, grant.Site) && !slices.Contains(table.Revoked, c.Token) {
+			return fmt.Sprintf("the site has a new device; move the files to it with `bucket-relay queue move %s --to %s`",
+				q.Name, httpapi.QueueName(string(q.Cluster), string(c.ID)))
+		}
+	}
+	return ""
+}
+
+// formerDeviceRemedy returns the remedy for a locked-out collector whose node has lost its name to another
+// device, or "" if the node still has its name.
+func formerDeviceRemedy(q delivery.QueueStatus) string {
+	if !strings.Contains(q.NodeName, "~") {
+		return ""
+	}
+	return fmt.Sprintf("another device has the site's name; unless that device is about to take over the collector, run `bucket-relay sites rm %s`; "+
+		"the queued files are kept, and `bucket-relay queue ls` then shows how to move them", q.NodeName)
 }
 
 // tokenRemedy returns the remedy for a collector whose node's token is rejected, or "" if the table

@@ -3,6 +3,7 @@ package sending
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -57,6 +58,15 @@ func (o *Outboxes) Statuses() (all []Status) {
 		all = append(all, o.statusOf(r))
 	}
 	return append(all, o.pendingStatuses()...)
+}
+
+// FormerCollectors combines [delivery.Uploader.FormerCollectors] of all outboxes.
+func (o *Outboxes) FormerCollectors() map[string]string {
+	nodes := map[string]string{}
+	for _, r := range o.all() {
+		maps.Copy(nodes, r.uploader.FormerCollectors())
+	}
+	return nodes
 }
 
 // Blocked returns why one of the outboxes cannot claim files, or "" if all can.
