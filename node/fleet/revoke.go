@@ -2,9 +2,7 @@ package fleet
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -80,13 +78,19 @@ func (h Holders) Select(patterns []string) ([]Holder, error) {
 		return nil, httpapi.Problemf(httpapi.ErrInvalid, "sites is empty: want a name or a pattern such as shop-*")
 	}
 	selected := map[string]Holder{}
+	holders, selectors := h.selectors()
 	for _, pattern := range patterns {
-		found, err := h.match(pattern)
+		found, byName, err := matchSites(selectors, pattern)
 		if err != nil {
 			return nil, err
 		}
-		for _, holder := range found {
-			selected[holder.Name] = holder
+		for _, i := range found {
+			holder := holders[i]
+			if byName && len(holder.Devices) > 1 && !strings.EqualFold(holder.Name, pattern) { // the caller may expect the other devices to keep working
+				return nil, httpapi.Problemf(httpapi.ErrConflict, "%s is one of %d machines of the site %s, whose tokens can be revoked only together; use the name %[3]s",
+					pattern, len(holder.Devices), holder.Name)
+			}
+			selected[holder.Name] = *holder
 		}
 	}
 	all := slices.SortedFunc(maps.Values(selected), func(x, y Holder) int { return httpapi.CompareNames(x.Name, y.Name) })
@@ -98,28 +102,17 @@ func (h Holders) Select(patterns []string) ([]Holder, error) {
 	return all, nil
 }
 
-func (h Holders) match(pattern string) (found []Holder, err error) {
-	lower := strings.ToLower(pattern)
-	if holder := h.byName[lower]; holder != nil {
-		return []Holder{*holder}, nil
-	}
-	if _, err := path.Match(lower, ""); err != nil {
-		return nil, httpapi.Problemf(httpapi.ErrInvalid, "%.120q is not a valid pattern: want a name, or a pattern such as shop-*", pattern)
-	}
-	for key, holder := range h.byName {
-		i := slices.IndexFunc(holder.Devices, func(s httpapi.Site) bool { return s.NodeID == pattern || strings.EqualFold(s.Name, pattern) })
-		if i >= 0 && len(holder.Devices) > 1 { // the caller may expect the other devices to keep working
-			return nil, httpapi.Problemf(httpapi.ErrConflict, "%s is one of %d machines of the site %s, whose tokens can be revoked only together; use the name %[3]s",
-				holder.Devices[i].Name, len(holder.Devices), holder.Name)
+// selectors returns all holders, sorted by name, and the selector of each.
+func (h Holders) selectors() (holders []*Holder, selectors []selector) {
+	for _, key := range slices.Sorted(maps.Keys(h.byName)) {
+		holder := h.byName[key]
+		s := selector{name: holder.Name, isNameOnly: holder.isGone()}
+		for _, device := range holder.Devices {
+			s.aliases = append(s.aliases, device.Name, device.NodeID)
 		}
-		if matches, _ := path.Match(lower, key); matches && !holder.isGone() || i >= 0 {
-			found = append(found, *holder)
-		}
+		holders, selectors = append(holders, holder), append(selectors, s)
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("%w: the network has no site %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, pattern)
-	}
-	return found, nil
+	return holders, selectors
 }
 
 func (h Holders) checkRevocable(holder Holder, selected map[string]Holder) error {

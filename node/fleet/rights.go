@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -175,30 +174,17 @@ func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Ti
 // selectHolders returns the holders that match a pattern. The value is true for a holder that was given by its
 // name or node id.
 func selectHolders(holders []*rightsHolder, patterns []string) (map[*rightsHolder]bool, error) {
-	selected, byAlias := map[*rightsHolder]bool{}, map[string]*rightsHolder{}
-	for _, h := range holders {
-		for _, alias := range append(h.aliases, h.name) {
-			byAlias[strings.ToLower(alias)] = h
-		}
+	selected, selectors := map[*rightsHolder]bool{}, make([]selector, len(holders))
+	for i, h := range holders {
+		selectors[i] = selector{name: h.name, aliases: h.aliases}
 	}
 	for _, pattern := range patterns {
-		h, found := byAlias[strings.ToLower(pattern)]
-		if found {
-			selected[h] = true
-			continue
+		found, byName, err := matchSites(selectors, pattern)
+		if err != nil {
+			return nil, err
 		}
-		for _, h := range holders {
-			matches, err := path.Match(strings.ToLower(pattern), strings.ToLower(h.name))
-			if err != nil {
-				return nil, fmt.Errorf("%w: %.120q is not a valid pattern", httpapi.ErrInvalid, pattern)
-			}
-			if matches {
-				byName := selected[h] // another element may have named it
-				selected[h], found = byName, true
-			}
-		}
-		if !found {
-			return nil, fmt.Errorf("%w: no site matches %.120q; `bucket-relay sites` lists the sites", httpapi.ErrNotFound, pattern)
+		for _, i := range found {
+			selected[holders[i]] = selected[holders[i]] || byName // another element may have named it
 		}
 	}
 	return selected, nil
