@@ -51,7 +51,11 @@ func (t *tally) report(v verdict, s scope, now time.Time) result {
 	case len(s.senders) == 0:
 		e.State = httpapi.ExpectUnknown
 		c = spool.Waiting(fmt.Sprintf("no site matches %s, so no file is expected", strings.Join(t.From, ", ")),
-			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined, and until it is revoked")
+			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined, and until it is revoked or may no longer send to the cluster")
+	case len(s.unmatched) > 0:
+		e.State = httpapi.ExpectUnknown
+		c = spool.Waiting(fmt.Sprintf("no site or member is named %s, so no file is expected from there", list(s.unmatched)),
+			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined")
 	}
 	return t.result(e, c, v.deadline)
 }

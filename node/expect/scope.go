@@ -32,6 +32,7 @@ type scope struct {
 	// witnesses has the node ids of the members whose history must be complete to prove that a file is missing.
 	witnesses    []string
 	hasCollector bool
+	unmatched    []string // the names without wildcards in from that no member or site has
 }
 
 // scopeOf returns the rule's scope in a network.
@@ -59,7 +60,7 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 		}
 	}
 	if len(r.From) > 0 {
-		s.senders = append(s.senders, r.sitesOf(net, unrecorded)...)
+		s.senders, s.unmatched = append(s.senders, r.sitesOf(net, unrecorded)...), r.unmatchedNames(net)
 		slices.SortFunc(s.senders, func(a, b sender) int { return httpapi.CompareNames(a.name, b.name) })
 		return s
 	}
@@ -70,7 +71,7 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 	return s
 }
 
-// sitesOf returns the sites that match from and are not revoked. A machine that was replaced is listed with a
+// sitesOf returns the sites that must deliver files. A machine that was replaced is listed with a
 // suffix, but delivers under the name in its token. All machines of a name are therefore one sender.
 func (r rule) sitesOf(net surroundings, unrecorded doubt) (all []sender) {
 	verified := map[string]bool{}
@@ -79,11 +80,30 @@ func (r rule) sitesOf(net surroundings, unrecorded doubt) (all []sender) {
 	}
 	for _, site := range net.sites {
 		name, _, hasSuffix := strings.Cut(site.Name, "~")
-		if !site.Revoked && !(hasSuffix && verified[name]) && r.matches(site.Name) {
+		if !site.Revoked && !(hasSuffix && verified[name]) && r.selects(site, net.table) {
 			all = append(all, sender{name: site.Name, joined: site.FirstSeen, unrecorded: unrecorded})
 		}
 	}
 	return all
+}
+
+// selects reports whether from selects a site. A pattern skips a site that may not send to the cluster.
+func (r rule) selects(site httpapi.Site, table fsm.Table) bool {
+	if grant, found := table.Grant(site.Token); found && !grant.Allows("send:"+r.Cluster) {
+		return slices.Contains(r.From, site.Name)
+	}
+	return r.matches(site.Name)
+}
+
+// unmatchedNames returns the names without wildcards in from that no member or site has.
+func (r rule) unmatchedNames(net surroundings) (names []string) {
+	for i, name := range r.From {
+		isMember := slices.ContainsFunc(net.members, func(m query.Member) bool { return m.Name == name })
+		if !isMember && !strings.ContainsAny(name, "*?[") && !slices.ContainsFunc(net.sites, func(s httpapi.Site) bool { return r.from[i].Matches(s.Name) }) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (r rule) isSentBy(site httpapi.Site) bool {
