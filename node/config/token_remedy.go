@@ -23,7 +23,16 @@ func (c Config) TokenRemedies() TokenRemedies {
 }
 
 // Rejected is the remedy for a token that is revoked, has expired, or was signed by a removed network key.
+// A replaced device also has a revoked token, and another invitation would lock out its successor.
 func (r TokenRemedies) Rejected() string {
+	if r.Site == "" {
+		return r.NewToken()
+	}
+	return "if another device has replaced this one, stop this node; otherwise " + r.NewToken()
+}
+
+// NewToken says how to get a token in place of the node's current token.
+func (r TokenRemedies) NewToken() string {
 	if r.Site == "" {
 		return "put a token from `bucket-relay token new` in network.token_file, with every scope that this node needs, and reload"
 	}

@@ -97,7 +97,7 @@ func (n *Network) conflictFault(r *registrar) spool.Condition {
 		return spool.Condition{}
 	}
 	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
-		return spool.Stuck(reason, "if this device replaces another one, "+r.obstacle.remedies.Rejected())
+		return spool.Stuck(reason, "if this device replaces another one, "+r.obstacle.remedies.NewToken())
 	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {
