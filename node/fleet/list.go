@@ -165,6 +165,10 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
 	} else if s.TokenExpires != nil && now.After(e.TokenExpires) {
 		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
+		if e.mayHaveEarlierToken(around, now) {
+			token = spool.Waiting("silent for longer than its shortened token lifetime, but the token of its invitation may still be valid",
+				"check the site's power and its link; only if the site then reports that its token is rejected, "+token.Remedy)
+		}
 		token.Since = e.TokenExpires
 	}
 	if e.Silent {
@@ -178,4 +182,13 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 		reported = e.Report.Condition(e.Report.At)
 	}
 	return spool.Worst(token, sharedToken, silence, reported)
+}
+
+// mayHaveEarlierToken reports whether the site's lifetime was shortened and a token from before may still be
+// valid. The site then falls back to its token file, and renews that token.
+func (e entry) mayHaveEarlierToken(around Surroundings, now time.Time) bool {
+	g, _ := around.Table.Grant(e.Token)
+	return g.Renews() && slices.ContainsFunc(around.Tokens, func(t fsm.Token) bool {
+		return t.ID == e.Token && t.ExpiresMS > now.UnixMilli()+g.LifetimeMS
+	})
 }
