@@ -31,10 +31,10 @@ traffic on the links to the sites.
 CONTACT is the time since the site's last heartbeat. SENT is the time since it
 last sent a file to a member, and RECEIVED since it last received one from a
 member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
-oldest one. TOKEN is the time until its token expires, or renews if the token
-renews itself and has more than 14 days left. STATUS is ok, waiting (recovers by
-itself) or stuck (an operator must act). A site that has missed three heartbeats
-is silent.
+oldest one. TOKEN is the time until its token expires, or revoked, or renews if
+the token renews itself and the site is in contact or has more than 14 days
+left. STATUS is ok, waiting (recovers by itself) or stuck (an operator must
+act). A site that has missed three heartbeats is silent.
 
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
 has not caught up. With upgrade or no-base-dir, the site needs that one step.
@@ -79,7 +79,7 @@ func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error
 
 func isUntroubled(s httpapi.Site) bool {
 	sharesName := strings.Contains(s.Name, "~")
-	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead == 0 && (s.TokenExpires == nil || time.Until(*s.TokenExpires) > tokenWarning)
+	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead == 0 && (s.TokenExpires == nil || renewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {
@@ -111,12 +111,24 @@ func ageOf(t *time.Time) string {
 	return console.Age(max(0, time.Since(*t)))
 }
 
-// tokenCell returns the column TOKEN. The expiry of a token that renews itself matters only when it is near.
+// tokenCell returns the column TOKEN.
 func tokenCell(s httpapi.Site) string {
-	if s.Rights != nil && s.Rights.Renews && s.Managed != "" && s.TokenExpires != nil && time.Until(*s.TokenExpires) > tokenWarning {
+	switch {
+	case s.Revoked:
+		return "revoked"
+	case renewsInTime(s):
 		return "renews"
 	}
 	return tokenLeft(s)
+}
+
+// renewsInTime reports whether a site's token renews itself, and the site is in contact or has time to return.
+func renewsInTime(s httpapi.Site) bool {
+	if s.Rights == nil || !s.Rights.Renews || s.Managed == "" || s.TokenExpires == nil {
+		return false
+	}
+	left := time.Until(*s.TokenExpires)
+	return left > tokenWarning || left > 0 && !s.Silent
 }
 
 // tokenLeft returns the time until a site's token expires.
@@ -141,7 +153,9 @@ func describeSite(s httpapi.Site) string {
 	}
 	switch {
 	case s.TokenExpires == nil:
-	case tokenCell(s) == "renews":
+	case s.Revoked:
+		text += ", token revoked"
+	case renewsInTime(s):
 		text += ", token renews itself"
 	case time.Until(*s.TokenExpires) > 0:
 		text += ", token expires in " + tokenLeft(s)
