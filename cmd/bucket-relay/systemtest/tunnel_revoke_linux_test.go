@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -45,6 +47,17 @@ func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
 	w.writeFile(token, renewed)
 	far.mustRequest("POST", "/v1/reload", "")
 	down.awaitEmpty(waitLimit)
+}
+
+// awaitFollower returns a member that is not the leader. Unlike awaitLeader, it works with a network key.
+func awaitFollower(t *testing.T, members []*node) *node {
+	t.Helper()
+	var st httpapi.Status
+	nodetest.Within(t, waitLimit, "a leader", func() (bool, string) {
+		out, _ := members[0].cliCommand("status", "--json").Output() // the exit code reflects the node's condition
+		return json.Unmarshal(out, &st) == nil && st.Leader != "", string(out)
+	})
+	return members[slices.IndexFunc(members, func(n *node) bool { return n.name != st.Leader })]
 }
 
 // revokeSender opens a tunnel to the site through each gateway, revokes the sender's token and waits for the

@@ -105,14 +105,3 @@ func TestReplacedSiteMissesNoFile(t *testing.T) {
 		t.Errorf("former devices are listed:\n%s", text)
 	}
 }
-
-// awaitFollower returns a member that is not the leader. Unlike awaitLeader, it works with a network key.
-func awaitFollower(t *testing.T, members []*node) *node {
-	t.Helper()
-	var st httpapi.Status
-	nodetest.Within(t, waitLimit, "a leader", func() (bool, string) {
-		out, _ := members[0].cliCommand("status", "--json").Output() // the exit code reflects the node's condition
-		return json.Unmarshal(out, &st) == nil && st.Leader != "", string(out)
-	})
-	return members[slices.IndexFunc(members, func(n *node) bool { return n.name != st.Leader })]
-}
