@@ -84,7 +84,7 @@ func (t *Tracker) setRights(ctx context.Context, network Grants, req httpapi.Sit
 type rightsHolder struct {
 	name    string
 	aliases []string // the node ids and listed names of its machines
-	// grants has one grant for each token that is not revoked. That of a token in use comes first.
+	// grants has one grant for each token that is not revoked. The grant of a token in use comes first.
 	grants    []fsm.Grant
 	inContact bool
 	obstacle  string // why there is no grant, with the remedy

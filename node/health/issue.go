@@ -40,7 +40,7 @@ type Issue struct {
 	Cause  string
 	Files  int           // number of affected files; 0 if unknown
 	Oldest time.Duration // age of the oldest affected file; 0 if unknown
-	// Deadline is the latest deadline that was missed, or zero. If it advances, webhooks are told again.
+	// Deadline is the latest deadline that was missed, or zero. If it advances, webhooks get the problem again.
 	Deadline time.Time
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
-// serveInheritance tells a site's new device which collectors of a cluster it may take over.
+// serveInheritance lists the collectors of a cluster that a site's new device may take over.
 func (n *Network) serveInheritance(w http.ResponseWriter, r *admin.Request) error {
 	t, err := n.tracker()
 	if err != nil {

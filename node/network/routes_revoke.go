@@ -67,7 +67,7 @@ func (n *Network) serveReplaceSite(w http.ResponseWriter, r *admin.Request) erro
 		return admin.WriteJSON(w, out)
 	}
 	// The new token comes first, so that a failure never locks a site out without an invitation. If the
-	// revocation fails, nobody has seen the new token, and a repeated request revokes it too.
+	// revocation fails, no client has seen the new token, and a repeated request revokes it too.
 	token, err := n.issuer.NewToken(r.Context(), out.Request)
 	if err != nil {
 		return err

@@ -51,7 +51,7 @@ func (w window) openingDay(t time.Time) int {
 	return int((t.Unix() + int64(offset) - int64(w.opens)*60) / (minutesPerDay * 60))
 }
 
-// joinOverlapping sorts periods and joins those that overlap. It reuses the slice.
+// joinOverlapping sorts periods and joins overlapping periods. It reuses the slice.
 func joinOverlapping(all []Period) []Period {
 	slices.SortFunc(all, func(a, b Period) int { return a.Opens.Compare(b.Opens) })
 	joined := all[:0]
