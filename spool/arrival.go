@@ -105,6 +105,9 @@ type Receipt struct {
 	Settled bool `json:"settled,omitempty"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.
 	Duplicate bool `json:"-"`
+	// Retain reports that the collector acknowledges processed files. The sender should keep the file until
+	// its [ProcessingState] is final. It is never set together with Settled.
+	Retain bool `json:"-"`
 	// Legacy reports that the peer is the collector of bucket-relay for Node.js, which issues no
 	// receipts.
 	Legacy bool `json:"-"`

@@ -1,15 +1,22 @@
 package spool
 
-import "strings"
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+)
 
 // The tag of a file is the extended attribute that an inbox sets when it publishes the file. It has
-// up to four lines, of which only the first is always present:
+// up to five lines, of which only the first is always present:
 //
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
+//	#<tracking id>             only in an inbox that acknowledges processed files
 //	@<name of the sender>
 //	possible-duplicate
 const (
+	// TrackingTag precedes the [TrackingID] in a tag.
+	TrackingTag = "\n#"
 	// SenderTag precedes the name of the sender in a tag.
 	SenderTag = "\n@"
 	// DuplicateTag is the last line of the tag of a file that is a possible duplicate.
@@ -31,4 +38,26 @@ func SenderOf(tag string) string {
 	_, rest, _ := strings.Cut(tag, SenderTag)
 	name, _, _ := strings.Cut(rest, "\n")
 	return name
+}
+
+// TrackingID distinguishes a published file from others that have had the same name. It has 16 lower-case
+// hexadecimal digits, so that the tag fits into the inode and the id can be used as a file name.
+type TrackingID string
+
+const trackingIDBytes = 8
+
+// NewTrackingID derives the tracking id from the bytes that identify a file in the inbox's ledger.
+func NewTrackingID(ledgerKey []byte) TrackingID {
+	sum := sha256.Sum256(ledgerKey)
+	return TrackingID(hex.EncodeToString(sum[:trackingIDBytes]))
+}
+
+// TrackingIDOf returns the tracking id in a file's tag, or "" if it has no valid one.
+func TrackingIDOf(tag string) TrackingID {
+	_, rest, _ := strings.Cut(tag, TrackingTag)
+	id, _, _ := strings.Cut(rest, "\n")
+	if len(id) != 2*trackingIDBytes || strings.Trim(id, "0123456789abcdef") != "" {
+		return ""
+	}
+	return TrackingID(id)
 }

@@ -38,6 +38,9 @@ type Collector struct {
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
 	// any OnConflict but the default.
 	Numbered bool `setting:"numbered"`
+	// Acknowledge says when a sender may delete a file: [AcknowledgePublished], the default, or
+	// [AcknowledgeProcessed], which excludes the OnConflict "replace".
+	Acknowledge Acknowledge `setting:"-"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
 	FileMode fs.FileMode `setting:"file_mode"`
@@ -53,6 +56,15 @@ type Collector struct {
 	// Managed is set if the inbox comes from the site's token instead of the file. See [Managed].
 	Managed bool `setting:"-"`
 }
+
+// Acknowledge is the moment at which a collector releases a file's sender from keeping the file.
+type Acknowledge string
+
+// The values of the setting acknowledge.
+const (
+	AcknowledgePublished Acknowledge = "published" // the file is durable in the inbox
+	AcknowledgeProcessed Acknowledge = "processed" // the consumer has finished with the file
+)
 
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }

@@ -39,6 +39,25 @@ type QueueStatus struct {
 	Ordered     bool      // the queue sends its files in order
 	BlockedBy   string    // the name of the first file of an ordered queue, if it cannot be delivered
 	Totals      Totals
+	Retained    Retained
+}
+
+// Retained describes the files that a queue has delivered and keeps until they are processed. They are not
+// part of [QueueStatus.Depth].
+type Retained struct {
+	Files  int
+	Bytes  int64
+	Oldest time.Time // when the outbox claimed the oldest file; zero if there is none
+	Failed int       // how many of the files are dead letters at the collector
+	// FailedName and FailedReason describe one of the failed files.
+	FailedName, FailedReason string
+	// LastFinished is when a retained file was last reported as processed or discarded; zero if none was.
+	LastFinished time.Time
+	// Processed and Discarded count the outcomes since the outbox was opened.
+	Processed, Discarded uint64
+	// Unprotected explains why files of this queue do not survive the loss of the collector's machine, although
+	// the collector acknowledges processed files. It is usually empty.
+	Unprotected string
 }
 
 // State says whether a queue sends to its collector. Its values appear in the API.

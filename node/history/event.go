@@ -26,6 +26,11 @@ const (
 	Removed   Kind = "removed"   // an operator removed the file or its queue
 	Vanished  Kind = "vanished"  // disappeared from its queue for an unknown reason
 
+	// The sender of a retained file has learned what the consumer did with it.
+	Processed Kind = "processed" // the consumer has finished with the file
+	Failed    Kind = "failed"    // the file is a dead letter at the collector; Reason says why
+	Discarded Kind = "discarded" // an operator removed that dead letter
+
 	missed  Kind = "missed"  // a gap from At to Until; Size counts its events, if they are known
 	resumed Kind = "resumed" // follows missed, so that the segment's period includes the whole gap
 )
@@ -52,6 +57,8 @@ type Event struct {
 	Hops string `json:"hops,omitempty"`
 	// Repeated reports that the collector had already published a delivered file, at some time after Taken.
 	Repeated bool `json:"repeated,omitempty"`
+	// Retained reports that the outbox keeps a delivered file until it is processed.
+	Retained bool `json:"retained,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
 	Until time.Time `json:"until,omitzero"`
 	// Taken is when the outbox claimed the file. It is zero for inbox events.
@@ -118,6 +125,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	}
 	if e.Repeated {
 		b = append(b, `,"repeated":true`...)
+	}
+	if e.Retained {
+		b = append(b, `,"retained":true`...)
 	}
 	if e.Attempts > 0 {
 		b = strconv.AppendInt(append(b, `,"attempts":`...), int64(e.Attempts), 10)
