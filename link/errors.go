@@ -83,6 +83,21 @@ const (
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
 )
 
+// Codes for files that a sender retains until they are processed.
+const (
+	// CodeNotAcknowledged means that the collector does not acknowledge processed files: the setting is
+	// off, its release is older, or it is bucket-relay for Node.js. It issues final receipts.
+	CodeNotAcknowledged = "not-acknowledged"
+	// CodeQueryBlocked means that another server, such as a reverse proxy, has rejected a query. The
+	// collector may still acknowledge processed files, so sending the files again would not help.
+	CodeQueryBlocked = "query-blocked"
+	// CodeBadStates means that the response to a query reported success, but was incomplete or malformed.
+	CodeBadStates = "bad-states"
+	// CodeAfterUnknown means that the collector has no record of the file in [Offer.After]. The outcome is
+	// Refused, unless an earlier try of the same request may have arrived.
+	CodeAfterUnknown = "after-unknown"
+)
+
 // CodeBehind is the code of an offer with InOrder that was not published because an earlier offer
 // failed. It says nothing about the file or the collector.
 const CodeBehind = "behind"

@@ -33,6 +33,15 @@ type Link interface {
 	// an [*Error].
 	Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Watermark) error
 
+	// Ask returns the processing state of each file, in the order of keys. keys holds 1 to [MaxAsk]
+	// idempotency keys of files whose receipts had Retain set. The query is smallest if item ids are
+	// in ascending order. A collector of a cluster other than cluster rejects the query, unless
+	// cluster is "". Ask changes nothing at a collector of any kind.
+	//
+	// Ask returns either all states or an [*Error]. [CodeNotAcknowledged] means that the collector
+	// itself has declined, so its receipts are now final. No other error says anything about the files.
+	Ask(ctx context.Context, cluster string, keys []string) ([]spool.Processing, error)
+
 	// Capabilities returns what the link has learned about the collector so far. The value
 	// changes only during Send. Capabilities performs no I/O, so the caller may hold a lock.
 	Capabilities() Capabilities
@@ -41,6 +50,9 @@ type Link interface {
 	// process exchanges data with the collector's host. Path performs no I/O, so the caller may hold a lock.
 	Path() Path
 }
+
+// MaxAsk is the most files in one query.
+const MaxAsk = 512
 
 // Path describes the network path to a collector. The zero value means that no connection has been open
 // yet.
@@ -112,6 +124,11 @@ type Offer struct {
 	spool.Arrival
 	Cluster string            // the intended cluster; a collector of another cluster rejects the file
 	Settled []spool.Watermark // the watermarks of the outbox that issued Key
+	// After is the idempotency key of an earlier file that the collector must have published, or "".
+	// A collector that has no record of that file publishes nothing and responds [CodeAfterUnknown].
+	// A collector that does not acknowledge processed files ignores After. All offers in one call of
+	// Send must have the same After.
+	After string
 	// Resume reports that the collector may have part of the file. Set it after an interrupted
 	// attempt. It is ignored for a collector that cannot resume.
 	Resume bool

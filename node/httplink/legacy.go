@@ -35,6 +35,11 @@ func (l legacyLink) Probe(ctx context.Context) error { return l.client.Connect(c
 // Settle implements link.Link. It does nothing, because the collector has no ledger.
 func (legacyLink) Settle(context.Context, spool.SpoolID, []spool.Watermark) error { return nil }
 
+// Ask implements link.Link. It sends no request, because the collector has no ledger.
+func (legacyLink) Ask(context.Context, string, []string) ([]spool.Processing, error) {
+	return nil, transfer.ErrLegacyNotAcknowledged
+}
+
 func (l legacyLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) {
 	if r.Err = checkName(l.Capabilities(), o.Name); r.Err == nil {
 		r.Receipt, r.Err = l.client.PutLegacy(ctx, l.to, o)

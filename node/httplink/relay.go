@@ -72,6 +72,12 @@ func (l *relayLink) Settle(ctx context.Context, outbox spool.SpoolID, marks []sp
 	return l.client.Settle(ctx, l.to, outbox, marks)
 }
 
+// Ask implements link.Link. The request is safe for every kind of collector, and the software at the
+// address may have changed since the last receipt. Ask therefore ignores the capabilities.
+func (l *relayLink) Ask(ctx context.Context, cluster string, keys []string) ([]spool.Processing, error) {
+	return l.client.Ask(ctx, l.to, cluster, keys)
+}
+
 func (l *relayLink) legacy() legacyLink { return legacyLink{l.client, l.to} }
 
 // sendOne sends a file in its own request. A collector of unknown kind gets the request of
