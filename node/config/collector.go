@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os/user"
@@ -10,6 +11,8 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // Collector configures one inbox and the address on which it receives files.
@@ -40,7 +43,7 @@ type Collector struct {
 	Numbered bool `setting:"numbered"`
 	// Acknowledge says when a sender may delete a file: [AcknowledgePublished], the default, or
 	// [AcknowledgeProcessed], which excludes the OnConflict "replace".
-	Acknowledge Acknowledge `setting:"-"`
+	Acknowledge Acknowledge `setting:"acknowledge"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
 	FileMode fs.FileMode `setting:"file_mode"`
@@ -69,7 +72,9 @@ const (
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
 
-func defaultCollector() Collector { return Collector{OnConflict: "suffix", FileMode: 0o640} }
+func defaultCollector() Collector {
+	return Collector{OnConflict: "suffix", Acknowledge: AcknowledgePublished, FileMode: 0o640}
+}
 
 // defaultAddress is the listen address of a collector without a configured address.
 const defaultAddress = "127.0.0.1"
@@ -87,6 +92,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
 			field{"by_sender", f.boolean(&c.BySender)},
 			field{"numbered", f.boolean(&c.Numbered)},
+			field{"acknowledge", f.text((*string)(&c.Acknowledge))},
 			field{"file_mode", f.fileMode(&c.FileMode)},
 			field{"file_group", f.group(&c.FileGroup)},
 			field{"max_file_size", f.size(&c.MaxFileBytes)},
@@ -171,11 +177,29 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	c.checkListing(k, col)
 	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
 	checkNumbered(k, col)
+	checkAcknowledge(k, col)
 	if col.FileMode&0o400 == 0 {
 		k.problem("file_mode", `include read permission for the owner, as in "0640"`, "file_mode %#o does not let the owner read the files", col.FileMode)
 	}
 	if !groupExists(col.FileGroup) {
 		k.problem("file_group", "create it with 'groupadd "+col.FileGroup+"', or use a numeric group id", "file_group %s does not exist on this machine", quote(col.FileGroup))
+	}
+}
+
+// checkAcknowledge validates the setting acknowledge against the other settings and the inbox's file system.
+func checkAcknowledge(k checker, col Collector) {
+	if col.Acknowledge != "" || k.given("acknowledge") { // a program that builds a Config may leave it empty
+		k.oneOf("acknowledge", string(col.Acknowledge), string(AcknowledgePublished), string(AcknowledgeProcessed))
+	}
+	if col.Acknowledge != AcknowledgeProcessed {
+		return
+	}
+	if col.OnConflict == "replace" {
+		k.problem("acknowledge", "remove one of the two settings",
+			"acknowledge: processed contradicts on_conflict: replace: a file that is replaced before it is read would count as processed")
+	}
+	if err, ok := errors.AsType[*spool.RemedyError](inbox.CheckTags(col.Spool)); ok {
+		k.problem("acknowledge", err.Remedy, "%v", err.Err)
 	}
 }
 

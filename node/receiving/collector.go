@@ -60,7 +60,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: in.publishedFunc(record), Recovered: record.recovered,
-		Monitor: &r.monitor,
+		AcknowledgeProcessed: r.acknowledgesProcessed(), Monitor: &r.monitor,
 	}
 	if former != "" {
 		return inbox.OpenMoved(in.life, cfg, former)
@@ -70,15 +70,22 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 
 // endpoint returns the inbox that handles a request.
 func (r *role) endpoint() transfer.Inbox {
-	if r.stalled.Load() {
-		return stalledInbox{r.inbox.Load()}
+	box := r.inbox.Load()
+	switch {
+	case r.stalled.Load():
+		return stalledInbox{box, r.acknowledgesProcessed()}
+	case r.acknowledgesProcessed():
+		return trackingInbox{box, &r.monitor}
 	}
-	return r.inbox.Load()
+	return box
 }
 
 // stalledInbox rejects new uploads while the disk hangs. Otherwise each upload would block a
 // thread, and its sender would wait for a timeout before it tries another collector.
-type stalledInbox struct{ *inbox.Inbox }
+type stalledInbox struct {
+	*inbox.Inbox
+	acknowledgesProcessed bool
+}
 
 var errInboxStalled = fmt.Errorf("%w: %w", spool.ErrUnavailable, diskguard.ErrStalled)
 
@@ -89,6 +96,12 @@ func (stalledInbox) Resume(spool.Arrival, int64) (spool.Staging, error) { return
 func (stalledInbox) Progress(string) (spool.Progress, error) {
 	return spool.Progress{}, errInboxStalled
 }
+
+func (stalledInbox) States([]string) ([]spool.Processing, error) { return nil, errInboxStalled }
+
+func (stalledInbox) Knows(string) (bool, error) { return false, errInboxStalled }
+
+func (s stalledInbox) AcknowledgesProcessed() bool { return s.acknowledgesProcessed }
 
 // checkOne checks one inbox and waits at most timeout for the result.
 func (in *Inboxes) checkOne(r *role, timeout time.Duration) {

@@ -94,7 +94,7 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 		return fmt.Errorf("%w: %s", spool.ErrDigestConflict, k)
 	case state != rowNone: // PREPARED also means published, because the earlier upload has ended
 		in.counts.duplicates.Add(1)
-		return &spool.DeliveredError{Receipt: r.receipt(true)}
+		return &spool.DeliveredError{Receipt: in.receiptOf(r, true)}
 	case in.cfg.OnConflict == ConflictSuffix:
 		return nil
 	}
@@ -169,7 +169,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 	case rowSettled:
 		return spool.Progress{Settled: true}, nil
 	case rowPrepared, rowDelivered:
-		receipt := r.receipt(true)
+		receipt := in.receiptOf(r, true)
 		return spool.Progress{Offset: r.size, Size: r.size, Receipt: &receipt}, nil
 	}
 	if err != nil {

@@ -40,6 +40,11 @@ type Config struct {
 	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
 	// Subdirectories, BySender and any OnConflict but ConflictSuffix. A name in use gets the next number.
 	Numbered bool
+	// AcknowledgeProcessed tells senders to retain each file until [Inbox.States] reports it as processed.
+	// It excludes ConflictReplace and needs extended attributes; see [CheckTags].
+	AcknowledgeProcessed bool
+	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.
+	Journal Journal
 	// FileMode is the mode of published files, regardless of the umask. 0 means 0o640.
 	FileMode fs.FileMode
 	// Group is the name or number of the group of published files. "" keeps the system's default.
@@ -100,6 +105,9 @@ func (c Config) withDefaults() Config {
 	if c.Recovered == nil {
 		c.Recovered = func(Publication, []Publication) {}
 	}
+	if c.Journal == nil {
+		c.Journal = noJournal
+	}
 	if c.OpenDir == nil {
 		c.OpenDir = disk.Open
 	}
@@ -137,6 +145,9 @@ func (c Config) validate() error {
 	}
 	if c.Numbered && (c.hasDirectories() || c.OnConflict != ConflictSuffix) {
 		return fmt.Errorf("inbox %s: a numbered inbox has no subdirectories and no conflict policy", c.Dir)
+	}
+	if c.AcknowledgeProcessed && c.OnConflict == ConflictReplace {
+		return fmt.Errorf("inbox %s: an inbox that replaces unread files cannot acknowledge processed files", c.Dir)
 	}
 	switch c.OnConflict {
 	case ConflictSuffix, ConflictReject, ConflictReplace:

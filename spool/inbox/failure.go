@@ -139,7 +139,7 @@ func (p *publisher) resolveInDoubt(group []*staging, cause error) {
 	}
 	for _, s := range group {
 		if r, ok := published[s.row.key]; ok {
-			s.sendResult(r.receipt(false), nil)
+			s.sendResult(p.in.receiptOf(r, false), nil)
 		} else {
 			s.sendResult(spool.Receipt{}, cmp.Or(s.rejection, diskError(cause)))
 		}

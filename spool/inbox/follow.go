@@ -17,7 +17,8 @@ import (
 //
 // If another directory is at the path, or directories in .relay were removed, Follow closes this
 // Inbox and opens a new one. The new inbox imports the record of deliveries, so nothing is
-// published twice. After an error, no inbox accepts files; call Follow again.
+// published twice. With [Config.AcknowledgeProcessed] it imports only the watermarks, so that senders
+// deliver their retained files again. After an error, no inbox accepts files; call Follow again.
 //
 // The caller must close the inbox that Follow returned last.
 func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
@@ -89,10 +90,14 @@ func (in *Inbox) logUnreadFiles(nextDir string) {
 		}
 		return nil
 	})
-	if err == nil && left > 0 {
-		in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.CurrentPath(in.dirs.root),
-			"remedy", fmt.Sprintf("process the files where they are, or move them to %s", nextDir))
+	if err != nil || left == 0 {
+		return
 	}
+	remedy := fmt.Sprintf("process the files where they are, or move them to %s", nextDir)
+	if in.cfg.AcknowledgeProcessed {
+		remedy = fmt.Sprintf("senders deliver the files that they retain to %s again; move only the other files there, such as those from curl", nextDir)
+	}
+	in.log.Warn("unread files remain in the former inbox directory", "files", left, "path", disk.CurrentPath(in.dirs.root), "remedy", remedy)
 }
 
 // dropParts removes the partial uploads from the former inbox directory. Their senders start again

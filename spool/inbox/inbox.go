@@ -77,6 +77,11 @@ func open(ctx context.Context, cfg Config, former *Inbox) (*Inbox, error) {
 	if err := CheckFileSystem(cfg.Dir); err != nil {
 		return nil, err
 	}
+	if cfg.AcknowledgeProcessed {
+		if err := CheckTags(cfg.Dir); err != nil {
+			return nil, err
+		}
+	}
 	followLink := former == nil || former.dirs.wasLink || former.cfg.Dir != cfg.Dir
 	d, err := openDirs(cfg.Dir, cfg.Monitor.Wrap(cfg.seams.openDir), followLink)
 	if err != nil {
@@ -121,9 +126,12 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		return err
 	}
 	in.counts.dead.Store(int64(dead))
+	imports := former != nil && former.phase == stopped // otherwise a former inbox had the same ledger
 	switch {
-	case former != nil && former.phase == stopped:
-		if err := in.ledger.Load().importFrom(former.ledger.Load(), former.publisher.published); err != nil {
+	case imports:
+		// The files of the former directory are not in this one. With their rows they would look processed.
+		withRows := !in.cfg.AcknowledgeProcessed
+		if err := in.ledger.Load().importFrom(former.ledger.Load(), former.publisher.published, withRows); err != nil {
 			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
@@ -131,7 +139,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	}
 	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
 	// former inbox has published, so mark those as DELIVERED first.
-	if former != nil && !hadStage {
+	if former != nil && !hadStage && (!imports || !in.cfg.AcknowledgeProcessed) {
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
 			return err
 		}

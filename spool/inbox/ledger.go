@@ -350,8 +350,8 @@ func (l *ledger) close() error { return l.db.Close() }
 // importFrom atomically imports the watermarks and DELIVERED rows of another ledger. The parameter
 // published holds the rows of files that were published but may still be PREPARED in that ledger.
 // They are imported as DELIVERED too. The other PREPARED rows are skipped: their senders have no
-// receipt and will retry.
-func (l *ledger) importFrom(from *ledger, published []row) (err error) {
+// receipt and will retry. If withRows is false, only the watermarks are imported.
+func (l *ledger) importFrom(from *ledger, published []row, withRows bool) (err error) {
 	defer faultsAsPanics()()
 	defer func() {
 		if recovered := recover(); recovered != nil {
@@ -360,6 +360,9 @@ func (l *ledger) importFrom(from *ledger, published []row) (err error) {
 	}()
 	return l.db.Update(func(tx *bbolt.Tx) error {
 		return from.db.View(func(old *bbolt.Tx) error {
+			if !withRows {
+				return importWatermarks(tx, old)
+			}
 			for _, r := range published {
 				if err := deliver(tx, r); err != nil {
 					return err

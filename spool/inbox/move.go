@@ -12,7 +12,8 @@ import (
 
 // OpenMoved is like Open for an inbox that was last open at formerDir. It completes the interrupted
 // publications there and imports the record of deliveries, so nothing is published twice. Unread
-// files stay in formerDir. The import is durable when OpenMoved returns, and may be repeated.
+// files stay in formerDir. The import is durable when OpenMoved returns, and may be repeated. With
+// [Config.AcknowledgeProcessed], only the watermarks are imported, as in [Inbox.Follow].
 //
 // If formerDir cannot be opened, the error is a [spool.RemedyError] that does not wrap the cause.
 // Open documents the other errors.
@@ -27,6 +28,7 @@ func OpenMoved(ctx context.Context, cfg Config, formerDir string) (*Inbox, error
 	}
 	formerCfg := cfg
 	formerCfg.Dir = formerDir
+	formerCfg.AcknowledgeProcessed = cfg.AcknowledgeProcessed && !lacksTags(formerDir) // that may be the reason for the move
 	former, err := Open(ctx, formerCfg)
 	if err != nil {
 		return nil, FormerDirError(formerDir, err)

@@ -269,21 +269,6 @@ type origin struct {
 	mtime time.Time
 }
 
-// tagOf returns the tag of a file. See spool.SenderTag for its format.
-func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
-	tag := a.Hops
-	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
-		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
-	}
-	if a.From != "" {
-		tag += spool.SenderTag + a.From
-	}
-	if a.PossibleDuplicate {
-		tag += spool.DuplicateTag
-	}
-	return tag
-}
-
 func originOf(tag string) (o origin, ok bool) {
 	_, line, _ := strings.Cut(tag, "\n")
 	line, _, _ = strings.Cut(line, "\n")

@@ -383,7 +383,7 @@ func (p *publisher) acknowledge(done []*staging, at time.Time, ahead bool) error
 	}
 	in.cfg.Published(publications)
 	for _, s := range done { // S8
-		s.sendResult(s.row.receipt(false), nil)
+		s.sendResult(in.receiptOf(s.row, false), nil)
 	}
 	disk.Crash(disk.PointAnswered)
 	return nil

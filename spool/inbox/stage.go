@@ -306,10 +306,8 @@ func (s *staging) hasDigest() bool {
 }
 
 func (s *staging) setAttributes(f disk.File) error {
-	if tag := s.in.tagOf(s.row.key, s.arrival); tag != "" {
-		if err := f.SetTag(tag); err != nil && disk.IsFull(err) {
-			return err // other errors are ignored: delivery does not depend on the tag
-		}
+	if err := s.writeTag(f); err != nil {
+		return err
 	}
 	if s.in.chmod || s.in.gid >= 0 {
 		if err := f.SetOwner(s.in.cfg.FileMode, s.in.gid); err != nil {

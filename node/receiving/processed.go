@@ -1,0 +1,49 @@
+package receiving
+
+import (
+	"errors"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+func (r *role) acknowledgesProcessed() bool { return r.cfg.Acknowledge == config.AcknowledgeProcessed }
+
+// trackingInbox is the inbox of a collector with `acknowledge: processed`.
+type trackingInbox struct {
+	*inbox.Inbox
+	monitor *disk.Monitor
+}
+
+// AcknowledgesProcessed returns true even for an inbox that is not open. A query then fails and is repeated.
+// Otherwise senders would conclude that the setting is off, and would forget their receipts.
+func (trackingInbox) AcknowledgesProcessed() bool { return true }
+
+// States is like [inbox.Inbox.States], but stops waiting for a disk that hangs.
+func (t trackingInbox) States(keys []string) ([]spool.Processing, error) {
+	return unlessStalled(t.monitor, func() ([]spool.Processing, error) { return t.Inbox.States(keys) })
+}
+
+// Knows is like [inbox.Inbox.Knows], but stops waiting for a disk that hangs.
+func (t trackingInbox) Knows(key string) (bool, error) {
+	return unlessStalled(t.monitor, func() (bool, error) { return t.Inbox.Knows(key) })
+}
+
+// unlessStalled returns the results of read, or errInboxStalled. It monitors read as a whole, because the
+// monitor does not observe every call that reads from the disk.
+func unlessStalled[T any](m *disk.Monitor, read func() (T, error)) (none T, _ error) {
+	var result T // belongs to read's goroutine after a stall
+	err := diskguard.UnlessStalled(m, func() error {
+		return m.Run(func() (err error) {
+			result, err = read()
+			return err
+		})
+	})
+	if errors.Is(err, diskguard.ErrStalled) {
+		return none, errInboxStalled
+	}
+	return result, err
+}

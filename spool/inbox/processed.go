@@ -1,0 +1,177 @@
+package inbox
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// Taken is a published file that is no longer in the inbox.
+type Taken struct {
+	Path string // the path under which the file was published
+	ID   spool.TrackingID
+}
+
+// Journal returns the state of each taken file according to the records of the consumer. The result has
+// the order of files. It is [spool.ProcessingDone] for a file of which the consumer has no record.
+type Journal func(inbox disk.Dir, files []Taken) ([]spool.Processing, error)
+
+// AcknowledgesProcessed reports whether senders should retain their files until they are processed.
+func (in *Inbox) AcknowledgesProcessed() bool { return in.cfg.AcknowledgeProcessed }
+
+// States returns the state of each file, in the order of the idempotency keys. It changes nothing.
+//
+// A file moves from stage/ to the inbox and from there into the consumer's journal. States looks in the
+// same order, so it cannot miss a file that moves meanwhile.
+//
+// Errors: ErrIdempotencyKey, ErrUnavailable, ErrIO and ErrClosed, and errors.ErrUnsupported without
+// [Config.AcknowledgeProcessed].
+func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
+	if err := in.enterAvailable(); err != nil {
+		return nil, err
+	}
+	defer in.index.leave()
+	if !in.cfg.AcknowledgeProcessed {
+		return nil, fmt.Errorf("%w: the inbox does not acknowledge processed files", errors.ErrUnsupported)
+	}
+	states := make([]spool.Processing, len(keys))
+	var taken []Taken
+	var takenAt []int // the index in keys of each taken file
+	for i, key := range keys {
+		r, state, err := in.findPublished(key)
+		if err != nil {
+			return nil, err
+		}
+		if state == rowNone || state == rowSettled {
+			states[i].State = spool.ProcessingUnknown
+			continue
+		}
+		file := Taken{Path: r.publishedAs, ID: r.key.trackingID()}
+		unread, err := in.isUnread(file)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
+		}
+		if states[i].State = spool.ProcessingPending; !unread {
+			taken, takenAt = append(taken, file), append(takenAt, i)
+		}
+	}
+	outcomes, err := in.readJournal(taken)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
+	}
+	for j, i := range takenAt {
+		states[i] = outcomes[j]
+	}
+	// A directory that was deleted or replaced has lost its files without processing them.
+	if err := in.dirs.checkInPlace(); err != nil {
+		return nil, fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
+	}
+	return states, nil
+}
+
+// Knows reports whether the inbox has published the file with the given idempotency key, or has a
+// watermark for it. Errors: ErrIdempotencyKey, ErrUnavailable, ErrIO, ErrClosed.
+func (in *Inbox) Knows(key string) (bool, error) {
+	if err := in.enterAvailable(); err != nil {
+		return false, err
+	}
+	defer in.index.leave()
+	_, state, err := in.findPublished(key)
+	return state != rowNone, err
+}
+
+// enterAvailable is like index.enter, but also fails while the inbox rejects files.
+func (in *Inbox) enterAvailable() error {
+	if err := in.index.unavailableErr(); err != nil {
+		return err
+	}
+	return in.index.enter()
+}
+
+// findPublished is like findScoped for a caller that does not own the item key. If it returns a row, the
+// file has been renamed into the inbox under the row's name.
+func (in *Inbox) findPublished(key string) (row, rowState, error) {
+	k, err := parseKey(key)
+	if err != nil {
+		return row{}, rowNone, err
+	}
+	r, state, err := in.findScoped(k, spool.BareKey(key))
+	if state != rowPrepared {
+		return r, state, err
+	}
+	// The file may still be in stage/, and may get another name or be rejected. Between two groups,
+	// however, every PREPARED row of an available inbox belongs to a published file.
+	in.publisher.workMu.Lock()
+	defer in.publisher.workMu.Unlock()
+	if err := in.index.unavailableErr(); err != nil {
+		return row{}, rowNone, err
+	}
+	return in.findScoped(k, spool.BareKey(key))
+}
+
+// isUnread reports whether a published file may still be at its path. It returns false only if the path
+// does not exist or is known to lead to something else.
+func (in *Inbox) isUnread(file Taken) (bool, error) {
+	st, err := in.dirs.root.Stat(file.Path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return false, nil
+	case errors.Is(err, spool.ErrUnsafe):
+		return !in.isAtOrBelowFile(path.Dir(file.Path)), nil // a symbolic link may lead to the file
+	case err != nil:
+		return false, err
+	case st.Mode.IsDir():
+		return false, nil
+	}
+	f, err := in.dirs.root.Open(file.Path)
+	if err != nil { // for example, the consumer has made the file unreadable
+		return !errors.Is(err, fs.ErrNotExist), nil
+	}
+	defer func() { _ = f.Close() }() // nothing was written
+	id := spool.TrackingIDOf(f.Tag())
+	return id == file.ID || id == "", nil
+}
+
+// isAtOrBelowFile reports whether a regular file has taken the name of dir or of one of its parents.
+func (in *Inbox) isAtOrBelowFile(dir string) bool {
+	st, err := in.dirs.root.Stat(dir)
+	if errors.Is(err, spool.ErrUnsafe) && dir != "." {
+		return in.isAtOrBelowFile(path.Dir(dir))
+	}
+	return err == nil && st.Mode.IsRegular()
+}
+
+// readJournal returns one state for each taken file.
+func (in *Inbox) readJournal(taken []Taken) ([]spool.Processing, error) {
+	if len(taken) == 0 {
+		return nil, nil
+	}
+	states, err := in.cfg.Journal(in.dirs.root, taken)
+	if err == nil && len(states) != len(taken) {
+		err = fmt.Errorf("the consumer's journal returned %d states for %d files", len(states), len(taken))
+	}
+	return states, err
+}
+
+// noJournal is the Journal of a consumer that keeps no records.
+func noJournal(_ disk.Dir, files []Taken) ([]spool.Processing, error) {
+	states := make([]spool.Processing, len(files))
+	for i := range states {
+		states[i].State = spool.ProcessingDone
+	}
+	return states, nil
+}
+
+// receiptOf returns the receipt that the sender of a row's item gets. A sender without an idempotency key
+// cannot ask for the file's state, so it is not told to retain the file.
+func (in *Inbox) receiptOf(r row, duplicate bool) spool.Receipt {
+	receipt := r.receipt(duplicate)
+	receipt.Retain = in.cfg.AcknowledgeProcessed && r.key.kind != keyPlain
+	return receipt
+}
+
+func (k itemKey) trackingID() spool.TrackingID { return spool.NewTrackingID(k.ledgerKey()) }

@@ -1,0 +1,62 @@
+package inbox
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// errTagNotStored is returned for a file whose file system has ignored its tag.
+var errTagNotStored = errors.New("the file system has not stored the extended attribute that `acknowledge: processed` needs")
+
+// tagOf returns the tag of a file. See spool.SenderTag for its format.
+func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
+	tag := a.Hops
+	if in.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
+		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
+	}
+	if in.cfg.AcknowledgeProcessed {
+		tag += spool.TrackingTag + string(k.trackingID())
+	}
+	if a.From != "" {
+		tag += spool.SenderTag + a.From
+	}
+	if a.PossibleDuplicate {
+		tag += spool.DuplicateTag
+	}
+	return tag
+}
+
+// writeTag sets the tag of a stage file or the spare. The sync of the content makes the tag durable.
+func (s *staging) writeTag(f disk.File) error {
+	tag := s.in.tagOf(s.row.key, s.arrival)
+	if tag == "" {
+		return nil
+	}
+	err := f.SetTag(tag)
+	switch {
+	case disk.IsFull(err):
+		return err
+	case !s.in.cfg.AcknowledgeProcessed:
+		return nil // delivery does not depend on the tag
+	case err == nil && f.Tag() != tag:
+		return errTagNotStored
+	}
+	return err
+}
+
+// CheckTags returns a *spool.RemedyError that wraps spool.ErrUnsafe if files in the directory at path cannot
+// have tags, which [Config.AcknowledgeProcessed] needs. It changes nothing. A path that cannot be examined
+// is not an error here.
+func CheckTags(path string) error {
+	if !lacksTags(path) {
+		return nil
+	}
+	return &spool.RemedyError{
+		Err:    fmt.Errorf("%w: `acknowledge: processed` needs extended attributes, which are not available in the inbox %s", spool.ErrUnsafe, path),
+		Remedy: "put the inbox on a Linux file system that has them, such as ext4, XFS or btrfs, or remove `acknowledge`",
+	}
+}
