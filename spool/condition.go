@@ -44,6 +44,7 @@ const (
 	CodeDeadLetters  Code = "dead-letters" // there are dead letters, or files wait behind one
 	CodeEachBlocked  Code = "each-blocked" // `bucket-relay each` cannot process files
 	CodeFetch        Code = "fetch"        // `bucket-relay fetch` has stopped, is blocked, or fails for some files
+	CodeRetained     Code = "retained"     // files that are delivered and not processed approach or reach a limit
 	CodeUnregistered Code = "unregistered" // a collector is not in the table
 	CodeWebhook      Code = "webhook"      // notifications do not reach a webhook
 )
