@@ -1457,6 +1457,8 @@ components:
         refused_connections: { type: integer, format: int64, description: 'Counts the connections that the listener''s limits rejected.' }
         last_file: { type: string, format: date-time, description: 'When a file was last published or, if none was, when the inbox was created.' }
         unread: { $ref: '#/components/schemas/Unread' }
+        acknowledge: { type: string, description: 'Processed if senders retain their files until the consumer has finished with them. It is omitted for the default, published.' }
+        unprotected: { $ref: '#/components/schemas/Unprotected' }
     Inheritance:
       description: 'The response to GET /v1/clusters/{name}/inheritance.'
       type: object
@@ -1638,6 +1640,7 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         ordered: { type: boolean, description: 'the files are sent in order' }
         blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
+        retained: { $ref: '#/components/schemas/Retained' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     QueueChange:
       description: 'A request to move or drop the files of one queue.'
@@ -1765,6 +1768,18 @@ components:
         done: { type: boolean }
         error: { type: string, description: 'why the resend stopped before it had tried all files' }
         until: { type: string, format: date-time, description: 'The effective `until`. After a dry run, a request that passes this time affects only files that were counted. It omits the unarchived files that have entered the archive since then.' }
+    Retained:
+      description: 'Counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and keeps until they are processed. They are not queued and are never late.'
+      type: object
+      required: [files, oldest_s]
+      properties:
+        files: { type: integer }
+        bytes: { type: integer, format: int64, description: 'their total size; a site does not report it' }
+        oldest_s: { type: number, description: 'age of the oldest file in seconds' }
+        failed: { type: integer, description: 'how many of the files are dead letters at a collector' }
+        failed_name: { type: string, description: 'The name of one failed file, `failed_reason` says why it failed, and `remedy` says what an operator can do. They are set only for a queue or target.' }
+        failed_reason: { type: string }
+        remedy: { type: string }
     RevokedSite:
       description: 'Describes a site whose tokens were revoked, or would be in a dry run.'
       type: object
@@ -1773,6 +1788,7 @@ components:
         name: { type: string }
         tokens: { type: array, items: { type: string }, description: 'Has the sorted ids of the tokens that this request revokes. It is empty if the site had no valid token left.' }
         backlog: { type: integer, description: 'Counts the files in the site''s outboxes at its last report. They stay on its device.' }
+        retained: { type: integer, description: 'Counts the files that the site had delivered, and that were not processed at its last report.' }
         inboxes: { type: array, items: { $ref: '#/components/schemas/SiteInbox' }, description: 'Has the site''s collectors. They stay in the table, so that files wait for a new device.' }
     RevokedSites:
       description: 'The response to POST /v1/sites/revoke.'
@@ -1814,6 +1830,7 @@ components:
         backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
         oldest: { type: string, format: date-time, description: 'since when the oldest of these files has waited' }
         dead: { type: integer, description: 'dead letters in the site''s outboxes and inboxes' }
+        retained: { $ref: '#/components/schemas/Retained' }
         last_sent: { type: string, format: date-time, description: 'When a member last published a file from the site, and `last_received` is when the site last acknowledged a file from a member. Files between two sites do not count.' }
         last_received: { type: string, format: date-time }
         status: { $ref: '#/components/schemas/Condition' }
@@ -1960,8 +1977,17 @@ components:
         reason: { type: string }
         remedy: { type: string }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+        retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
+    SiteRetained:
+      description: 'Counts the retained files in a `SiteReport`.'
+      type: object
+      required: [files, oldest_s]
+      properties:
+        files: { type: integer }
+        oldest_s: { type: integer, format: int64, description: 'age of the oldest file in seconds' }
+        failed: { type: integer, description: 'how many of the files are dead letters at a collector' }
     SiteRevocation:
       description: 'The body of POST /v1/sites/revoke.'
       type: object
@@ -1995,6 +2021,7 @@ components:
         reason: { type: string }
         remedy: { type: string }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+        retained: { $ref: '#/components/schemas/SiteRetained' }
     SitesChanged:
       description: 'The response to POST /v1/sites/rights.'
       type: object
@@ -2014,6 +2041,7 @@ components:
         in_flight: { type: integer, description: 'being sent, or being received' }
         dead: { type: integer, description: 'dead letters' }
         oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
+        retained: { $ref: '#/components/schemas/Retained' }
         state: { type: string, description: 'why the spool does not work; empty if it works' }
         targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by name or else by id' }
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
@@ -2072,7 +2100,7 @@ components:
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, fetch, unregistered and webhook. Version 0.4.0 and older omit it.' }
+        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, fetch, retained, unregistered and webhook. Version 0.4.0 and older omit it.' }
         source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
@@ -2120,6 +2148,7 @@ components:
         reason: { type: string }
         remedy: { type: string }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
+        retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
         serial: { type: string, description: 'chosen by the site' }
@@ -2163,6 +2192,10 @@ components:
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
         ordered: { type: boolean, description: 'the files are sent in order' }
         blocked_by: { type: string, description: 'The name of the first file of an ordered queue, if the collector rejects that file or the node cannot read it.' }
+        retained: { $ref: '#/components/schemas/Retained' }
+        processed: { type: integer, format: int64, description: 'And `discarded` count the retained files with that outcome since the node started.' }
+        discarded: { type: integer, format: int64 }
+        unprotected: { type: string, description: 'Explains why delivered files do not survive the loss of the collector''s machine, although the collector has `acknowledge: processed`. It is usually empty.' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
     Token:
       description: 'The record of a token.'
@@ -2252,6 +2285,13 @@ components:
       properties:
         version: { type: string, description: 'changes with the list' }
         sites: { type: array, items: { type: string }, description: 'Holds the sorted node ids. It is omitted if the request named the current version.' }
+    Unprotected:
+      description: 'Counts the files that an inbox with `acknowledge: processed` has published since its node started, and that no sender retains. They do not survive the loss of the inbox.'
+      type: object
+      required: [files]
+      properties:
+        files: { type: integer }
+        senders: { type: array, items: { type: string }, description: 'the names of at most 5 of their senders, sorted' }
     Unread:
       description: 'Counts the files in an inbox that no consumer has taken. The count is a few seconds old, or up to a minute for 100,000 files or more.'
       type: object

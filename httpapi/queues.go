@@ -40,7 +40,8 @@ type Queue struct {
 	Ordered bool       `json:"ordered,omitempty"`     // the files are sent in order
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
-	BlockedBy string `json:"blocked_by,omitempty"`
+	BlockedBy string   `json:"blocked_by,omitempty"`
+	Retained  Retained `json:"retained,omitzero"` // delivered and not processed; not part of Files
 	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
 }

@@ -47,6 +47,8 @@ type SiteState struct {
 	Reason  string `json:"reason,omitempty"`
 	Remedy  string `json:"remedy,omitempty"`
 	SinceS  int64  `json:"since_s,omitempty"` // seconds since the status became waiting or stuck
+	// Retained is omitted while all retained files are younger than 2 minutes and none has failed.
+	Retained SiteRetained `json:"retained,omitzero"`
 }
 
 // SiteSpool is an outbox or inbox in a [SiteReport].
@@ -85,6 +87,7 @@ func (s SiteState) bounded() SiteState {
 	s.Files, s.Dead = min(max(s.Files, 0), maxSiteFiles), min(max(s.Dead, 0), maxSiteFiles)
 	s.OldestS, s.SinceS = min(max(s.OldestS, 0), maxSiteAgeS), min(max(s.SinceS, 0), maxSiteAgeS)
 	s.Reason, s.Remedy = boundedText(s.Reason, maxSiteText), boundedText(s.Remedy, maxSiteText)
+	s.Retained = s.Retained.bounded()
 	return s
 }
 

@@ -28,6 +28,8 @@ type RevokedSite struct {
 	Tokens []string `json:"tokens"`
 	// Backlog counts the files in the site's outboxes at its last report. They stay on its device.
 	Backlog int `json:"backlog"`
+	// Retained counts the files that the site had delivered, and that were not processed at its last report.
+	Retained int `json:"retained,omitempty"`
 	// Inboxes has the site's collectors. They stay in the table, so that files wait for a new device.
 	Inboxes []SiteInbox `json:"inboxes"`
 }

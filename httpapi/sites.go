@@ -36,6 +36,9 @@ type Site struct {
 	Backlog int        `json:"backlog"`          // files that wait in the site's outboxes
 	Oldest  *time.Time `json:"oldest,omitempty"` // since when the oldest of these files has waited
 	Dead    int        `json:"dead"`             // dead letters in the site's outboxes and inboxes
+	// Retained counts the files in the site's outboxes that are delivered and not processed. A site reports the
+	// files of an outbox once the oldest is 2 minutes old or one has failed.
+	Retained Retained `json:"retained,omitzero"`
 
 	// LastSent is when a member last published a file from the site, and LastReceived is when the site last
 	// acknowledged a file from a member. Files between two sites do not count.

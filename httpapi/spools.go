@@ -35,6 +35,9 @@ type Spool struct {
 	InFlight int     `json:"in_flight"` // being sent, or being received
 	Dead     int     `json:"dead"`      // dead letters
 	OldestS  float64 `json:"oldest_s"`  // age of the oldest queued file in seconds, 0 when none
+	// Retained counts the files of an outbox that are delivered and not processed. A file that several collectors
+	// of a cluster have received counts once.
+	Retained Retained `json:"retained,omitzero"`
 
 	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by name or else by id
@@ -101,7 +104,14 @@ type Target struct {
 	Ordered     bool `json:"ordered,omitempty"` // the files are sent in order
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
-	BlockedBy string `json:"blocked_by,omitempty"`
+	BlockedBy string   `json:"blocked_by,omitempty"`
+	Retained  Retained `json:"retained,omitzero"` // delivered and not processed
+	// Processed and Discarded count the retained files with that outcome since the node started.
+	Processed uint64 `json:"processed,omitempty"`
+	Discarded uint64 `json:"discarded,omitempty"`
+	// Unprotected explains why delivered files do not survive the loss of the collector's machine, although the
+	// collector has `acknowledge: processed`. It is usually empty.
+	Unprotected string `json:"unprotected,omitempty"`
 	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
 }
@@ -163,6 +173,10 @@ type InboxCounts struct {
 	// LastFile is when a file was last published or, if none was, when the inbox was created.
 	LastFile *time.Time `json:"last_file,omitempty"`
 	Unread   *Unread    `json:"unread,omitempty"` // nil if unknown
+	// Acknowledge is processed if senders retain their files until the consumer has finished with them. It is
+	// omitted for the default, published.
+	Acknowledge string      `json:"acknowledge,omitempty"`
+	Unprotected Unprotected `json:"unprotected,omitzero"` // published files that no sender retains
 }
 
 // Unread counts the files in an inbox that no consumer has taken. The count is a few seconds old,

@@ -60,7 +60,7 @@ type Standing struct {
 	Remedy string     `json:"remedy,omitempty"` // what an operator can do
 	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
 	// Code identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked,
-	// fetch, unregistered and webhook. Version 0.4.0 and older omit it.
+	// fetch, retained, unregistered and webhook. Version 0.4.0 and older omit it.
 	Code spool.Code `json:"reason_code,omitempty"`
 	// Source is the kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the
 	// status is ok, and by version 0.4.0 and older.

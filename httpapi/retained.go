@@ -1,0 +1,49 @@
+package httpapi
+
+// Retained counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and
+// keeps until they are processed. They are not queued and are never late.
+type Retained struct {
+	Files   int     `json:"files"`
+	Bytes   int64   `json:"bytes,omitempty"`  // their total size; a site does not report it
+	OldestS float64 `json:"oldest_s"`         // age of the oldest file in seconds
+	Failed  int     `json:"failed,omitempty"` // how many of the files are dead letters at a collector
+	// FailedName is the name of one failed file, FailedReason says why it failed, and Remedy says what an
+	// operator can do. They are set only for a queue or target.
+	FailedName   string `json:"failed_name,omitempty"`
+	FailedReason string `json:"failed_reason,omitempty"`
+	Remedy       string `json:"remedy,omitempty"`
+}
+
+// Plus returns the total of two counts. It keeps the first description of a failed file.
+func (r Retained) Plus(other Retained) Retained {
+	example := other
+	if r.Failed > 0 {
+		example = r
+	}
+	return Retained{
+		Files: r.Files + other.Files, Bytes: r.Bytes + other.Bytes, OldestS: max(r.OldestS, other.OldestS), Failed: r.Failed + other.Failed,
+		FailedName: example.FailedName, FailedReason: example.FailedReason, Remedy: example.Remedy,
+	}
+}
+
+// Unprotected counts the files that an inbox with `acknowledge: processed` has published since its node
+// started, and that no sender retains. They do not survive the loss of the inbox.
+type Unprotected struct {
+	Files   int      `json:"files"`
+	Senders []string `json:"senders,omitempty"` // the names of at most 5 of their senders, sorted
+}
+
+// SiteRetained counts the retained files in a [SiteReport].
+type SiteRetained struct {
+	Files   int   `json:"files"`
+	OldestS int64 `json:"oldest_s"`         // age of the oldest file in seconds
+	Failed  int   `json:"failed,omitempty"` // how many of the files are dead letters at a collector
+}
+
+func (r SiteRetained) bounded() SiteRetained {
+	if r.Files <= 0 {
+		return SiteRetained{}
+	}
+	files := min(r.Files, maxSiteFiles)
+	return SiteRetained{Files: files, OldestS: min(max(r.OldestS, 0), maxSiteAgeS), Failed: min(max(r.Failed, 0), files)}
+}
