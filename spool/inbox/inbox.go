@@ -126,11 +126,10 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		return err
 	}
 	in.counts.dead.Store(int64(dead))
-	imports := former != nil && former.phase == stopped // otherwise a former inbox had the same ledger
+	// The files of the former inbox may not be in this directory. With their rows they would look processed.
+	withRows := !in.cfg.AcknowledgeProcessed
 	switch {
-	case imports:
-		// The files of the former directory are not in this one. With their rows they would look processed.
-		withRows := !in.cfg.AcknowledgeProcessed
+	case former != nil && former.phase == stopped:
 		if err := in.ledger.Load().importFrom(former.ledger.Load(), former.publisher.published, withRows); err != nil {
 			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}
@@ -139,7 +138,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	}
 	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
 	// former inbox has published, so mark those as DELIVERED first.
-	if former != nil && !hadStage && (!imports || !in.cfg.AcknowledgeProcessed) {
+	if former != nil && !hadStage && withRows {
 		if err := in.write(ledgerWrite{delivered: former.publisher.published}); err != nil {
 			return err
 		}
