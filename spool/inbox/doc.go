@@ -8,6 +8,7 @@
 // sender.go puts files into the directories of their senders.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. follow.go and move.go continue in another directory.
+// tag.go writes a file's extended attribute, and processed.go tells senders whether their files are processed.
 // provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
 //
 // # Terms
@@ -23,6 +24,9 @@
 // A group is a set of items that are published together and share one ledger transaction. The spare
 // is an empty stage file that is created in advance for the next single small file. The reserve is
 // the free disk space that uploads may not use; see [Config.ReserveBytes].
+//
+// With [Config.AcknowledgeProcessed], a sender retains each file after its receipt and asks for its state.
+// The tag of such a file has its [spool.TrackingID], which is derived from the item key.
 //
 // # On disk
 //

@@ -381,9 +381,9 @@ func TestTagIsSyncedBeforeTheRename(t *testing.T) {
 			}
 		case op.Kind == "rename" && isStageFile:
 			want(t, op.String()+": the tag is durable", synced[op.Name], true)
-			delete(tagged, op.Name)
-			delete(synced, op.Name)
-			fromSpare = fromSpare || op.Name == spareName
+			if op.Name == spareName { // the next spare has the same name
+				tagged[op.Name], synced[op.Name], fromSpare = false, false, true
+			}
 		}
 	}
 	want(t, "the scenario used the spare", fromSpare, true)
