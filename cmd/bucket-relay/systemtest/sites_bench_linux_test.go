@@ -40,6 +40,7 @@ func BenchmarkFleet(b *testing.B) {
 			f := startFleet(b, count)
 			pid := f.hub.cmd.Process.Pid
 			cost, writes := costOf(b, pid), f.raftIndex()
+			b.ReportMetric(1000*cost.cpu.Seconds()/float64(count), "CPU-ms/registration")
 			<-time.After(idlePeriod) // the measurement itself
 			b.ReportMetric(100*float64(costOf(b, pid).cpu-cost.cpu)/float64(idlePeriod), "%core")
 			b.ReportMetric(procValue(b, pid, "status", "VmRSS:")/1024, "MiB")
