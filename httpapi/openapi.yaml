@@ -1838,7 +1838,7 @@ components:
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck' }
         token: { type: string, description: 'id of the site''s token' }
-        token_expires: { type: string, format: date-time, description: 'omitted if the site has no token' }
+        token_expires: { type: string, format: date-time, description: 'Omitted if the site has no token. If the site is silent or its renewed token has expired, and the token in its token file lasts longer, it is the expiry of that token.' }
         revoked: { type: boolean, description: 'the token is revoked' }
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
@@ -1970,6 +1970,7 @@ components:
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -2141,6 +2142,7 @@ components:
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }

@@ -32,6 +32,9 @@ type SiteReport struct {
 	Unopened []string `json:"unopened,omitempty"`
 	// Overridden has at most 16 clusters whose inbox differs from the options of the token, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
+	// FallbackExpires is the expiry of the token in the site's token file. It is omitted unless that token outlasts
+	// the site's renewed token.
+	FallbackExpires time.Time `json:"fallback_expires,omitzero"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
@@ -64,6 +67,9 @@ type SiteSpool struct {
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
+	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
+		out.FallbackExpires = r.FallbackExpires.UTC()
+	}
 	if fsm.CheckIdent(r.Name) == nil {
 		out.Name = r.Name
 	}

@@ -52,10 +52,12 @@ type Site struct {
 	Remedy string     `json:"remedy,omitempty"` // what an operator can do
 	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck
 
-	Token        string     `json:"token,omitempty"`         // id of the site's token
-	TokenExpires *time.Time `json:"token_expires,omitempty"` // omitted if the site has no token
-	Revoked      bool       `json:"revoked,omitempty"`       // the token is revoked
-	Collectors   []string   `json:"collectors,omitempty"`    // ids of the site's collectors, sorted
+	Token string `json:"token,omitempty"` // id of the site's token
+	// TokenExpires is omitted if the site has no token. If the site is silent or its renewed token has expired, and
+	// the token in its token file lasts longer, it is the expiry of that token.
+	TokenExpires *time.Time `json:"token_expires,omitempty"`
+	Revoked      bool       `json:"revoked,omitempty"`    // the token is revoked
+	Collectors   []string   `json:"collectors,omitempty"` // ids of the site's collectors, sorted
 	// Rights is omitted if the site's token has no name. For a token from an older version, a member outside raft
 	// also omits it until the rights are changed.
 	Rights  *SiteRights `json:"rights,omitempty"`

@@ -104,7 +104,7 @@ func (n *Node) connectReporting() {
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, CollectorNames: n.collectorNames,
 	})
-	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config})
+	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
@@ -166,12 +166,15 @@ func (n *Node) recordTransfers(events []history.Event) {
 type siteSource struct {
 	samples *status.Sampler
 	config  func() config.Config
+	access  *access.Control
 }
 
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
-	return reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config()), latest.Outdated()
+	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
+	report.FallbackExpires = s.access.FallbackExpiry()
+	return report, latest.Outdated()
 }
 
 // Refresh implements site.Source.

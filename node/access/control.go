@@ -166,6 +166,7 @@ func (c *Control) Reload(next Settings) {
 		c.renewLocalToken()
 	}
 	if c.client != nil && next.Security.Token != "" {
+		c.client.setFallback(string(next.Security.TokenInFile))
 		c.client.setToken(string(next.Security.Token))
 		c.guard.SetRules(next.rules())
 	}

@@ -51,6 +51,7 @@ type clientCredentials struct {
 
 	mu       sync.Mutex // guards the fields below
 	token    string
+	fallback fallbackToken
 	issued   keyring.Credentials
 	renewErr error // why the last renewal failed
 }
@@ -94,6 +95,7 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 		tokenFile: datadir.NewSecretFile(filepath.Join(c.DataDir, config.RenewedTokenFile)),
 		token:     string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
 	}
+	cc.setFallback(string(c.Settings.Security.TokenInFile))
 	raw, err := os.ReadFile(path)
 	var saved clientFile
 	switch {
@@ -148,6 +150,9 @@ func (cc *clientCredentials) tokenFor(address string) string {
 	}
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
+	if cc.fallbackOutlastsLocked() && cc.Now().After(cc.current.Load().token.Expires) {
+		return cc.fallback.text // a member responds to it with the next token
+	}
 	return cc.token
 }
 

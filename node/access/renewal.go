@@ -40,3 +40,34 @@ func (cc *clientCredentials) wantedRevision(table fsm.Table) (revision uint64, o
 	grant, listed := table.Grant(token.ID)
 	return grant.Revision, listed && grant.Revision != token.Revision
 }
+
+// fallbackToken is the token in a site's token file. It outlasts its renewals if their lifetime was shortened.
+type fallbackToken struct {
+	text    string
+	expires time.Time
+}
+
+func (cc *clientCredentials) setFallback(text string) {
+	_, token, _ := keyring.FromToken(text) // package config has rejected an invalid token
+	cc.mu.Lock()
+	defer cc.mu.Unlock()
+	cc.fallback = fallbackToken{text, token.Expires}
+}
+
+func (cc *clientCredentials) fallbackOutlastsLocked() bool {
+	return cc.fallback.text != "" && cc.fallback.expires.After(cc.current.Load().token.Expires)
+}
+
+// FallbackExpiry returns when the token in a site's token file expires, if that is later than the expiry of the
+// token in effect. The site can renew its token until then. Otherwise the result is zero.
+func (c *Control) FallbackExpiry() time.Time {
+	if c.client == nil {
+		return time.Time{}
+	}
+	c.client.mu.Lock()
+	defer c.client.mu.Unlock()
+	if c.client.fallbackOutlastsLocked() {
+		return c.client.fallback.expires
+	}
+	return time.Time{}
+}

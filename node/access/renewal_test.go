@@ -32,6 +32,12 @@ const (
 func mustWriteSite(t *testing.T, layers ...siteFiles) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
+	mustWriteSiteIn(t, dir, layers...)
+	return dir
+}
+
+func mustWriteSiteIn(t *testing.T, dir string, layers ...siteFiles) {
+	t.Helper()
 	files := siteFiles{"relay.yaml": "data_dir: data\nnetwork: { servers: ['https://127.0.0.1:1'], token_file: token, tunnel: true }\n"}
 	for _, layer := range layers {
 		maps.Copy(files, layer)
@@ -43,7 +49,6 @@ func mustWriteSite(t *testing.T, layers ...siteFiles) (dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return dir
 }
 
 func mustReadSiteFile(t *testing.T, dir, name string) string {
@@ -179,5 +184,33 @@ func TestInterruptedRenewalLeavesAValidToken(t *testing.T) {
 				})
 			}
 		})
+	}
+}
+
+// The site was offline for longer than its shortened lifetime, and has not restarted.
+func TestRunningSiteRenewsAnExpiredTokenWithItsTokenFile(t *testing.T) {
+	t.Parallel()
+	member, now := mustOpenMember(t), time.Now().Truncate(time.Second)
+	first := keyring.Token{Holder: "shop", Scopes: []string{"send:kept"}, Renews: true, Made: now, Expires: now.Add(48 * time.Hour)}
+	cc := mustStartSite(t, mustWriteSite(t, siteFiles{"token": member.guard.Ring().Sign(&first, keyring.KeyID{})}))
+	site := &Control{client: cc}
+	if got := site.FallbackExpiry(); !got.IsZero() {
+		t.Errorf("before a renewal, the fallback expires at %v", got)
+	}
+	expired := first
+	expired.Revision, expired.Made, expired.Expires = 1, now.Add(-3*time.Hour), now.Add(-2*time.Hour)
+	cc.token = member.guard.Ring().SignAgain(expired, first.Key)
+	if err := cc.install(cc.token, cc.issued); err != nil {
+		t.Fatal(err)
+	}
+	table := tableWith(fsm.Grant{Token: first.ID, Site: "shop", Scopes: first.Scopes, Revision: 1, LifetimeMS: time.Hour.Milliseconds()})
+	if err := renewAt(t, member, table, cc, false); err != nil {
+		t.Fatal(err)
+	}
+	if got := cc.current.Load(); got.token.Revision != 1 || !got.token.Expires.After(now) || got.text != cc.tokenFor("hub:1") {
+		t.Errorf("the site has the token %+v, or presents another one", got.token)
+	}
+	if got := site.FallbackExpiry(); !got.Equal(first.Expires) {
+		t.Errorf("the fallback expires at %v, want %v", got, first.Expires)
 	}
 }

@@ -26,6 +26,8 @@ type Security struct {
 	TokenFile string `setting:"-"`
 	// Token is the content of TokenFile or its renewal in the data directory, or empty. A reload may change it.
 	Token Secret `setting:"network.token_file,reload"`
+	// TokenInFile is the content of TokenFile, even if Token is its renewal.
+	TokenInFile Secret `setting:"-"`
 	// PlainFrom lists the addresses that may send files and registrations without encryption or a
 	// token, as bucket-relay for Node.js does. A reload may change it.
 	PlainFrom []netip.Prefix `setting:"plain_from,reload"`

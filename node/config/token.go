@@ -79,7 +79,7 @@ func (c *Config) loadToken() (ps Problems) {
 		ps.add(c.at(key), remedyToken, "%s: %s does not contain a valid token", key, path)
 		return ps
 	}
-	c.Security.Token = Secret(c.tokenInEffect(token))
+	c.Security.Token, c.Security.TokenInFile = Secret(c.tokenInEffect(token)), Secret(token)
 	return nil
 }
 

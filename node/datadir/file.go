@@ -35,13 +35,16 @@ type write struct {
 }
 
 // NewFile returns the File at path, which is written as by WriteFile.
-func NewFile(path string) *File { return newFile(path, 0o640) }
+func NewFile(path string) *File { return newFile(osDisk{}, path, 0o640) }
 
 // NewSecretFile is like NewFile for a file that only the node's user may read.
-func NewSecretFile(path string) *File { return newFile(path, 0o600) }
+func NewSecretFile(path string) *File { return NewSecretFileOn(osDisk{}, path) }
 
-func newFile(path string, mode os.FileMode) *File {
-	return &File{path: path, store: func(data []byte) error { return writeFile(path, mode, data) }}
+// NewSecretFileOn is like NewSecretFile, but replaces the file through d.
+func NewSecretFileOn(d Disk, path string) *File { return newFile(d, path, 0o600) }
+
+func newFile(d Disk, path string, mode os.FileMode) *File {
+	return &File{path: path, store: func(data []byte) error { return writeFile(d, path, mode, data) }}
 }
 
 // Write replaces the content, which is durable if Write returns nil. The caller must not modify

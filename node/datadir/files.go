@@ -61,26 +61,26 @@ func SaveFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s exists and is not a regular file", path)
 	}
-	return replace(path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
+	return replace(osDisk{}, path, path+"."+NewID()+".partial", 0o640, write) // a unique name cannot clobber another file
 }
 
-func replace(path, partial string, mode os.FileMode, write func(io.Writer) error) (err error) {
-	f, err := os.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+func replace(d Disk, path, partial string, mode os.FileMode, write func(io.Writer) error) (err error) {
+	f, err := d.Create(partial, mode)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			_ = os.Remove(partial) // the first error takes precedence
+			_ = d.Remove(partial) // the first error takes precedence
 		}
 	}()
 	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := os.Rename(partial, path); err != nil {
+	if err := d.Rename(partial, path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return d.SyncDir(filepath.Dir(path))
 }
 
 // Rename renames a file within its directory, and syncs the directory. It replaces a file that has
@@ -100,10 +100,10 @@ const sector = 512
 // If the disk is full, WriteFile overwrites the file in place, provided that data is no longer than
 // the old file, and the old file fits in one sector. This needs no free space on most file systems.
 // The rest of the old file is filled with newlines, so readers must ignore trailing white space.
-func WriteFile(path string, data []byte) error { return writeFile(path, 0o640, data) }
+func WriteFile(path string, data []byte) error { return writeFile(osDisk{}, path, 0o640, data) }
 
-func writeFile(path string, mode os.FileMode, data []byte) error {
-	err := replace(path, path+".tmp", mode, func(w io.Writer) error {
+func writeFile(d Disk, path string, mode os.FileMode, data []byte) error {
+	err := replace(d, path, path+".tmp", mode, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
@@ -128,7 +128,7 @@ func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 
 // WriteSecret replaces a file that only the node's user may read.
 func WriteSecret(path, text string) error {
-	return replace(path, path+".tmp", 0o600, func(w io.Writer) error {
+	return replace(osDisk{}, path, path+".tmp", 0o600, func(w io.Writer) error {
 		_, err := io.WriteString(w, text+"\n")
 		return err
 	})
@@ -142,3 +142,14 @@ func WriteJSON(path string, v any) error {
 	}
 	return WriteFile(path, append(raw, '\n'))
 }
+
+// osDisk is the operating system's Disk.
+type osDisk struct{}
+
+func (osDisk) Create(path string, mode os.FileMode) (PartialFile, error) {
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+}
+
+func (osDisk) Rename(path, newPath string) error { return os.Rename(path, newPath) }
+func (osDisk) Remove(path string) error          { return os.Remove(path) }
+func (osDisk) SyncDir(path string) error         { return syncDir(path) }

@@ -132,7 +132,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		s.LastContact = e.heard.UTC()
 	}
 	if !e.TokenExpires.IsZero() {
-		s.TokenExpires = &e.TokenExpires
+		s.TokenExpires = new(e.usableUntil(now))
 	}
 	r := e.Report
 	if r == nil {
@@ -163,13 +163,9 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
 	if s.Revoked {
 		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
-	} else if s.TokenExpires != nil && now.After(e.TokenExpires) {
+	} else if s.TokenExpires != nil && now.After(*s.TokenExpires) {
 		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
-		if e.mayHaveEarlierToken(around, now) {
-			token = spool.Waiting("silent for longer than its shortened token lifetime, but the token of its invitation may still be valid",
-				"check the site's power and its link; only if the site then reports that its token is rejected, "+token.Remedy)
-		}
-		token.Since = e.TokenExpires
+		token.Since = *s.TokenExpires
 	}
 	if e.Silent {
 		silence = spool.Waiting("silent: no contact since "+s.LastContact.Format(time.RFC3339), "check the site's power and its link; "+retire)
@@ -184,11 +180,11 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	return spool.Worst(token, sharedToken, silence, reported)
 }
 
-// mayHaveEarlierToken reports whether the site's lifetime was shortened and a token from before may still be
-// valid. The site then falls back to its token file, and renews that token.
-func (e entry) mayHaveEarlierToken(around Surroundings, now time.Time) bool {
-	g, _ := around.Table.Grant(e.Token)
-	return g.Renews() && slices.ContainsFunc(around.Tokens, func(t fsm.Token) bool {
-		return t.ID == e.Token && t.ExpiresMS > now.UnixMilli()+g.LifetimeMS
-	})
+// usableUntil returns when the site's token expires. After its lifetime was shortened, a site that has missed the
+// renewal falls back to the token in its token file, so the expiry of that token counts.
+func (e entry) usableUntil(now time.Time) time.Time {
+	if r := e.Report; r != nil && r.FallbackExpires.After(e.TokenExpires) && (e.Silent || now.After(e.TokenExpires)) {
+		return r.FallbackExpires
+	}
+	return e.TokenExpires
 }

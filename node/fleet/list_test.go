@@ -4,22 +4,32 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func TestSiteWithAShortenedLifetimeIsNotLockedOutWhileAnEarlierTokenLasts(t *testing.T) {
+// The surroundings are empty, as on a member outside raft.
+func TestTokenOfASiteLastsWhileItsFallbackDoes(t *testing.T) {
 	now := time.Now()
-	e := entry{SiteRecord: httpapi.SiteRecord{Token: "t", TokenName: "shop", TokenExpires: now.Add(-time.Second), Silent: true}}
-	for left, want := range map[time.Duration]string{time.Hour: httpapi.StatusWaiting, time.Second: httpapi.StatusStuck} {
-		around := Surroundings{
-			Table:  fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", LifetimeMS: time.Minute.Milliseconds()}}},
-			Tokens: []fsm.Token{{ID: "t", ExpiresMS: now.Add(left).UnixMilli()}},
-		}
+	for name, c := range map[string]struct {
+		renewed, fallback, want time.Duration
+		silent                  bool
+		status                  string
+	}{
+		"in contact":       {time.Minute, time.Hour, time.Minute, false, httpapi.StatusOK},
+		"silent":           {time.Minute, time.Hour, time.Hour, true, httpapi.StatusWaiting},
+		"not silent yet":   {-time.Second, time.Hour, time.Hour, false, httpapi.StatusOK},
+		"renewal expired":  {-time.Second, time.Hour, time.Hour, true, httpapi.StatusWaiting},
+		"both expired":     {-time.Hour, -time.Second, -time.Second, true, httpapi.StatusStuck},
+		"fallback expired": {time.Hour, -time.Second, time.Hour, true, httpapi.StatusWaiting},
+	} {
+		report := httpapi.SiteReport{FallbackExpires: now.Add(c.fallback), SiteState: httpapi.SiteState{Status: httpapi.StatusOK}}
+		e := entry{SiteRecord: httpapi.SiteRecord{
+			Token: "t", TokenName: "shop", TokenExpires: now.Add(c.renewed), Silent: c.silent, Report: &httpapi.StoredReport{SiteReport: report.Bounded()},
+		}}
 		s := e.site("shop", now)
-		if s.SetCondition(e.condition(s, spool.Condition{}, around, now)); s.Status != want {
-			t.Errorf("with a record that lasts %v, the site is %s (%s), want %s", left, s.Status, s.Reason, want)
+		if s.SetCondition(e.condition(s, spool.Condition{}, Surroundings{}, now)); s.Status != c.status || !s.TokenExpires.Equal(now.Add(c.want)) {
+			t.Errorf("%s: the site is %s (%s), and its token lasts %v; want %s and %v", name, s.Status, s.Reason, s.TokenExpires.Sub(now), c.status, c.want)
 		}
 	}
 }
