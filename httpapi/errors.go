@@ -32,6 +32,9 @@ var (
 	// ErrWrongCollector is returned when a request is meant for another collector that previously
 	// had this address.
 	ErrWrongCollector = errors.New("request is for another collector")
+	// ErrAfterUnknown is returned when an inbox has no record of the file that must precede an upload.
+	// The sender should send its earlier files again.
+	ErrAfterUnknown = errors.New("the inbox has no record of the sender's previous file")
 	// ErrTooManyHops is returned when a file has passed through too many nodes, which indicates a
 	// routing loop. It is final.
 	ErrTooManyHops = errors.New("too many hops")

@@ -936,6 +936,7 @@ paths:
       summary: Deliver up to 1024 small files
       parameters:
         - { $ref: '#/components/parameters/Relay-In-Order' }
+        - { $ref: '#/components/parameters/Relay-After' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-To' }
         - { $ref: '#/components/parameters/Relay-Sender' }
@@ -948,6 +949,7 @@ paths:
       responses:
         '200':
           description: 'One line per part, in order: a `Receipt` with an additional field `status`, or a `Problem`. Parts without a line were not published. A compact batch gets a compact response'
+          headers: { Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' } }
           content:
             application/x-ndjson: { schema: { type: string } }
             application/vnd.bucket-relay.results: { schema: { type: string } }
@@ -976,6 +978,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
+        - { $ref: '#/components/parameters/Relay-After' }
         - { $ref: '#/components/parameters/Relay-To' }
         - { $ref: '#/components/parameters/Relay-Digest-Follows' }
         - { $ref: '#/components/parameters/Upload-Offset' }
@@ -987,9 +990,11 @@ paths:
       responses:
         '201':
           description: The file is in the inbox, on stable storage
+          headers: { Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '200':
           description: An earlier request delivered the file. The response repeats its receipt
+          headers: { Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
@@ -1009,6 +1014,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Settled' }
         - { $ref: '#/components/parameters/Relay-Possible-Duplicate' }
         - { $ref: '#/components/parameters/Relay-In-Order' }
+        - { $ref: '#/components/parameters/Relay-After' }
         - { $ref: '#/components/parameters/Relay-To' }
         - { $ref: '#/components/parameters/Relay-Digest-Follows' }
         - { $ref: '#/components/parameters/Upload-Offset' }
@@ -1020,9 +1026,11 @@ paths:
       responses:
         '201':
           description: The file is in the inbox, on stable storage
+          headers: { Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '200':
           description: An earlier request delivered the file. The response repeats its receipt
+          headers: { Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' } }
           content: { application/json: { schema: { $ref: '#/components/schemas/Receipt' } } }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
@@ -1040,7 +1048,9 @@ paths:
       responses:
         '200':
           description: The file is published
-          headers: { Upload-Complete: { $ref: '#/components/headers/Upload-Complete' } }
+          headers:
+            Upload-Complete: { $ref: '#/components/headers/Upload-Complete' }
+            Relay-Acknowledge: { $ref: '#/components/headers/Relay-Acknowledge' }
         '204': { $ref: '#/components/responses/Partial' }
         default: { $ref: '#/components/responses/Problem' }
 components:
@@ -1051,6 +1061,7 @@ components:
     Relay-Index:
       description: The index of the returned table, or of the first table that includes the change. Older nodes may omit it
       schema: { type: integer, format: int64 }
+    Relay-Acknowledge: { description: 'Present if the collector has `acknowledge: processed`. The sender can then query the state of the file with the method `RELAY-ASK`, which the Go package `httpapi/transfer` documents', schema: { type: string, example: processed } }
     Upload-Offset: { description: The number of bytes that the collector has stored, schema: { type: integer, format: int64 } }
     Upload-Complete: { description: '`?1` when the file is published, `?0` otherwise', schema: { type: string, example: '?1' } }
     Upload-Length: { description: 'The size of the whole file, if known', schema: { type: integer, format: int64 } }
@@ -1072,6 +1083,7 @@ components:
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
     Relay-In-Order: { name: Relay-In-Order, in: header, schema: { type: string, example: '?1' }, description: 'The first part of a batch that fails ends the batch, and the later parts get the code `behind`. A collector that supports this repeats the header in its response, also for a single file' }
+    Relay-After: { name: Relay-After, in: header, schema: { type: string, example: '"order-4710"' }, description: 'The idempotency key of an earlier file. A collector that has no record of that file rejects the request with 409 `after-unknown`' }
     Relay-To: { name: Relay-To, in: header, schema: { type: string }, description: '`<network id>/<collector id>`. Any other collector rejects the request' }
     Relay-Digest-Follows: { name: Relay-Digest-Follows, in: header, schema: { type: string, example: '?1' }, description: '`Repr-Digest` is sent as a trailer' }
     Upload-Offset: { name: Upload-Offset, in: header, schema: { type: integer, format: int64 }, description: The offset in the file at which the body begins. It must be 0 for `PUT` }

@@ -34,9 +34,8 @@ type Link interface {
 	Settle(ctx context.Context, outbox spool.SpoolID, marks []spool.Watermark) error
 
 	// Ask returns the processing state of each file, in the order of keys. keys holds 1 to [MaxAsk]
-	// idempotency keys of files whose receipts had Retain set. The query is smallest if item ids are
-	// in ascending order. A collector of a cluster other than cluster rejects the query, unless
-	// cluster is "". Ask changes nothing at a collector of any kind.
+	// idempotency keys of files whose receipts had Retain set. A collector of another cluster rejects
+	// the query, unless cluster is "". Ask changes nothing at a collector of any kind.
 	//
 	// Ask returns either all states or an [*Error]. [CodeNotAcknowledged] means that the collector
 	// itself has declined, so its receipts are now final. No other error says anything about the files.
@@ -126,8 +125,8 @@ type Offer struct {
 	Settled []spool.Watermark // the watermarks of the outbox that issued Key
 	// After is the idempotency key of an earlier file that the collector must have published, or "".
 	// A collector that has no record of that file publishes nothing and responds [CodeAfterUnknown].
-	// A collector that does not acknowledge processed files ignores After. All offers in one call of
-	// Send must have the same After.
+	// Collectors of version 0.4.0 or earlier ignore After. Offers share a request only if they have
+	// the same After.
 	After string
 	// Resume reports that the collector may have part of the file. Set it after an interrupted
 	// attempt. It is ignored for a collector that cannot resume.

@@ -45,6 +45,8 @@ func checkOffer(o link.Offer) error {
 		return fmt.Errorf("a file without a digest must be larger than %d bytes and cannot be resumed", expectAbove)
 	case o.Cluster != "" && fsm.CheckIdent(o.Cluster) != nil:
 		return fmt.Errorf("cluster %w", fsm.CheckIdent(o.Cluster))
+	case o.After != "" && !isValidKey(o.After):
+		return fmt.Errorf("invalid idempotency key %.200q of the earlier file", o.After)
 	}
 	if key, err := parseKey(o.Key); err != nil || key != o.Key {
 		return fmt.Errorf("invalid idempotency key %.200q", o.Key)
@@ -175,9 +177,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	req.URL.Opaque = target
 	h := req.Header
 	offerHeaders{c.withHop(o), o.Unchanged != nil}.each(h.Set)
-	if o.InOrder { // the response then shows whether the collector can be sent ordered batches
-		h.Set(headerInOrder, formatBool(true))
-	}
+	setOrder(h, o)
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
 	}
@@ -210,6 +210,17 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 		}
 	}
 	return r, err
+}
+
+// setOrder sets the headers that order the files of a request, given the first file. Relay-In-Order is
+// also sent with a single file, because the response shows whether the collector can be sent ordered batches.
+func setOrder(h http.Header, first link.Offer) {
+	if first.InOrder {
+		h.Set(headerInOrder, formatBool(true))
+	}
+	if first.After != "" {
+		h.Set(headerAfter, formatKey(first.After))
+	}
 }
 
 // withHop returns the offer as it is sent, with this node appended to its hops.

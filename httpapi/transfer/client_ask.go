@@ -1,18 +1,106 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// ErrLegacyNotAcknowledged is the error of a query to bucket-relay for Node.js.
+// ErrLegacyNotAcknowledged is the error of a query that the Node.js runtime has rejected, at an address
+// that may belong to bucket-relay for Node.js. A proxy that runs on Node.js responds in the same way.
 var ErrLegacyNotAcknowledged = &link.Error{
 	Outcome: link.Refused, Code: link.CodeNotAcknowledged, Detail: "the Node.js collector does not acknowledge processed files",
 }
 
-// Ask returns the processing state of each file. See [link.Link.Ask].
-func (c *Client) Ask(context.Context, link.Endpoint, string, []string) ([]spool.Processing, error) {
-	return nil, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged, Detail: "the collector does not acknowledge processed files"}
+// QueryBlocked returns the error of a query that a server other than a collector has rejected with status.
+func QueryBlocked(status int) *link.Error {
+	return &link.Error{
+		Outcome: link.Refused, Status: status, Code: link.CodeQueryBlocked,
+		Detail: fmt.Sprintf("a proxy or another server rejects the method %s with HTTP %d; allow that method there, or use a TCP proxy", methodAsk, status),
+	}
+}
+
+// Ask returns the processing state of each file, as [link.Link.Ask] describes. The request is safe for
+// every kind of collector.
+func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys []string) ([]spool.Processing, error) {
+	sorted, err := sortKeys(keys)
+	if err != nil {
+		return nil, badOffer(err)
+	}
+	query := encodeQuery(sorted)
+	resp, body, err := c.sendQuery(ctx, to, cluster, query, c.timeouts.firstByte+time.Duration(len(keys))*perPart)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode/100 != 2 {
+		return nil, queryRejection(to, resp, body)
+	}
+	if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != statesType {
+		return nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
+	}
+	inOrderSent, err := decodeStates(query, body, len(keys))
+	if err != nil {
+		return nil, badStates(resp.StatusCode, err.Error())
+	}
+	states := make([]spool.Processing, len(keys))
+	for i, k := range sorted {
+		states[k.index] = inOrderSent[i]
+	}
+	return states, nil
+}
+
+// sendQuery sends a query on the connections of the files and reads the response.
+func (c *Client) sendQuery(ctx context.Context, to link.Endpoint, cluster string, query []byte, timeout time.Duration) (*http.Response, []byte, error) {
+	req := c.newRequest(methodAsk, to, "")
+	if cluster != "" {
+		req.Header.Set(headerCluster, cluster)
+	}
+	req.Header[headerKey] = nil // is not sent, but lets the transport retry when a reused connection breaks
+	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(query)), nil }
+	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(query)), int64(len(query))
+	// The response releases files, so it needs a connection that would be allowed to carry them.
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(conn httptrace.GotConnInfo) { c.peers.get(to.Address).checkConn(conn, c.access) },
+	})
+	return fetch(ctx, c.pooled, req, to, timeout)
+}
+
+// queryRejection returns the error for an unsuccessful response to a query. Only a collector's own
+// rejection of the method means that its receipts are final. After a proxy's rejection, the files would
+// be sent again and be retained again, without end.
+func queryRejection(to link.Endpoint, resp *http.Response, body []byte) *link.Error {
+	p := httpapi.ReadProblem(resp.StatusCode, resp.Header, body)
+	fromCollector := strings.HasPrefix(p.Type, problemURN)
+	switch {
+	case fromCollector && p.Status == http.StatusMethodNotAllowed:
+		return &link.Error{Outcome: link.Refused, Status: p.Status, Code: link.CodeNotAcknowledged, Detail: "the collector does not acknowledge processed files", Err: p}
+	case isNodeRejection(resp, body) && mayBeLegacy(to):
+		return ErrLegacyNotAcknowledged
+	case !fromCollector && !mayFollowForwarding(p.Status):
+		return QueryBlocked(p.Status)
+	case !fromCollector:
+		p.Code = httpapi.CodeNoProblem // another server's code has no meaning here
+	}
+	e := errorFromProblem(p, false)
+	e.Outcome = link.Refused
+	return e
+}
+
+// badStates returns the error for a success response without valid states.
+func badStates(status int, detail string) *link.Error {
+	return &link.Error{Outcome: link.Refused, Status: status, Code: link.CodeBadStates, Detail: detail}
+}
+
+// asksToRetain reports whether a response with receipts tells the sender to retain their files.
+func asksToRetain(resp *http.Response) bool {
+	return resp.Header.Get(headerAcknowledge) == acknowledgeProcessed
 }

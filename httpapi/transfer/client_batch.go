@@ -52,8 +52,8 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]spool.Result, error) {
 	req, offers := c.newRequest(http.MethodPost, to, ""), b.offers
 	req.Header.Set("Content-Type", b.contentType())
-	if len(offers) > 0 && offers[0].InOrder {
-		req.Header.Set(headerInOrder, formatBool(true))
+	if len(offers) > 0 {
+		setOrder(req.Header, offers[0])
 	}
 	x := &exchange{body: b.body(), size: b.size, timeout: c.timeouts.response(b.size) + time.Duration(len(offers))*perPart, access: c.access, peer: c.peers.get(to.Address)}
 	for _, o := range offers {
@@ -74,6 +74,8 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 			results[i].Err = x.withEarlierTries(errorFromProblem(p, true))
 		} else if err := checkReceipt(r.Receipt, offers[i]); err != nil {
 			results[i] = spool.Result{Err: err}
+		} else {
+			results[i].Receipt.Retain = asksToRetain(x.resp)
 		}
 	}
 	if len(results) == len(offers) {
@@ -100,6 +102,9 @@ func checkBatch(offers []link.Offer) error {
 		}
 		if o.Unchanged != nil || o.Size > maxBatchPartBytes {
 			return fmt.Errorf("%s has no digest or is larger than %d bytes", o.Name, maxBatchPartBytes)
+		}
+		if o.After != offers[0].After {
+			return errors.New("the files must follow different earlier files")
 		}
 	}
 	return nil

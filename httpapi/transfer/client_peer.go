@@ -110,12 +110,17 @@ func (p *peer) checkConn(c httptrace.GotConnInfo, access httpapi.Access) (outdat
 	return outdated
 }
 
-// roundTrip sends a request without a body. It repeats the request if the server declines
+// roundTrip sends a request without a file. It repeats the request if the server declines
 // compression, which turns compression off for new connections.
 func roundTrip(via *http.Transport, req *http.Request) (*http.Response, error) {
 	for {
 		if resp, err := via.RoundTrip(req); !errors.Is(err, compress.ErrDeclined) {
 			return resp, err
+		}
+		if req.GetBody != nil {
+			again := *req
+			again.Body, _ = req.GetBody() // the body is in memory
+			req = &again
 		}
 	}
 }

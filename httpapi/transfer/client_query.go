@@ -30,22 +30,32 @@ type Identity struct {
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
 func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, error) {
-	resp, body, err := c.query(ctx, c.oneShot, methodWho, to, c.timeouts.firstByte)
+	resp, body, err := fetch(ctx, c.oneShot, c.newRequest(methodWho, to, ""), to, c.timeouts.firstByte)
 	if err != nil {
 		return Identity{}, err
 	}
 	return Identity{
-		Legacy:         resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0,
+		Legacy:         isNodeRejection(resp, body),
 		Subdirectories: resp.Header.Get(headerSubdirectories) == formatBool(true),
 		ExtendedNames:  resp.Header.Get(headerExtendedNames) == formatBool(true),
 	}, nil
+}
+
+// isNodeRejection reports whether a response is the one that the Node.js runtime gives to an unknown method.
+func isNodeRejection(resp *http.Response, body []byte) bool {
+	return resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Content-Type") == "" && len(body) == 0
+}
+
+// mayBeLegacy reports whether the table allows for bucket-relay for Node.js at an endpoint.
+func mayBeLegacy(to link.Endpoint) bool {
+	return to.Collector == "" && (to.Node == "" || to.Node == link.NoNode)
 }
 
 // Ping checks that the intended collector responds. It must not be called for a collector that may
 // be bucket-relay for Node.js, which would store the request as a file. The connection is kept for
 // the files that follow.
 func (c *Client) Ping(ctx context.Context, to link.Endpoint) error {
-	resp, body, err := c.query(ctx, c.pooled, http.MethodGet, to, pingTimeout)
+	resp, body, err := fetch(ctx, c.pooled, c.newRequest(http.MethodGet, to, ""), to, pingTimeout)
 	if err == nil && resp.StatusCode >= 400 {
 		return errorFromProblem(httpapi.ReadProblem(resp.StatusCode, resp.Header, body), false)
 	}
@@ -88,12 +98,12 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 	return nil
 }
 
-// query sends a request for the root path and reads the response.
-func (c *Client) query(ctx context.Context, via *http.Transport, method string, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
+// fetch sends a request and reads at most maxResponseBytes of the response.
+func fetch(ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
 	limited, cancel := dial.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
-	resp, err := roundTrip(via, c.newRequest(method, to, "").WithContext(limited))
+	resp, err := roundTrip(via, req.WithContext(limited))
 	if err == nil {
 		body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		_ = resp.Body.Close()

@@ -42,6 +42,13 @@ type Inbox interface {
 	PublishAll(files []spool.Staging) []spool.Result
 	// Settle records the watermarks of an outbox. It does not block.
 	Settle(id spool.SpoolID, marks []spool.Watermark)
+	// AcknowledgesProcessed reports whether senders should retain their files until they are processed.
+	AcknowledgesProcessed() bool
+	// States returns the processing state of each file, by idempotency key.
+	States(keys []string) ([]spool.Processing, error)
+	// Knows reports whether the inbox has a ledger row or a watermark for an idempotency key. It works
+	// regardless of AcknowledgesProcessed, and fails if the inbox is not open.
+	Knows(key string) (bool, error)
 }
 
 // CollectorConfig configures a [Collector].
@@ -82,6 +89,7 @@ type CollectorConfig struct {
 //	HEAD  /<escaped name>   query progress    204, or 200 if the file is published
 //	PATCH /<escaped name>   resume an upload  201 or 200, or 204 if more is expected
 //	GET   /                 get a one-line description
+//	RELAY-ASK /             query processing  200 with a state for each file
 //
 // A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
 // 100-continue" does not transmit a rejected body. A complete file is published even if its sender
@@ -144,14 +152,21 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerOffset, formatCount(off.Have))
 	}
 	if errors.Is(err, httpapi.ErrMethod) {
-		allowed := "HEAD, PATCH, PUT"
-		if r.URL.Path == "/" {
-			allowed = "GET, HEAD, POST"
-		}
-		w.Header().Set("Allow", allowed)
+		w.Header().Set("Allow", c.allowedMethods(r.URL.Path))
 	}
 	p := httpapi.WriteProblem(w, r, err)
 	c.logRejection(&p, err, "peer", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
+}
+
+// allowedMethods returns the Allow header for a path.
+func (c *Collector) allowedMethods(path string) string {
+	switch {
+	case path != "/":
+		return "HEAD, PATCH, PUT"
+	case c.cfg.Inbox().AcknowledgesProcessed():
+		return "GET, HEAD, POST, " + methodAsk
+	}
+	return "GET, HEAD, POST"
 }
 
 // responseFunc writes a successful response.
@@ -178,6 +193,8 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 		return c.head(r)
 	case r.Method == http.MethodPost && root:
 		return c.batch(r, body)
+	case r.Method == methodAsk && root:
+		return c.ask(r, body)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
 		return c.describe, nil
 	}

@@ -45,7 +45,11 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, peer: r.RemoteAddr, scope: c.keyScope(r), sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
+	inbox, err := c.inboxFor(r)
+	if err != nil {
+		return nil, err
+	}
+	b := &batchRun{Collector: c, inbox: inbox, peer: r.RemoteAddr, scope: c.keyScope(r), sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()
@@ -53,6 +57,9 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	// the response and resend published files.
 	_, _ = io.Copy(io.Discard, io.LimitReader(body, maxBatchBytes))
 	return func(w http.ResponseWriter) {
+		for i := range b.results {
+			announceRetain(w.Header(), b.results[i].Receipt)
+		}
 		if _, compact := parts.(*compactReader); compact {
 			w.Header().Set("Content-Type", compactResultsType)
 			_, _ = w.Write(encodeCompactResults(c.cfg.ID, b.results)) // the peer may have disconnected
@@ -90,6 +97,7 @@ func newPartReader(contentType string, body io.Reader) (partReader, error) {
 // batchRun is the state of a batch that is being received. One goroutine owns it.
 type batchRun struct {
 	*Collector
+	inbox          func() Inbox // see Collector.inboxFor
 	upload         *upload
 	slotsExhausted bool // a wait for a slot has timed out
 	inOrder        bool // the first failure ends the batch
@@ -154,7 +162,7 @@ func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
 	arrival := part.arrival()
 	arrival.InOrder = b.inOrder
 	b.attribute(&arrival, b.sender)
-	if part.staging, err = b.cfg.Inbox().Begin(arrival); err != nil {
+	if part.staging, err = b.inbox().Begin(arrival); err != nil {
 		return err
 	}
 	defer func() {
@@ -213,7 +221,7 @@ func (b *batchRun) publish() {
 		files[i] = part.staging
 	}
 	if len(files) > 0 {
-		for i, p := range b.cfg.Inbox().PublishAll(files) {
+		for i, p := range b.inbox().PublishAll(files) {
 			b.setResult(b.waiting[i], p.Receipt, p.Err)
 		}
 	}

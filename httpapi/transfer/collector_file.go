@@ -20,9 +20,10 @@ type delivery struct {
 	scope   string // of the idempotency key
 
 	// For a file in its own request.
-	offset   int64       // file offset of the body; -1 if unspecified
-	complete bool        // the body ends the file; true by default
-	trailer  http.Header // the request's trailer; its names are known before the body is read
+	inbox    func() Inbox // see Collector.inboxFor
+	offset   int64        // file offset of the body; -1 if unspecified
+	complete bool         // the body ends the file; true by default
+	trailer  http.Header  // the request's trailer; its names are known before the body is read
 
 	// For a part of a batch.
 	staging spool.Staging
@@ -55,12 +56,12 @@ func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
 	if d.offset == 0 && d.Key != "" {
 		// Offset 0 is wrong if the inbox has a partial upload. A PUT without Upload-Offset starts
 		// over instead.
-		if p, err := c.cfg.Inbox().Progress(d.scopedKey()); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
+		if p, err := d.inbox().Progress(d.scopedKey()); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
 	d.offset, d.Unbatched = 0, d.complete
-	st, err := c.cfg.Inbox().Begin(d.arrival())
+	st, err := d.inbox().Begin(d.arrival())
 	return c.finish(d, st, err, body)
 }
 
@@ -77,11 +78,11 @@ func (c *Collector) patch(r *http.Request, body io.Reader) (responseFunc, error)
 	case d.offset < 0 || r.Header.Get(headerComplete) == "":
 		return nil, fmt.Errorf("%w: PATCH needs %s and %s", httpapi.ErrBadHeader, headerOffset, headerComplete)
 	}
-	st, err := c.cfg.Inbox().Resume(d.arrival(), d.offset)
+	st, err := d.inbox().Resume(d.arrival(), d.offset)
 	return c.finish(d, st, err, body)
 }
 
-// readDelivery parses the path and headers, and makes the checks that do not need the inbox.
+// readDelivery parses the path and headers, and makes the checks that precede Begin and Resume.
 func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	name, err := requestName(r)
 	if err != nil {
@@ -108,6 +109,9 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 		return nil, fmt.Errorf("%w: %s: ?0 needs %s", httpapi.ErrBadHeader, headerComplete, headerKey)
 	}
 	if err := c.check(o.Offer); err != nil {
+		return nil, err
+	}
+	if d.inbox, err = c.inboxFor(r); err != nil {
 		return nil, err
 	}
 	uploadOf(r.Context()).acquire(d.scopedKey())
@@ -157,7 +161,7 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 	if !d.complete && !receipt.Duplicate {
 		// Ask the inbox for the offset instead of computing it, because the inbox may have
 		// discarded a small piece.
-		p, err := c.cfg.Inbox().Progress(d.scopedKey())
+		p, err := d.inbox().Progress(d.scopedKey())
 		if errors.Is(err, spool.ErrUnknown) {
 			p, err = spool.Progress{Size: -1}, nil
 		}
@@ -167,6 +171,7 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 	return func(w http.ResponseWriter) {
 		body, _ := json.Marshal(receipt) // strings and numbers always marshal
 		w.Header().Set("Content-Type", "application/json")
+		announceRetain(w.Header(), receipt)
 		w.WriteHeader(statusOf(receipt))
 		_, _ = w.Write(append(body, '\n')) // the peer may have disconnected
 	}, nil
@@ -242,6 +247,9 @@ func progressResponse(p spool.Progress) responseFunc {
 			if p.Size >= 0 {
 				h.Set(headerLength, formatCount(p.Size))
 			}
+		}
+		if p.Receipt != nil && !p.Settled {
+			announceRetain(h, *p.Receipt)
 		}
 		if done {
 			w.WriteHeader(http.StatusOK)

@@ -29,6 +29,9 @@ type fakeInbox struct {
 	limit   int64                       // maximum file size in bytes; 0 for no limit
 	// published, if not nil, is called at the end of PublishAll.
 	published func()
+	// states, if not nil, makes the inbox acknowledge processed files and answers its queries.
+	states   func(keys []string) ([]spool.Processing, error)
+	knowsErr error // the error of Knows
 
 	mu       sync.Mutex
 	files    map[string][]byte // published, by name
@@ -131,6 +134,17 @@ func (in *fakeInbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
 	in.marks[id] = marks
 }
 
+func (in *fakeInbox) AcknowledgesProcessed() bool { return in.states != nil }
+
+func (in *fakeInbox) States(keys []string) ([]spool.Processing, error) { return in.states(keys) }
+
+func (in *fakeInbox) Knows(key string) (bool, error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	_, ok := in.receipts[key]
+	return ok, in.knowsErr
+}
+
 func (in *fakeInbox) file(name string) (string, bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -210,7 +224,7 @@ func (s *fakeStaging) Publish() (spool.Receipt, error) {
 	if s.a.Size >= 0 && s.a.Size != int64(len(s.data)) {
 		return spool.Receipt{}, spool.ErrShort
 	}
-	r := spool.Receipt{ID: s.a.Key, Name: s.a.Name, PublishedAs: s.a.Name, Size: int64(len(s.data)), SHA256: digest}
+	r := spool.Receipt{ID: s.a.Key, Name: s.a.Name, PublishedAs: s.a.Name, Size: int64(len(s.data)), SHA256: digest, Retain: s.in.AcknowledgesProcessed()}
 	if r.ID == "" {
 		r.ID = "plain"
 	}

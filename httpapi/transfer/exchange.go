@@ -397,6 +397,7 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	if err := checkReceipt(r, o); err != nil {
 		return spool.Receipt{}, err
 	}
+	r.Retain = asksToRetain(x.resp)
 	return r, nil
 }
 

@@ -32,12 +32,17 @@ const (
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
 	headerInOrder           = "Relay-In-Order"       // in a request: the first failure ends the batch; a collector that supports this repeats the header
+	headerAfter             = "Relay-After"          // applies to the whole request: the idempotency key of a file that the inbox must know
+	headerAcknowledge       = "Relay-Acknowledge"    // in a response with receipts: acknowledgeProcessed if the sender should retain the files
 	headerAcceptPost        = "Accept-Post"          // in every response: the formats of a batch
 
 	headerOffset   = "Upload-Offset"
 	headerComplete = "Upload-Complete"
 	headerLength   = "Upload-Length"
 )
+
+// acknowledgeProcessed is the only value of headerAcknowledge.
+const acknowledgeProcessed = "processed"
 
 const (
 	maxKeyBytes = 128
@@ -128,6 +133,7 @@ var errMalformed = errors.New("malformed value")
 // headerFormats describes the expected format of each header. The description replaces errMalformed in messages.
 var headerFormats = map[string]string{
 	headerKey:    `1 to 128 printable characters in quotes, such as "order-4711"`,
+	headerAfter:  "an idempotency key in quotes",
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
 	headerMTime:  "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
 	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0",

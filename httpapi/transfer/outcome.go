@@ -20,6 +20,8 @@ var outcomeOfCode = map[string]link.Outcome{
 	"wrong-cluster": link.Refused,
 	// The collector checks Relay-To before it reads the file.
 	"wrong-collector": link.Refused,
+	// The collector checks Relay-After before it reads the file.
+	link.CodeAfterUnknown: link.Refused,
 	// The bytes changed in transit or at the source. Hash and send the file again.
 	"digest-mismatch":  link.Transient,
 	"short-body":       link.Transient,

@@ -19,6 +19,10 @@ func TestConformanceWithRelayCollector(t *testing.T) {
 	linktest.Run(t, newTestPool(t).Open, linktest.StartCollector)
 }
 
+func TestConformanceWithAcknowledgingCollector(t *testing.T) {
+	linktest.Run(t, newTestPool(t).Open, linktest.StartAcknowledgingCollector)
+}
+
 // In a static network the endpoint has no ids, so the link must allow for a Node.js collector.
 func TestConformanceWithoutIDs(t *testing.T) {
 	linktest.Run(t, newTestPool(t).Open, func(t *testing.T) *linktest.Collector {
@@ -43,7 +47,8 @@ func TestConformanceWithRateLimit(t *testing.T) {
 
 func TestConformanceWithCompression(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *linktest.Collector{
-		"current": linktest.StartCollector, "older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector,
+		"current": linktest.StartCollector, "acknowledging": linktest.StartAcknowledgingCollector,
+		"older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := NewPool(Config{NodeID: "n1", Compress: compress.Always})

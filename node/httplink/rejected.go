@@ -20,6 +20,7 @@ func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Resul
 		}
 	}
 	results := l.send(ctx, offers)
+	l.reviseNodeRejection(results)
 	l.tokenRejected.Store(len(results) > 0 && isTokenRejection(results[0].Err))
 	return results
 }

@@ -32,6 +32,7 @@ type relayLink struct {
 	caps          link.Capabilities
 	identifiedAt  time.Time // when the name fields of caps were fetched; zero if they are stale
 	batchRejected bool      // the collector, or a proxy in front of it, has rejected a batch
+	nodeRejection nodeRejection
 }
 
 // Capabilities implements link.Link.
@@ -70,12 +71,6 @@ func (l *relayLink) Settle(ctx context.Context, outbox spool.SpoolID, marks []sp
 		return nil
 	}
 	return l.client.Settle(ctx, l.to, outbox, marks)
-}
-
-// Ask implements link.Link. The request is safe for every kind of collector, and the software at the
-// address may have changed since the last receipt. Ask therefore ignores the capabilities.
-func (l *relayLink) Ask(ctx context.Context, cluster string, keys []string) ([]spool.Processing, error) {
-	return l.client.Ask(ctx, l.to, cluster, keys)
 }
 
 func (l *relayLink) legacy() legacyLink { return legacyLink{l.client, l.to} }

@@ -30,35 +30,56 @@ const (
 type Collector struct {
 	Endpoint link.Endpoint
 	Legacy   bool // it behaves like the collector of bucket-relay for Node.js
+	// AcknowledgesProcessed reports that the collector asks senders to retain their files.
+	AcknowledgesProcessed bool
 
-	dir      string
-	listener *faultyListener
-	requests atomic.Int64
-	inbox    *recordingInbox // nil for a legacy collector
+	ignoresAfter bool // it does not know Relay-After
+	dir          string
+	listener     *faultyListener
+	requests     atomic.Int64
+	inbox        *recordingInbox // nil for a legacy collector
 }
 
 // StartCollector runs the collector endpoint of package transfer with an inbox on disk. The collector
 // does not accept subdirectories.
 func StartCollector(t *testing.T) *Collector {
 	t.Helper()
-	return startCollector(t, func(ln net.Listener) net.Listener {
+	return startCurrentCollector(t, false)
+}
+
+// StartAcknowledgingCollector is like StartCollector, but the collector acknowledges processed files. It
+// skips the test if the file system has no extended attributes.
+func StartAcknowledgingCollector(t *testing.T) *Collector {
+	t.Helper()
+	if err := inbox.CheckTags(t.TempDir()); err != nil {
+		t.Skip(err)
+	}
+	return startCurrentCollector(t, true)
+}
+
+func startCurrentCollector(t *testing.T, acknowledgeProcessed bool) *Collector {
+	t.Helper()
+	return startCollector(t, acknowledgeProcessed, func(ln net.Listener) net.Listener {
 		return compress.NewListener(ln, compress.DefaultLimit, slog.New(slog.DiscardHandler))
 	}, func(h http.Handler) http.Handler { return h })
 }
 
 // StartOlderCollector is like StartCollector, but the collector supports no compression, no
-// compact batches and no ordered batches. It is also what a sender sees through an HTTP proxy that drops unknown headers.
+// compact batches, no ordered batches and no Relay-After. It is also what a sender sees through an HTTP proxy that drops unknown headers.
 func StartOlderCollector(t *testing.T) *Collector {
 	t.Helper()
-	return startCollector(t, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
+	c := startCollector(t, false, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost && !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/mixed") {
 				t.Errorf("a batch has the type %s, which was not announced", r.Header.Get("Content-Type"))
 			}
 			r.Header.Del("Relay-In-Order")
+			r.Header.Del("Relay-After")
 			h.ServeHTTP(unannounced{w}, r)
 		})
 	})
+	c.ignoresAfter = true
+	return c
 }
 
 // unannounced removes the announcement of compact batches from a response.
@@ -76,11 +97,12 @@ func (w unannounced) Write(p []byte) (int, error) {
 
 func (w unannounced) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func startCollector(t *testing.T, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler) *Collector {
+func startCollector(t *testing.T, acknowledgeProcessed bool, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler) *Collector {
 	t.Helper()
 	c := newCollector(t)
 	c.Endpoint.Network, c.Endpoint.Collector = network, collectorID
-	in, err := inbox.Open(t.Context(), inbox.Config{Dir: c.dir, ReserveBytes: -1})
+	c.AcknowledgesProcessed = acknowledgeProcessed
+	in, err := inbox.Open(t.Context(), inbox.Config{Dir: c.dir, ReserveBytes: -1, AcknowledgeProcessed: acknowledgeProcessed})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ var nodeMethods = []string{"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPT
 func StartLegacyCollector(t *testing.T) *Collector {
 	t.Helper()
 	c := newCollector(t)
-	c.Endpoint.Node, c.Legacy = link.NoNode, true
+	c.Endpoint.Node, c.Legacy, c.ignoresAfter = link.NoNode, true, true
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {

@@ -42,6 +42,10 @@ func Run(t *testing.T, open link.Opener, start func(*testing.T) *Collector) {
 		"invalid offer does not affect others":    testInvalidOffer,
 		"another collector refuses":               testWrongCollector,
 		"ordered files end at the first failure":  testInOrder,
+		"receipts say whether to retain":          testRetain,
+		"queries without storing a file":          testAsk,
+		"lost response to a query is no answer":   testAskWithoutResponse,
+		"files wait for an unknown earlier file":  testAfter,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
