@@ -31,7 +31,7 @@ var samples = map[string]Body{
 	"11-token-revoke":      TokenRevoke{ID: "0011223344556677"},
 	"12-collector-replace": CollectorReplace{ID: "i", Node: "old", Successor: CollectorPut{ID: "i", Cluster: "c", Node: "n", Address: "10.0.0.1"}},
 	"13-grant-put": GrantPut{[]Grant{
-		{Token: "0011223344556677", Site: "shop-1", Revision: 2, Scopes: []string{"collect:c"}, Withdrawn: []string{"send:c"}, Replace: []string{"c"}, Subdirectories: true, LifetimeMS: 60000},
+		{Token: "0011223344556677", Site: "shop-1", Revision: 2, Scopes: []string{"collect:c"}, Withdrawn: []string{"send:c"}, Options: InboxOptions{"c": {"by-sender", "replace"}}, Subdirectories: true, LifetimeMS: 60000},
 		{Token: "8899aabbccddeeff", Site: "shop-2", Scopes: []string{"send:*"}, HardLimit: true, ExpiresMS: noon.UnixMilli()},
 	}},
 }

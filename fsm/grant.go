@@ -8,7 +8,7 @@ import (
 )
 
 // Grant is the network's record of what a site may do. All tokens of the site share one id, so the grant
-// applies to each of them, and one revocation covers them all. Its slices must not be modified.
+// applies to each of them, and one revocation covers them all. Its slices and maps must not be modified.
 type Grant struct {
 	Token string `json:"token"`          // id of the site's tokens
 	Site  string `json:"site,omitempty"` // the name in these tokens
@@ -17,10 +17,9 @@ type Grant struct {
 	Scopes   []string `json:"scopes"` // of the site's next token; 1 to 100
 	// Withdrawn has the scopes that earlier tokens may list, and that no longer apply. It is sorted.
 	// [GrantPut] computes it.
-	Withdrawn []string `json:"withdrawn,omitempty"`
-	// Replace has the clusters in whose inboxes a new file replaces a file of the same name.
-	Replace        []string `json:"replace,omitempty"`
-	Subdirectories bool     `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
+	Withdrawn      []string     `json:"withdrawn,omitempty"`
+	Options        InboxOptions `json:"options,omitempty"`        // of the site's inboxes
+	Subdirectories bool         `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
 	// HardLimit is set if an operator has chosen ExpiresMS.
 	HardLimit bool `json:"hard_limit,omitempty"`
@@ -58,7 +57,7 @@ func (g Grant) Allows(scope string) bool {
 // Equal reports whether two grants are the same in all fields.
 func (g Grant) Equal(h Grant) bool {
 	return g.Token == h.Token && g.Site == h.Site && g.Revision == h.Revision && slices.Equal(g.Scopes, h.Scopes) &&
-		slices.Equal(g.Withdrawn, h.Withdrawn) && slices.Equal(g.Replace, h.Replace) && g.Subdirectories == h.Subdirectories &&
+		slices.Equal(g.Withdrawn, h.Withdrawn) && g.Options.Equal(h.Options) && g.Subdirectories == h.Subdirectories &&
 		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit
 }
 
@@ -93,13 +92,14 @@ func (g Grant) Check() error {
 	if err := (Token{ID: g.Token, Scopes: g.Scopes}).check(); err != nil {
 		return err
 	}
-	if len(g.Replace) > maxScopes || len(g.Withdrawn) > maxWithdrawn {
+	if len(g.Options) > maxScopes || len(g.Withdrawn) > maxWithdrawn {
 		return fail(ErrInvalid, "grant %s has too many clusters", g.Token)
 	}
-	for _, name := range append([]string{g.Site}, g.Replace...) {
-		if err := CheckIdent(name); err != nil {
-			return fail(ErrInvalid, "name in grant %s %v", g.Token, err)
-		}
+	if err := CheckIdent(g.Site); err != nil {
+		return fail(ErrInvalid, "name in grant %s %v", g.Token, err)
+	}
+	if err := g.Options.check(g.Token); err != nil {
+		return err
 	}
 	if slices.Contains(g.Scopes, "admin") {
 		return fail(ErrInvalid, "grant %s has the scope admin", g.Token)

@@ -1394,7 +1394,7 @@ components:
         revision: { type: integer, format: int64 }
         scopes: { type: array, items: { type: string } }
         withdrawn: { type: array, items: { type: string } }
-        replace: { type: array, items: { type: string } }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } } }
         subdirectories: { type: boolean }
         hard_limit: { type: boolean }
         lifetime_ms: { type: integer, format: int64 }
@@ -1485,7 +1485,7 @@ components:
         name: { type: string, description: 'of the new site; no site or member may have it' }
         send: { type: array, items: { type: string }, description: 'clusters that get an outbox' }
         collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
-        replace: { type: array, items: { type: string }, description: 'clusters in `collect` whose inboxes replace files of the same name' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed or replace.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
     LoginLink:
@@ -1876,8 +1876,8 @@ components:
         collect: { type: array, items: { type: string }, description: 'clusters that the sites may collect for from now on' }
         stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
         stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for' }
-        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name from now on.' }
-        stop_replace: { type: array, items: { type: string }, description: 'clusters for which that ends' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.' }
+        stop_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'options that the inboxes no longer have' }
         subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
         renew: { type: boolean, description: 'Switches the sites to tokens that renew themselves. A site whose token has a chosen expiry is switched only if `sites` has its name instead of a pattern.' }
         lifetime: { type: string, example: '8760h', description: 'The lifetime of each renewed token. It needs `renew`. The default is the current one, or a year.' }
@@ -1968,7 +1968,7 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'further clusters that the site may send to' }
         collect: { type: array, items: { type: string }, description: 'further clusters that the site may collect for' }
-        replace: { type: array, items: { type: string }, description: 'further clusters whose inboxes replace files' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to further options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'Turns the option on. It stays on if the site has it.' }
         valid: { type: string, example: '720h', description: 'Gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has not reached yet, and otherwise renews itself.' }
         dry_run: { type: boolean, description: 'describe the effect without revoking or creating a token' }
@@ -2014,7 +2014,7 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'clusters, sorted' }
         collect: { type: array, items: { type: string }, description: 'clusters, sorted' }
-        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'its outboxes and inboxes include subdirectories' }
         renews: { type: boolean, description: 'the site gets a new token before its token expires' }
         lifetime: { type: string, example: '8760h0m0s', description: 'The lifetime of each token of a site that renews.' }
@@ -2241,7 +2241,7 @@ components:
         valid: { type: string, example: '720h', description: 'the token''s lifetime' }
         site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
-        replace: { type: array, items: { type: string }, description: 'Has the clusters in whose inboxes a new file replaces a file of the same name.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed or replace.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
     Trace:
       description: 'The response to GET /v1/trace.'

@@ -48,7 +48,8 @@ type SiteInbox struct {
 type SiteReplacement struct {
 	Send    []string `json:"send,omitempty"`    // further clusters that the site may send to
 	Collect []string `json:"collect,omitempty"` // further clusters that the site may collect for
-	Replace []string `json:"replace,omitempty"` // further clusters whose inboxes replace files
+	// Options maps clusters to further options of their inboxes: by-sender, processed or replace.
+	Options map[string][]string `json:"options,omitempty"`
 	// Subdirectories turns the option on. It stays on if the site has it.
 	Subdirectories bool `json:"subdirectories,omitempty"`
 	// Valid gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has

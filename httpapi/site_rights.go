@@ -14,10 +14,10 @@ import (
 type SiteRights struct {
 	Send    []string `json:"send,omitempty"`    // clusters, sorted
 	Collect []string `json:"collect,omitempty"` // clusters, sorted
-	// Replace has the clusters in whose inboxes a new file replaces a file of the same name.
-	Replace        []string `json:"replace,omitempty"`
-	Subdirectories bool     `json:"subdirectories,omitempty"` // its outboxes and inboxes include subdirectories
-	Renews         bool     `json:"renews,omitempty"`         // the site gets a new token before its token expires
+	// Options maps clusters to the options of their inboxes: by-sender, processed or replace.
+	Options        map[string][]string `json:"options,omitempty"`
+	Subdirectories bool                `json:"subdirectories,omitempty"` // its outboxes and inboxes include subdirectories
+	Renews         bool                `json:"renews,omitempty"`         // the site gets a new token before its token expires
 	// Lifetime is the lifetime of each token of a site that renews.
 	Lifetime string `json:"lifetime,omitempty" example:"8760h0m0s"`
 	// Expires is the hard limit of a site that does not renew.
@@ -43,7 +43,7 @@ const (
 
 // RightsOf converts a grant to its wire format.
 func RightsOf(g fsm.Grant) SiteRights {
-	r := SiteRights{Replace: g.Replace, Subdirectories: g.Subdirectories, Renews: g.Renews()}
+	r := SiteRights{Options: g.Options, Subdirectories: g.Subdirectories, Renews: g.Renews()}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(g.Scopes))) {
 		switch kind, cluster, _ := strings.Cut(scope, ":"); kind {
 		case "send":
@@ -68,10 +68,10 @@ type SiteChange struct {
 	Collect     []string `json:"collect,omitempty"`      // clusters that the sites may collect for from now on
 	StopSend    []string `json:"stop_send,omitempty"`    // clusters that they may no longer send to
 	StopCollect []string `json:"stop_collect,omitempty"` // clusters that they may no longer collect for
-	// Replace has the clusters in whose inboxes a new file replaces a file of the same name from now on.
-	Replace        []string `json:"replace,omitempty"`
-	StopReplace    []string `json:"stop_replace,omitempty"`   // clusters for which that ends
-	Subdirectories *bool    `json:"subdirectories,omitempty"` // whether outboxes and inboxes include subdirectories
+	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.
+	Options        map[string][]string `json:"options,omitempty"`
+	StopOptions    map[string][]string `json:"stop_options,omitempty"`   // options that the inboxes no longer have
+	Subdirectories *bool               `json:"subdirectories,omitempty"` // whether outboxes and inboxes include subdirectories
 	// Renew switches the sites to tokens that renew themselves. A site whose token has a chosen expiry is
 	// switched only if Sites has its name instead of a pattern.
 	Renew bool `json:"renew,omitempty"`

@@ -4,7 +4,7 @@ import "strings"
 
 // The steps that a site needs before it follows the centre.
 const (
-	NoteUpgrade  = "too old for renewed tokens and new rights; upgrade bucket-relay there"
+	NoteUpgrade  = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
 	NoteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
 	NoteOptedOut = "opted out with 'managed: false'; a new cluster needs an entry in the configuration there"
 )
@@ -19,6 +19,9 @@ func (s Site) RightsState() (word, note string) {
 		return "upgrade", NoteUpgrade
 	case s.Rights != nil && s.Rights.State == RightsPending:
 		return "pending", "not caught up with 'sites set' yet; that happens at the next contact"
+	case len(s.Overridden) > 0 && len(s.Unopened) == 0:
+		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") +
+			" differs from the options of 'sites set', and wins; change acknowledge, by_sender or on_conflict there"
 	case s.Managed == ManagedToken:
 		return "no-base-dir", NoteBaseDir
 	case s.Managed == ManagedOff && len(s.Unopened) > 0:
@@ -27,8 +30,6 @@ func (s Site) RightsState() (word, note string) {
 		return "opted-out", ""
 	case len(s.Unopened) > 0: // the site's status has the cause
 		return "pending", "no directory for " + strings.Join(s.Unopened, ", ")
-	case len(s.Overridden) > 0:
-		return "overridden", "the site's own entry for " + strings.Join(s.Overridden, ", ") + " differs from 'sites set' in the option replace, and wins; change on_conflict there"
 	}
 	return "current", ""
 }

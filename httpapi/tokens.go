@@ -20,9 +20,9 @@ type TokenRequest struct {
 
 	// Renew lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.
 	Renew bool `json:"renew,omitempty"`
-	// Replace has the clusters in whose inboxes a new file replaces a file of the same name.
-	Replace        []string `json:"replace,omitempty"`
-	Subdirectories bool     `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
+	// Options maps clusters to the options of their inboxes: by-sender, processed or replace.
+	Options        map[string][]string `json:"options,omitempty"`
+	Subdirectories bool                `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 }
 
 // Token is the record of a token.

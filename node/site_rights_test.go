@@ -141,11 +141,11 @@ func TestSiteFollowsItsRightsAcrossRestarts(t *testing.T) {
 	if h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, DryRun: true}); h.Table().Index != index {
 		t.Error("a dry run changed the table")
 	}
-	h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, Replace: []string{"prices"}})
+	h.mustSet(httpapi.SiteChange{Sites: shop, Send: []string{"alarms"}, Options: map[string][]string{"prices": {"replace"}}})
 	h.awaitRights("shop-1", httpapi.RightsCurrent)
 	mustDrop(t, dir, "alarms.csv", "fire")
 	awaitFile(t, site, filepath.Join(h.dir, "in2", "alarms.csv"), "fire")
-	if own, _ := site.access.OwnToken(); own.ID != first.ID || !slices.Equal(own.Replace, []string{"prices"}) {
+	if own, _ := site.access.OwnToken(); own.ID != first.ID || !slices.Equal(own.Options["prices"], []string{"replace"}) {
 		t.Errorf("the site's token is %+v", own)
 	}
 

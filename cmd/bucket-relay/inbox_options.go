@@ -9,13 +9,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// inboxOptionNames returns the options that may follow a cluster in --collect.
-func inboxOptionNames() (names []string) {
-	for _, option := range config.InboxOptions() {
-		names = append(names, option.Name)
-	}
-	return names
-}
+// inboxOptionsHelp explains the options of --collect.
+const inboxOptionsHelp = `Options of an inbox follow the value of --collect, as in orders,processed:
+  processed  senders keep each file until the consumer has finished with it,
+             and send it again if the inbox is lost; not together with replace
+  by-sender  each sender has a directory, as in shop-3/sales.csv
+  replace    a new file replaces an unread file of the same name`
 
 // cutInboxOptions splits CLUSTER[=DIRECTORY][,OPTION]... into CLUSTER[=DIRECTORY] and the options. A directory
 // may contain commas, so only known words count as options after it.
@@ -29,7 +28,7 @@ func cutInboxOptions(value string, known []string) (rest string, options []strin
 	case found && slices.Contains(known, unknown):
 		return "", nil, fmt.Errorf("--collect %q: put the options after the directory, as in CLUSTER=DIRECTORY,%s", value, unknown)
 	case found:
-		return "", nil, fmt.Errorf("--collect %q: %q is not an option of an inbox; use %s, or repeat --collect for each cluster", value, unknown, strings.Join(known, " or "))
+		return "", nil, fmt.Errorf("--collect %q: %q is not an option of an inbox; use one of %s, or repeat --collect for each cluster", value, unknown, strings.Join(known, ", "))
 	case cluster == "*" && len(options) > 0:
 		return "", nil, fmt.Errorf("--collect %q: an option needs the name of one cluster", value)
 	}
@@ -39,29 +38,54 @@ func cutInboxOptions(value string, known []string) (rest string, options []strin
 // takeOptions moves the options in the values of --collect to the invitation.
 func (f *spoolFlags) takeOptions(inv *setup.Invitation) error {
 	for i, value := range f.collect {
-		rest, options, err := cutInboxOptions(value, inboxOptionNames())
+		rest, options, err := cutInboxOptions(value, config.InboxOptionNames())
 		if err != nil {
 			return err
 		}
-		if f.collect[i] = rest; len(options) == 0 {
-			continue
-		}
-		if inv.Options == nil {
-			inv.Options = map[string][]string{}
-		}
 		cluster, _, _ := strings.Cut(rest, "=")
-		inv.Options[cluster] = slices.Compact(slices.Sorted(slices.Values(append(options, inv.Options[cluster]...))))
+		f.collect[i], inv.Options = rest, inv.Options.Edited(config.OptionsByCluster{cluster: options}, nil)
+	}
+	if err := config.CheckInboxOptions(inv.AllOptions()); err != nil {
+		return fmt.Errorf("--collect: %w", err)
 	}
 	return nil
 }
 
-// clustersWith returns the sorted clusters whose inboxes have an option.
-func clustersWith(option string, options map[string][]string) (clusters []string) {
-	for cluster, names := range options {
-		if slices.Contains(names, option) {
-			clusters = append(clusters, cluster)
+// parseOptionChanges splits the values of --collect in 'sites set' into their clusters, the options to turn
+// on, and the options to turn off.
+func parseOptionChanges(values []string) (clusters []string, on, off config.OptionsByCluster, _ error) {
+	known := config.InboxOptionNames()
+	for _, name := range config.InboxOptionNames() {
+		known = append(known, "no-"+name)
+	}
+	for _, value := range values {
+		cluster, options, err := cutInboxOptions(value, known)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		clusters = append(clusters, cluster)
+		for _, option := range options {
+			if name, isOff := strings.CutPrefix(option, "no-"); isOff {
+				off = off.Edited(config.OptionsByCluster{cluster: {name}}, nil)
+			} else {
+				on = on.Edited(config.OptionsByCluster{cluster: {name}}, nil)
+			}
 		}
 	}
-	slices.Sort(clusters)
-	return clusters
+	if err := config.CheckOptionChange(on, off); err != nil {
+		return nil, nil, nil, fmt.Errorf("--collect: %w", err)
+	}
+	return clusters, on, off, nil
+}
+
+// optionEffects describes what an inbox does with an option, as a phrase that precedes its cluster.
+var optionEffects = map[string]string{
+	config.OptionReplace:   "replaces files in",
+	config.OptionBySender:  "has a directory for each sender in",
+	config.OptionProcessed: "acknowledges processed files in",
+}
+
+// clustersWith returns the sorted clusters whose inboxes have an option.
+func clustersWith(option string, options config.OptionsByCluster) []string {
+	return slices.DeleteFunc(options.Clusters(), func(cluster string) bool { return !slices.Contains(options[cluster], option) })
 }

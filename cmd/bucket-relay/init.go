@@ -24,8 +24,7 @@ machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
 The node listens on every interface. Other machines reach it by its host name,
 unless you give --advertise.
 
-With --collect CLUSTER,by-sender, the inbox has a directory for each sender, as
-in shop-3/sales.csv.
+` + inboxOptionsHelp + `
 
 ` + directoriesHelp + `
 

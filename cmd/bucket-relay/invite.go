@@ -32,9 +32,11 @@ It contains a new token that is tied to NAME and permits only the given
 clusters. The site gets an outbox for each --send and an inbox for each
 --collect. The cluster '*' permits all clusters and creates no directory.
 CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
-override. With --collect CLUSTER,replace, a new file replaces an unread file of
-the same name in that inbox. The invitation also carries --subdirectories.
-To change a site's clusters later, use 'bucket-relay sites set'.
+override. The invitation also carries --subdirectories. To change a site's
+clusters or options later, use 'bucket-relay sites set'.
+
+` + inboxOptionsHelp + `
+With processed, a machine that runs version 0.4.0 rejects the invitation.
 
 A site connects to two of the members, at their advertised addresses. If it must
 use other addresses, such as public DNS names, give them with --server.
@@ -42,12 +44,12 @@ If this machine is advertised by its host name, the invitation also has its IP
 addresses, for a site that cannot resolve the name.
 
 With --replace, the invitation is for the next device of an existing site, even a
-revoked one. It has the site's current rights, and those that --send and
---collect add. All other tokens of the site are revoked at once, so run the
+revoked one. It has the site's current rights and options, and those that --send
+and --collect add. All other tokens of the site are revoked at once, so run the
 command when the old device is no longer needed. Files for the site wait until
 the new device starts and takes over its name and its collectors. The network
-does not know the old device's directories, its option by-sender or its --server
-addresses, so give them again if they were not the defaults.
+does not know the old device's directories, its --server addresses or options
+that were given only to 'join', so give them again.
 
 With --member, the invitation contains the network key. Run the command on a
 member's machine, as a user who can read the key file.
@@ -102,7 +104,7 @@ command makes it private. To cancel all invitations and tokens of a site, run
 		}
 		if *replace {
 			req := httpapi.SiteReplacement{
-				Send: clustersOf(spools.send), Collect: clustersOf(spools.collect), Replace: clustersWith(config.OptionReplace, inv.Options),
+				Send: clustersOf(spools.send), Collect: clustersOf(spools.collect), Options: inv.Options,
 				Subdirectories: inv.Subdirectories, DryRun: *dryRun,
 			}
 			if flags.Changed("expires") {
@@ -115,7 +117,7 @@ command makes it private. To cancel all invitations and tokens of a site, run
 		}
 		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
 			Scopes: spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !flags.Changed("expires"),
-			Replace: clustersWith(config.OptionReplace, inv.Options), Subdirectories: inv.Subdirectories,
+			Options: inv.Options, Subdirectories: inv.Subdirectories,
 		})
 	})
 }

@@ -40,6 +40,7 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 		return fmt.Errorf("the member at %s returned no token; repeat the command", c.node.Addr())
 	}
 	inv.Name, inv.Token, inv.Subdirectories = name, result.Token.Text, result.Request.Subdirectories
+	inv.Options = result.Request.Options
 	inv.Send, inv.Collect = namedClusters(clustersIn(scopes, scopeSend)), namedClusters(clustersIn(scopes, scopeCollect))
 	chooseSiteServers(c, &inv, members)
 	describeInvitation(c.stderr, inv, result.Request, *result.Token)
@@ -48,7 +49,7 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 	}
 	printFateOfFiles(c.stderr, result.Old, nil)
 	if len(inv.Collect) > 0 {
-		fmt.Fprintln(c.stderr, "note: the network does not record a site's own directories or the option by-sender; if the old device had them, repeat them, as in --collect CLUSTER=DIRECTORY,by-sender")
+		fmt.Fprintln(c.stderr, "note: the network does not record a site's own directories or the options that were chosen at the site; if the old device had them, repeat them, as in --collect CLUSTER=DIRECTORY,OPTION")
 	}
 	if result.Token.Site == "" {
 		fmt.Fprintf(c.stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)

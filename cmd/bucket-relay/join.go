@@ -30,6 +30,8 @@ and sets up an outbox or inbox for each cluster of the invitation.
 
 ` + directoriesHelp + `
 
+` + inboxOptionsHelp + `
+
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
 kept below the new settings. Running the command twice does no harm.

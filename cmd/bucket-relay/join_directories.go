@@ -29,7 +29,7 @@ type spoolFlags struct {
 func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 	f, flags := &spoolFlags{}, cmd.Flags()
 	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory]`; can be repeated")
-	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,replace][,by-sender]`; can be repeated")
+	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
 	completeFlag(cmd, "send", completeFromNode(clusterNames))
 	completeFlag(cmd, "collect", completeFromNode(clusterNames))

@@ -50,19 +50,19 @@ func mustLogIn(t *testing.T, server string, flags ...string) func(path, body str
 func TestSiteJoinsWithAnInvitationFromThePage(t *testing.T) {
 	server, dataDir := mustRunMember(t)
 	t.Setenv("BUCKET_RELAY_DATA_DIR", dataDir)
-	const request = `{"name":"shop-6","send":["sales"],"collect":["prices"],"replace":["prices"]`
+	const request = `{"name":"shop-6","send":["sales"],"collect":["prices"],"options":{"prices":["replace"]}`
 	if status, text := mustLogIn(t, server)("/v1/invitations", request+"}"); status != http.StatusForbidden || !strings.Contains(text, "page --invite") {
 		t.Errorf("an ordinary session: %d %s", status, text)
 	}
 	post := mustLogIn(t, server, "--invite")
 	for body, want := range map[string]string{
-		request + `,"dry_run":true}`:                     "the cluster sales does not exist yet",
-		request + `,"servers":["http://hub"]}`:           "want host, host:port",
-		`{"send":["sales"]}`:                             "needs a name",
-		`{"name":"N1","send":["sales"]}`:                 "a member is already named",
-		`{"name":"shop-6"}`:                              "clusters that the site sends to",
-		`{"name":"shop-6","collect":["../etc"]}`:         "not a valid name",
-		`{"name":"shop-6","send":["a"],"replace":["a"]}`: "has no inbox",
+		request + `,"dry_run":true}`:                                 "the cluster sales does not exist yet",
+		request + `,"servers":["http://hub"]}`:                       "want host, host:port",
+		`{"send":["sales"]}`:                                         "needs a name",
+		`{"name":"N1","send":["sales"]}`:                             "a member is already named",
+		`{"name":"shop-6"}`:                                          "clusters that the site sends to",
+		`{"name":"shop-6","collect":["../etc"]}`:                     "not a valid name",
+		`{"name":"shop-6","send":["a"],"options":{"a":["replace"]}}`: "has no inbox",
 	} {
 		if _, text := post("/v1/invitations", body); !strings.Contains(text, want) || setup.Contains(text) {
 			t.Errorf("%s: got %s, want %q", body, text, want)
@@ -78,7 +78,7 @@ func TestSiteJoinsWithAnInvitationFromThePage(t *testing.T) {
 		t.Fatalf("%s: %v", text, err)
 	}
 	_, token, err := keyring.FromToken(inv.Token)
-	if err != nil || token.Holder != "shop-6" || !token.Renews || !slices.Equal(token.Scopes, []string{"collect:prices", "send:sales"}) || !slices.Equal(token.Replace, []string{"prices"}) {
+	if err != nil || token.Holder != "shop-6" || !token.Renews || !slices.Equal(token.Scopes, []string{"collect:prices", "send:sales"}) || !slices.Equal(token.Options["prices"], []string{"replace"}) {
 		t.Errorf("the token is %+v, %v", token, err)
 	}
 	if got, _ := joinWith(t, inv); got.code != 0 || !strings.Contains(got.out, "sales") || !strings.Contains(got.out, "prices") {

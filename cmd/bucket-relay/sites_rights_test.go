@@ -44,6 +44,7 @@ func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedToken, Unopened: []string{"send:a"}}, "no-base-dir", true},
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedOff, Unopened: []string{"send:a"}}, "opted-out", false},
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll, Overridden: []string{"b"}}, "overridden", false},
+		{httpapi.Site{Rights: current, Managed: httpapi.ManagedOff, Overridden: []string{"b"}}, "overridden", false},
 	} {
 		tc.site.Token = "1"
 		if got, _ := tc.site.RightsState(); got != tc.want || lagsBehind(tc.site) != tc.lags {

@@ -21,7 +21,7 @@ import (
 
 func newSitesSet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "set SITE... [--send CLUSTER] [--collect CLUSTER[,replace]]",
+		Use:   "set SITE... [--send CLUSTER] [--collect CLUSTER[,OPTION]...]",
 		Short: "Change what sites may send and collect",
 		Long: `Change what sites may send and collect, without a login on the sites. SITE is a
 name, or a pattern such as 'shop-*'. Whatever the flags do not name stays as it
@@ -32,14 +32,15 @@ in/CLUSTER in its base directory, which is /srv/relay by default. A site that is
 offline does so when it returns. 'bucket-relay sites' shows which sites have not
 caught up. An entry in a site's own configuration wins over these changes.
 
-With --collect CLUSTER,replace, a new file replaces an unread file of the same
-name in the inbox. CLUSTER,no-replace keeps both files again.
+` + inboxOptionsHelp + `
+An option with no- in front, as in CLUSTER,no-processed, turns that option off.
 
 --no-send and --no-collect withdraw a right at once, even from a site that is
 offline. The site closes the outbox or inbox, and its files stay on its disk.
 
 The exit code is 1 if a matching site had to be skipped.`,
 		Example: `  bucket-relay sites set 'shop-*' --send alarms --collect prices,replace
+  bucket-relay sites set depot --collect orders,processed
   bucket-relay sites set shop-4 --no-collect prices --dry-run
   bucket-relay sites set '*' --renew --yes`,
 		Args:              cobra.MinimumNArgs(1),
@@ -85,7 +86,7 @@ type rightsFlags struct {
 func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 	f, flags := &rightsFlags{}, cmd.Flags()
 	flags.StringArrayVar(&f.send, "send", nil, "let the sites send to this `cluster`; can be repeated")
-	flags.StringArrayVar(&f.collect, "collect", nil, "let the sites collect for a cluster, as `cluster[,replace|,no-replace]`; can be repeated")
+	flags.StringArrayVar(&f.collect, "collect", nil, "let the sites collect for a cluster, as `cluster[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.noSend, "no-send", nil, "withdraw the right to send to this `cluster`; can be repeated")
 	flags.StringArrayVar(&f.noCollect, "no-collect", nil, "withdraw the right to collect for this `cluster`; can be repeated")
 	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories; --subdirectories=false ends that")
@@ -101,16 +102,10 @@ func addRightsFlags(cmd *cobra.Command) *rightsFlags {
 // change checks the flags and converts them to a request without sites.
 func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 	change := httpapi.SiteChange{Send: f.send, StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
-	known := []string{config.OptionReplace, "no-" + config.OptionReplace} // the options that a token carries
-	options := map[string][]string{}
-	for _, value := range f.collect {
-		cluster, named, err := cutInboxOptions(value, known)
-		if err != nil {
-			return change, err
-		}
-		change.Collect, options[cluster] = append(change.Collect, cluster), append(options[cluster], named...)
+	var err error
+	if change.Collect, change.Options, change.StopOptions, err = parseOptionChanges(f.collect); err != nil {
+		return change, err
 	}
-	change.Replace, change.StopReplace = clustersWith(config.OptionReplace, options), clustersWith("no-"+config.OptionReplace, options)
 	if cmd.Flags().Changed("subdirectories") {
 		change.Subdirectories = &f.subdirectories
 	}
@@ -139,8 +134,6 @@ func checkSiteChange(change httpapi.SiteChange) error {
 			return fmt.Errorf("--send and --no-send both name %s", cluster)
 		case slices.Contains(change.Collect, cluster) && slices.Contains(change.StopCollect, cluster):
 			return fmt.Errorf("--collect and --no-collect both name %s", cluster)
-		case slices.Contains(change.Replace, cluster) && slices.Contains(change.StopReplace, cluster):
-			return fmt.Errorf("--collect %s has both replace and no-replace", cluster)
 		}
 	}
 	switch {
@@ -270,6 +263,8 @@ func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:
 		notes = append(notes, httpapi.NoteOptedOut)
+	case site.Managed != httpapi.ManagedAll && !config.OptionsByCluster(s.Before.Options).Equal(s.After.Options):
+		notes = append(notes, "lists its inboxes in its own configuration, which wins over an option; make the same change there")
 	case s.Silent:
 		notes = append(notes, "silent, and catches up at its next contact")
 	}
@@ -292,11 +287,15 @@ func describeRightsChange(before, after httpapi.SiteRights) string {
 	}
 	list("sends", added(before.Send, after.Send))
 	list("collects", added(before.Collect, after.Collect))
-	list("replaces files in", added(before.Replace, after.Replace))
+	for _, option := range config.InboxOptionNames() {
+		list(optionEffects[option], added(clustersWith(option, before.Options), clustersWith(option, after.Options)))
+	}
 	list("no longer sends", added(after.Send, before.Send))
 	stopped := added(after.Collect, before.Collect)
 	list("no longer collects", stopped)
-	list("no longer replaces files in", added(slices.Concat(after.Replace, stopped), before.Replace))
+	for _, option := range config.InboxOptionNames() {
+		list("no longer "+optionEffects[option], added(slices.Concat(clustersWith(option, after.Options), stopped), clustersWith(option, before.Options)))
+	}
 	if after.Subdirectories && !before.Subdirectories {
 		parts = append(parts, "includes subdirectories")
 	} else if before.Subdirectories && !after.Subdirectories {

@@ -82,7 +82,7 @@ func TestPageInvitesChangesAndRevokes(t *testing.T) {
 	b.Want("the invitation", `document.querySelector('#invitation')?.value.startsWith('bucket-relay-invite-1:') && document.querySelector('#dialog').open`)
 	b.Shot("invite-result")
 	press(b, "#dialog", "Close")
-	wantChange(t, b, s, "invite shop-6 [sales alarms] [prices] [prices]")
+	wantChange(t, b, s, "invite shop-6 [sales alarms] [prices] map[prices:[replace]]")
 	b.Want("no invitation in the document", `!document.querySelector('#invitation')`)
 
 	const row = `#sites [data-name="shop-3"]`
@@ -99,7 +99,7 @@ func TestPageInvitesChangesAndRevokes(t *testing.T) {
 	b.Want("the effect", text("#dialog", `Before: sends to sales.*After: sends to alarms.*ends at once`))
 	wantChanges(1)
 	press(b, "#dialog", "Change the site")
-	wantChange(t, b, s, "set [shop-3] [alarms] [sales] [] [] [prices] []")
+	wantChange(t, b, s, "set [shop-3] [alarms] [sales] [] [] map[prices:[replace]] map[]")
 
 	press(b, row, "Revoke")
 	b.Want("the fate of the files", text("#dialog", `Files for prices on shop-3 wait.*30 files.*invite shop-3 --replace`))

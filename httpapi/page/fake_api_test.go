@@ -62,17 +62,17 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 				return "", made
 			}
 			made.Invitation, made.TokenID = "bucket-relay-invite-1:"+strings.Repeat("c2VjcmV0", 100), "0123456789abcdef"
-			return fmt.Sprint("invite ", r.Name, " ", r.Send, r.Collect, r.Replace), made
+			return fmt.Sprint("invite ", r.Name, " ", r.Send, r.Collect, r.Options), made
 		}),
 		"POST /v1/sites/rights": change(s, func(_ *admin.Request, c httpapi.SiteChange) (string, any) {
-			effect := httpapi.SiteChanged{Name: c.Sites[0], Changed: true, Before: *s.sites[0].Rights, After: httpapi.SiteRights{Send: c.Send, Collect: c.Replace, Replace: c.Replace}}
+			effect := httpapi.SiteChanged{Name: c.Sites[0], Changed: true, Before: *s.sites[0].Rights, After: httpapi.SiteRights{Send: c.Send, Collect: s.sites[0].Rights.Collect, Options: c.Options}}
 			if slices.Contains(c.Send, "forbidden") {
 				effect.Skipped = "its token has too many scopes"
 			}
 			if c.DryRun {
 				return "", httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
 			}
-			return fmt.Sprint("set ", c.Sites, c.Send, c.StopSend, c.Collect, c.StopCollect, c.Replace, c.StopReplace), httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
+			return fmt.Sprint("set ", c.Sites, c.Send, c.StopSend, c.Collect, c.StopCollect, c.Options, c.StopOptions), httpapi.SitesChanged{Sites: []httpapi.SiteChanged{effect}}
 		}),
 		"POST /v1/sites/revoke": change(s, func(_ *admin.Request, r httpapi.SiteRevocation) (string, any) {
 			revoked := httpapi.RevokedSites{Sites: []httpapi.RevokedSite{{Name: r.Sites[0], Backlog: 30, Inboxes: []httpapi.SiteInbox{{Cluster: "prices"}}}}}

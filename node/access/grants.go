@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -38,7 +39,7 @@ func (c *Control) abortWithdrawn(table fsm.Table) {
 
 // firstGrant returns the grant of a site's new token.
 func firstGrant(t keyring.Token) fsm.Grant {
-	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Replace: t.Replace, Subdirectories: t.Subdirectories}
+	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Options: t.Options, Subdirectories: t.Subdirectories}
 	if t.Renews {
 		g.LifetimeMS = t.Expires.Sub(t.Made).Milliseconds()
 	} else {
@@ -49,16 +50,19 @@ func firstGrant(t keyring.Token) fsm.Grant {
 
 // checkSiteOptions validates the fields of a request that only a site's token can have.
 func checkSiteOptions(req httpapi.TokenRequest) error {
-	if req.Site == "" && (req.Renew || req.Subdirectories || len(req.Replace) > 0) {
-		return fmt.Errorf("%w: renew, replace and subdirectories need a site", httpapi.ErrInvalid)
+	if req.Site == "" && (req.Renew || req.Subdirectories || len(req.Options) > 0) {
+		return fmt.Errorf("%w: renew, options and subdirectories need a site", httpapi.ErrInvalid)
 	}
-	if len(req.Replace) > MaxScopes {
-		return fmt.Errorf("%w: replace has more than %d clusters", httpapi.ErrInvalid, MaxScopes)
+	if len(req.Options) > MaxScopes {
+		return fmt.Errorf("%w: options has more than %d clusters", httpapi.ErrInvalid, MaxScopes)
 	}
-	for _, cluster := range req.Replace {
+	for _, cluster := range fsm.InboxOptions(req.Options).Clusters() {
 		if fsm.CheckIdent(cluster) != nil || !(keyring.Token{Scopes: req.Scopes}).MayCollect(cluster) {
-			return fmt.Errorf("%w: replace %.100q: want a cluster that the token may collect for", httpapi.ErrInvalid, cluster)
+			return fmt.Errorf("%w: options for %.100q: want a cluster that the token may collect for", httpapi.ErrInvalid, cluster)
 		}
+	}
+	if err := config.CheckInboxOptions(req.Options); err != nil {
+		return fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
 	return nil
 }
@@ -77,7 +81,7 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 		return current, false
 	}
 	next = current // a renewal keeps the network key, so that removing a network key still ends all that it has signed
-	next.Scopes, next.Revision, next.Renews, next.Replace, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.Replace, g.Subdirectories
+	next.Scopes, next.Revision, next.Renews, next.Options, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.Options, g.Subdirectories
 	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
 	if g.Renews() {
 		lifetime := time.Duration(g.LifetimeMS) * time.Millisecond
@@ -85,7 +89,7 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 		due = current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
 	}
 	// A restored snapshot can repeat a revision with other rights.
-	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes)
+	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.Options.Equal(current.Options)
 }
 
 // nextToken returns the token that a site should have instead of current, if there is one. It asks the leader

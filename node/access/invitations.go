@@ -83,7 +83,7 @@ func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest)
 	if out.Warnings = in.warnings(req, out.Servers); req.DryRun {
 		return out, nil
 	}
-	token, err := in.Tokens.NewToken(ctx, httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Replace: req.Replace})
+	token, err := in.Tokens.NewToken(ctx, httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options})
 	if err != nil {
 		return out, err
 	}
@@ -92,13 +92,10 @@ func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest)
 	}
 	inv := siteInvitation{
 		Name: req.Name, Servers: out.Servers, Send: directoriesFor(req.Send), Collect: directoriesFor(req.Collect),
-		Token: token.Text, NetworkID: in.Network.ID(), Options: map[string][]string{},
-	}
-	for _, cluster := range directoriesFor(req.Replace) {
-		inv.Options[cluster] = []string{config.OptionReplace}
+		Token: token.Text, NetworkID: in.Network.ID(), Options: req.Options,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
-	out.Invitation, out.TokenID = keyring.InvitationText(raw), token.ID
+	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(inv.Options), raw), token.ID
 	return out, nil
 }
 
@@ -121,10 +118,13 @@ func invitedScopes(req httpapi.InvitationRequest) (scopes []string, _ error) {
 			return nil, httpapi.Problemf(httpapi.ErrInvalid, "%.100q is not a valid name; use 1-100 letters, digits, '.', '_', ':' or '-', starting with a letter or digit", name)
 		}
 	}
-	for _, cluster := range req.Replace {
+	for _, cluster := range fsm.InboxOptions(req.Options).Clusters() {
 		if !slices.Contains(directoriesFor(req.Collect), cluster) {
-			return nil, httpapi.Problemf(httpapi.ErrInvalid, "replace names the cluster %.100q, for which the site has no inbox", cluster)
+			return nil, httpapi.Problemf(httpapi.ErrInvalid, "options names the cluster %.100q, for which the site has no inbox", cluster)
 		}
+	}
+	if err := config.CheckInboxOptions(req.Options); err != nil {
+		return nil, httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}
 	return scopes, nil
 }

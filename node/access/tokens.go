@@ -93,7 +93,7 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid.Truncate(time.Second)), Holder: req.Site}
 	hasGrant := req.Site != "" && !t.static && t.records.CheckGrantLevel() == nil
 	if hasGrant {
-		token.Renews, token.Replace, token.Subdirectories = req.Renew, req.Replace, req.Subdirectories
+		token.Renews, token.Options, token.Subdirectories = req.Renew, fsm.InboxOptions{}.Edited(req.Options, nil), req.Subdirectories
 	}
 	text := ring.Sign(&token, t.commonKey(ring))
 	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller}

@@ -1,13 +1,23 @@
 package config
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// OptionReplace makes a new file replace an unread file of the same name.
-const OptionReplace = "replace"
+// The names of the inbox options.
+const (
+	OptionReplace   = "replace"   // a new file replaces an unread file of the same name
+	OptionBySender  = "by-sender" // each sender has a directory
+	OptionProcessed = "processed" // a sender retains a file until it is processed
+)
+
+// OptionsByCluster maps a cluster to the names of the options of its inbox.
+type OptionsByCluster = fsm.InboxOptions
 
 // InboxOption is a setting of an inbox that the centre can choose for a site, as in --collect prices,replace.
 type InboxOption struct {
@@ -20,16 +30,67 @@ type InboxOption struct {
 func InboxOptions() []InboxOption {
 	return []InboxOption{
 		{OptionReplace, "on_conflict: replace", func(c *Collector) { c.OnConflict = "replace" }},
-		{"by-sender", "by_sender: true", func(c *Collector) { c.BySender = true }}, // no token carries it
+		{OptionBySender, "by_sender: true", func(c *Collector) { c.BySender = true }},
+		{OptionProcessed, "acknowledge: processed", func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
 	}
 }
 
-// OptionsIn returns the names of the options that a token sets for the inbox of a cluster.
-func OptionsIn(token keyring.Token, cluster string) (names []string) {
-	if slices.Contains(token.Replace, cluster) {
-		names = append(names, OptionReplace)
+// InboxOptionNames returns the names of all options.
+func InboxOptionNames() (names []string) {
+	for _, option := range InboxOptions() {
+		names = append(names, option.Name)
 	}
 	return names
+}
+
+// UnknownOption returns the first name that is not an option of this version. found is false if there is none.
+func UnknownOption(names []string) (name string, found bool) {
+	for _, name := range names {
+		if !slices.Contains(InboxOptionNames(), name) {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// CheckInboxOptions rejects an unknown option, and options that contradict each other.
+func CheckInboxOptions(options fsm.InboxOptions) error {
+	for _, cluster := range options.Clusters() {
+		names := options[cluster]
+		if name, found := UnknownOption(names); found {
+			return fmt.Errorf("%.100q is not an option of an inbox (the options are %s)", name, strings.Join(InboxOptionNames(), ", "))
+		}
+		if slices.Contains(names, OptionProcessed) && slices.Contains(names, OptionReplace) {
+			return fmt.Errorf("the inbox for %.100s cannot have both processed and replace, because a file that is replaced before it is read would count as processed", cluster)
+		}
+	}
+	return nil
+}
+
+// CheckOptionChange is like [CheckInboxOptions] for a change that turns some options on and others off.
+func CheckOptionChange(on, off fsm.InboxOptions) error {
+	for _, cluster := range off.Clusters() {
+		for _, name := range off[cluster] {
+			if err := CheckInboxOptions(fsm.InboxOptions{cluster: {name}}); err != nil {
+				return err
+			}
+			if slices.Contains(on[cluster], name) {
+				return fmt.Errorf("the change has both %s and no-%[1]s for %.100s", name, cluster)
+			}
+		}
+	}
+	return CheckInboxOptions(on)
+}
+
+// InvitationVersion returns the format of an invitation with the given options. Release 0.4.0 ignores
+// options. Without processed, its inbox would silently lack a protection that the operator relies on.
+func InvitationVersion(options fsm.InboxOptions) string {
+	for _, names := range options {
+		if slices.Contains(names, OptionProcessed) {
+			return keyring.InvitationVersionStrict
+		}
+	}
+	return keyring.InvitationVersion
 }
 
 // withOptions returns the collector with the named options.
@@ -40,4 +101,9 @@ func (c Collector) withOptions(names []string) Collector {
 		}
 	}
 	return c
+}
+
+// options returns the names of the options that the collector's settings amount to.
+func (c Collector) options() []string {
+	return slices.DeleteFunc(InboxOptionNames(), func(name string) bool { return c.withOptions([]string{name}) != c })
 }

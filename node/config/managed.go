@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // The subdirectories of [Managed.BaseDir]. Each has one directory per cluster.
@@ -145,18 +146,21 @@ func (c *derivation) addOutbox(cluster fsm.ClusterName) {
 }
 
 func (c *derivation) addInbox(cluster fsm.ClusterName) {
-	options := OptionsIn(c.token, string(cluster))
+	options := c.token.Options[string(cluster)]
 	if i := slices.IndexFunc(c.Collectors, func(col Collector) bool { return col.Cluster == cluster }); i >= 0 {
-		own := c.Collectors[i]
-		// The token does not record no-replace, so any change of the rights may have been that.
-		keepsReplacing := c.token.Revision > 0 && own.OnConflict == "replace" && !slices.Contains(options, OptionReplace)
-		if keepsReplacing || own.withOptions(options) != own {
+		own := c.Collectors[i].options()
+		// The token does not record that an option was turned off, so any change of the rights may have been that.
+		if !containsAll(own, options) || c.token.Revision > 0 && !containsAll(options, own) {
 			c.Overridden = append(c.Overridden, string(cluster))
 		}
 		return
 	}
 	path, ok := c.reserve(roleInbox, cluster)
 	if !ok {
+		return
+	}
+	if message, remedy := c.unsupported(cluster, path, options); message != "" {
+		c.refuse(keyring.ScopeCollect+string(cluster), message, remedy)
 		return
 	}
 	col := defaultCollector().withOptions(options)
@@ -170,6 +174,33 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 		col.Address = "0.0.0.0"
 	}
 	c.Collectors = append(c.Collectors, col)
+}
+
+// unsupported returns why a managed inbox cannot have its options, or "". Such an inbox stays closed, so that
+// files wait at their senders instead of arriving without an option that the operator relies on.
+func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (message, remedy string) {
+	turnOff := func(option string) string {
+		return fmt.Sprintf("run `bucket-relay sites set %s --collect %s,no-%s` on a member", c.token.Holder, cluster, option)
+	}
+	if name, found := UnknownOption(options); found {
+		return "this version does not know the option " + quote(name), "upgrade bucket-relay at the site, or " + turnOff(name)
+	}
+	if !slices.Contains(options, OptionProcessed) {
+		return "", ""
+	}
+	existing := path // a new directory will be on the file system of its parent
+	for existing != c.Managed.BaseDir && existing != filepath.Dir(existing) && !exists(existing) {
+		existing = filepath.Dir(existing)
+	}
+	if inbox.CheckTags(existing) != nil {
+		return "the option processed needs extended attributes, which are not available in " + path,
+			turnOff(OptionProcessed) + ", or put that directory on a Linux file system that has them, such as ext4, XFS or btrfs"
+	}
+	return "", ""
+}
+
+func containsAll(list, wanted []string) bool {
+	return !slices.ContainsFunc(wanted, func(s string) bool { return !slices.Contains(list, s) })
 }
 
 // reserve returns the directory of a cluster and adds it to taken. If there is no usable directory, it

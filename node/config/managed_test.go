@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // mustLoadSite loads a site with a token and further settings. Its directory has srv and own.
@@ -60,7 +61,7 @@ func describeSpools(c Config, dir string) string {
 const withBaseDir = "managed: { base_dir: srv }\n"
 
 func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
-	token := keyring.Token{Scopes: []string{"send:a", "collect:b", "send:*", "read"}, Replace: []string{"b"}}
+	token := keyring.Token{Scopes: []string{"send:a", "collect:b", "send:*", "read"}, Options: map[string][]string{"b": {"replace"}}}
 	for name, tc := range map[string]struct{ settings, want string }{
 		"base directory": {withBaseDir, "srv/out/a[a] srv/in/b<b,replace"},
 		"no setting":     {"", "unmet(collect:b,false) unmet(send:a,false)"},
@@ -84,11 +85,43 @@ func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
 func TestOwnEntryThatStillReplacesIsOverridden(t *testing.T) {
 	for want, token := range map[string]keyring.Token{
 		"own<b,replace overridden(b)": {Scopes: []string{"collect:b"}, Revision: 1},
-		"own<b,replace":               {Scopes: []string{"collect:b"}, Revision: 1, Replace: []string{"b"}},
+		"own<b,replace":               {Scopes: []string{"collect:b"}, Revision: 1, Options: map[string][]string{"b": {"replace"}}},
 	} {
 		c, dir := mustLoadSite(t, token, withBaseDir+"collectors: [{spool: own, cluster: b, on_conflict: replace}]")
 		if got := describeSpools(c, dir); got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestInboxHasAllOptionsOfTheTokenOrSaysWhyNot(t *testing.T) {
+	with := func(revision uint64, options ...string) keyring.Token {
+		return keyring.Token{Holder: "depot", Scopes: []string{"collect:b"}, Revision: revision, Options: map[string][]string{"b": options}}
+	}
+	c, dir := mustLoadSite(t, with(0, OptionBySender, OptionProcessed), withBaseDir)
+	if inbox.CheckTags(dir) != nil {
+		if len(c.Collectors) > 0 || len(c.Unmet) != 1 || !strings.Contains(c.Unmet[0].Problem.Remedy, "sites set depot --collect b,no-processed") {
+			t.Errorf("without extended attributes: %+v, %+v", c.Collectors, c.Unmet)
+		}
+		return
+	}
+	if len(c.Collectors) != 1 || !c.Collectors[0].BySender || c.Collectors[0].Acknowledge != AcknowledgeProcessed {
+		t.Errorf("got %+v", c.Collectors)
+	}
+	const plain, processed = "collectors: [{spool: own, cluster: b}]", "collectors: [{spool: own, cluster: b, acknowledge: processed}]"
+	for _, tc := range []struct {
+		token          keyring.Token
+		settings, want string
+	}{
+		{with(1, OptionProcessed), plain, "own<b,suffix overridden(b)"},
+		{with(1, OptionProcessed), processed, "own<b,suffix"},
+		{with(2), processed, "own<b,suffix overridden(b)"},
+		{with(0), processed, "own<b,suffix"},
+		{with(1, "future"), plain, "own<b,suffix overridden(b)"},
+		{with(1, "future"), withBaseDir, "unmet(collect:b,true)"},
+	} {
+		if got := describeSpools(mustLoadSite(t, tc.token, tc.settings)); got != tc.want {
+			t.Errorf("%v with %s: got %s, want %s", tc.token.Options, tc.settings, got, tc.want)
 		}
 	}
 }

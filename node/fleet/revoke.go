@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // Holder is a name with all devices and tokens that have it. It has no device if its invitation is unused.
@@ -174,7 +175,7 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	// A token that was not made by invite may have further scopes, which an invitation never carries.
 	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") })
 	req := httpapi.TokenRequest{
-		Site: holder.Name, Scopes: scopes, Replace: union(grant.Replace, r.Replace), Subdirectories: grant.Subdirectories || r.Subdirectories,
+		Site: holder.Name, Scopes: scopes, Options: grant.Options.Edited(r.Options, nil), Subdirectories: grant.Subdirectories || r.Subdirectories,
 	}
 	for _, cluster := range r.Send {
 		req.Scopes = append(req.Scopes, "send:"+cluster)
@@ -184,6 +185,9 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	}
 	if req.Scopes = union(req.Scopes); len(req.Scopes) == 0 {
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "the network no longer knows any rights of site %s; add --send CLUSTER or --collect CLUSTER", holder.Name)
+	}
+	if err := config.CheckInboxOptions(req.Options); err != nil {
+		return req, httpapi.Problemf(httpapi.ErrInvalid, "%v; the new device keeps the site's options, so omit this one and change it with `bucket-relay sites set %s`", err, holder.Name)
 	}
 	switch left := time.UnixMilli(grant.ExpiresMS).Sub(now).Truncate(time.Second); {
 	case r.Valid != "":

@@ -47,9 +47,9 @@ func TestSuccessorHasTheCurrentRights(t *testing.T) {
 	h := Holders{table: fsm.Table{Grants: []fsm.Grant{
 		{Token: "ended", Scopes: []string{"send:e"}, ExpiresMS: now.UnixMilli(), HardLimit: true},
 		{Token: "limited", Scopes: []string{"send:l"}, ExpiresMS: now.Add(2 * time.Hour).UnixMilli(), HardLimit: true},
-		{Token: "renewing", Scopes: []string{"collect:r"}, Replace: []string{"r"}, Subdirectories: true, LifetimeMS: time.Hour.Milliseconds()},
+		{Token: "renewing", Scopes: []string{"collect:r"}, Options: map[string][]string{"r": {"by-sender", "processed"}}, Subdirectories: true, LifetimeMS: time.Hour.Milliseconds()},
 	}}}
-	renewing := httpapi.TokenRequest{Scopes: []string{"collect:r"}, Replace: []string{"r"}, Subdirectories: true, Valid: "1h0m0s", Renew: true}
+	renewing := httpapi.TokenRequest{Scopes: []string{"collect:r"}, Options: map[string][]string{"r": {"by-sender", "processed"}}, Subdirectories: true, Valid: "1h0m0s", Renew: true}
 	limited := httpapi.TokenRequest{Scopes: []string{"send:l"}, Valid: "2h0m0s"}
 	for name, c := range map[string]struct {
 		tokens []httpapi.Token // newest first; the device uses the last one

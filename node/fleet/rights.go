@@ -46,7 +46,7 @@ func RightsHandlers(tracker func() (*Tracker, error), network Grants) admin.Hand
 		for _, site := range done.Sites {
 			if site.Changed && !done.DryRun {
 				r.ChangeLog().Info("rights of site changed by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
-					"replace", site.After.Replace, "renews", site.After.Renews)
+					"options", site.After.Options, "renews", site.After.Renews)
 			}
 		}
 		return admin.WriteLarge(w, r, done)

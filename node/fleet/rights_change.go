@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/access"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -27,7 +28,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 		return rightsChange{}, fmt.Errorf("%w: %s", httpapi.ErrInvalid, fmt.Sprintf(format, args...))
 	}
 	c = rightsChange{SiteChange: req, add: scopesOf(req.Send, req.Collect), remove: scopesOf(req.StopSend, req.StopCollect)}
-	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, req.Replace, req.StopReplace)
+	on, off := fsm.InboxOptions(req.Options), fsm.InboxOptions(req.StopOptions)
+	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, on.Clusters(), off.Clusters())
 	switch {
 	case len(req.Sites) == 0:
 		return invalid("name at least one site")
@@ -37,8 +39,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 		return invalid("name at least one change")
 	case len(clusters) > 4*access.MaxScopes:
 		return invalid("the change names more than %d clusters", 4*access.MaxScopes)
-	case slices.Contains(req.Replace, httpapi.EveryCluster):
-		return invalid("replace needs the name of a cluster, because '*' has no inbox")
+	case len(on[httpapi.EveryCluster])+len(off[httpapi.EveryCluster]) > 0:
+		return invalid("an option needs the name of a cluster, because '*' has no inbox")
 	}
 	for _, cluster := range clusters {
 		if err := fsm.CheckIdent(cluster); err != nil && cluster != httpapi.EveryCluster {
@@ -50,10 +52,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 			return invalid("the change both grants and withdraws %s", scope)
 		}
 	}
-	for _, cluster := range req.Replace {
-		if slices.Contains(req.StopReplace, cluster) {
-			return invalid("the change both sets and clears replace for %s", cluster)
-		}
+	if err := config.CheckOptionChange(on, off); err != nil {
+		return invalid("%v", err)
 	}
 	if req.Lifetime != "" {
 		if c.lifetime, err = time.ParseDuration(req.Lifetime); err != nil || c.lifetime < access.MinValidity || c.lifetime > access.MaxValidity {
@@ -83,11 +83,10 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 	if i := slices.IndexFunc(c.remove, g.Allows); i >= 0 {
 		return g, fmt.Errorf("it has %s through the cluster '*'; withdraw '*' and name the clusters that it keeps", c.remove[i])
 	}
-	hasNoInbox := func(cluster string) bool { return !g.Allows(keyring.ScopeCollect + cluster) }
-	if i := slices.IndexFunc(c.Replace, hasNoInbox); i >= 0 {
-		return g, fmt.Errorf("it may not collect for %s, so it has no inbox to set replace for", c.Replace[i])
+	var err error
+	if g.Options, err = c.optionsOf(g); err != nil {
+		return g, err
 	}
-	g.Replace = slices.DeleteFunc(edited(g.Replace, c.Replace, c.StopReplace), hasNoInbox)
 	if c.Subdirectories != nil {
 		g.Subdirectories = *c.Subdirectories
 	}
@@ -99,6 +98,24 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 		g.ExpiresMS, g.HardLimit = 0, false
 	}
 	return g, nil
+}
+
+// optionsOf returns the changed options of a grant that already has its new scopes.
+func (c rightsChange) optionsOf(g fsm.Grant) (fsm.InboxOptions, error) {
+	options := g.Options.Edited(c.Options, c.StopOptions)
+	for _, cluster := range options.Clusters() {
+		switch added := c.Options[cluster]; {
+		case g.Allows(keyring.ScopeCollect + cluster):
+		case len(added) > 0:
+			return nil, fmt.Errorf("it may not collect for %s, so it has no inbox to set %s for", cluster, added[0])
+		default:
+			delete(options, cluster)
+		}
+	}
+	if err := config.CheckInboxOptions(options); err != nil {
+		return nil, fmt.Errorf("%w; turn the other option off in the same change, with no-replace or no-processed", err)
+	}
+	return options, nil
 }
 
 // edited returns a copy of list with some elements added and others removed. It keeps the order, and drops duplicates.

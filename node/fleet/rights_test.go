@@ -16,7 +16,7 @@ func planRights(req httpapi.SiteChange) (string, error) {
 	now := time.Now()
 	scopes, year := []string{"send:sales", "collect:prices"}, defaultLifetime.Milliseconds()
 	table := fsm.Table{Grants: []fsm.Grant{
-		{Token: "1", Site: "shop-1", Scopes: scopes, Replace: []string{"prices"}, LifetimeMS: year},
+		{Token: "1", Site: "shop-1", Scopes: scopes, Options: map[string][]string{"prices": {"replace"}}, LifetimeMS: year},
 		{Token: "2", Site: "shop-2", Scopes: scopes, HardLimit: true, ExpiresMS: now.Add(time.Hour).UnixMilli()},
 		{Token: "3", Site: "stolen", Scopes: scopes, LifetimeMS: year},
 		{Token: "4", Site: "invited", Scopes: []string{"send:*"}, LifetimeMS: year},
@@ -36,7 +36,7 @@ func planRights(req httpapi.SiteChange) (string, error) {
 	done, grants, err := change.plan(rightsHolders(sites, table, records), table, now)
 	lines := []string{fmt.Sprint(len(grants), " changed")}
 	for _, s := range done.Sites {
-		line := fmt.Sprint(s.After.Send, s.After.Collect, s.After.Replace, s.After.Renews)
+		line := fmt.Sprint(s.After.Send, s.After.Collect, s.After.Options, s.After.Renews)
 		if s.Skipped != "" {
 			line, _, _ = strings.Cut(s.Skipped, ";")
 		}
@@ -49,17 +49,22 @@ func TestChangeOfRights(t *testing.T) {
 	t.Parallel()
 	list := strings.Fields
 	for want, req := range map[string]httpapi.SiteChange{
-		"2 changed; shop-1: [alarms sales] [prices] [prices] true; shop-2: [alarms sales] [prices] [] false": {Sites: list("SHOP-*"), Send: list("alarms")},
-		"0 changed; shop-1: [sales] [prices] [prices] true":                                                  {Sites: list("n1 shop-1"), Send: list("sales"), Renew: true},
-		"1 changed; shop-1: [sales] [] [] true":                                                              {Sites: list("shop-1"), StopCollect: list("prices")},
-		"1 changed; invited: [*] [menus] [menus] true":                                                       {Sites: list("invited"), Collect: list("menus"), Replace: list("menus")},
-		"1 changed; old-1: [sales] [prices] [] true; old-2: its token has a chosen expiry":                   {Sites: list("old-*"), Renew: true},
-		"0 changed; shop-2: its token has a chosen expiry":                                                   {Sites: list("shop-[2]"), Renew: true},
-		"1 changed; shop-2: [sales] [prices] [] true":                                                        {Sites: list("shop-2 shop-[2]"), Renew: true},
-		"0 changed; stolen: it is revoked; unnamed: it has no token in its own name":                         {Sites: list("stolen unnamed"), Renew: true},
-		"0 changed; shop-1: it would have no right left":                                                     {Sites: list("shop-1"), StopSend: list("sales"), StopCollect: list("prices")},
-		"0 changed; invited: it has send:sales through the cluster '*'":                                      {Sites: list("invited"), StopSend: list("sales")},
-		"0 changed; shop-2: it may not collect for menus, so it has no inbox to set replace for":             {Sites: list("shop-2"), Replace: list("menus")},
+		"2 changed; shop-1: [alarms sales] [prices] map[prices:[replace]] true; shop-2: [alarms sales] [prices] map[] false": {Sites: list("SHOP-*"), Send: list("alarms")},
+		"0 changed; shop-1: [sales] [prices] map[prices:[replace]] true":                                                     {Sites: list("n1 shop-1"), Send: list("sales"), Renew: true},
+		"1 changed; shop-1: [sales] [] map[] true":                                                                           {Sites: list("shop-1"), StopCollect: list("prices")},
+		"1 changed; invited: [*] [menus] map[menus:[replace]] true":                                                          {Sites: list("invited"), Collect: list("menus"), Options: map[string][]string{"menus": {"replace"}}},
+		"1 changed; old-1: [sales] [prices] map[] true; old-2: its token has a chosen expiry":                                {Sites: list("old-*"), Renew: true},
+		"0 changed; shop-2: its token has a chosen expiry":                                                                   {Sites: list("shop-[2]"), Renew: true},
+		"1 changed; shop-2: [sales] [prices] map[] true":                                                                     {Sites: list("shop-2 shop-[2]"), Renew: true},
+		"0 changed; stolen: it is revoked; unnamed: it has no token in its own name":                                         {Sites: list("stolen unnamed"), Renew: true},
+		"0 changed; shop-1: it would have no right left":                                                                     {Sites: list("shop-1"), StopSend: list("sales"), StopCollect: list("prices")},
+		"0 changed; invited: it has send:sales through the cluster '*'":                                                      {Sites: list("invited"), StopSend: list("sales")},
+		"0 changed; shop-2: it may not collect for menus, so it has no inbox to set replace for":                             {Sites: list("shop-2"), Options: map[string][]string{"menus": {"replace"}}},
+		"1 changed; shop-1: [sales] [prices] map[prices:[by-sender processed]] true": {
+			Sites: list("shop-1"), Options: fsm.InboxOptions{"prices": list("processed by-sender")}, StopOptions: fsm.InboxOptions{"prices": list("replace")},
+		},
+		"1 changed; shop-1: the inbox for prices cannot have both processed and replace, because a file that is replaced before it is read would count as processed; " +
+			"shop-2: [sales] [prices] map[prices:[processed]] false": {Sites: list("shop-*"), Options: fsm.InboxOptions{"prices": list("processed")}},
 	} {
 		if got, err := planRights(req); got != want || err != nil {
 			t.Errorf("got  %s, %v\nwant %s", got, err, want)
@@ -69,9 +74,10 @@ func TestChangeOfRights(t *testing.T) {
 		t.Errorf("a pattern without a match: %v", err)
 	}
 	for _, req := range []httpapi.SiteChange{
+		{Sites: list("*"), Options: fsm.InboxOptions{"a": list("processed replace")}}, {Sites: list("*"), StopOptions: fsm.InboxOptions{"a": list("typo")}},
 		{Renew: true}, {Sites: list("*")}, {Sites: list("shop-["), Renew: true}, {Sites: list("*"), Send: list("../a")},
-		{Sites: list("*"), Send: list("a"), StopSend: list("a")}, {Sites: list("*"), Replace: list("a"), StopReplace: list("a")},
-		{Sites: list("*"), Replace: list("*")}, {Sites: list("*"), Lifetime: "1h"}, {Sites: list("*"), Renew: true, Lifetime: "1s"},
+		{Sites: list("*"), Send: list("a"), StopSend: list("a")}, {Sites: list("*"), Options: map[string][]string{"a": {"replace"}}, StopOptions: map[string][]string{"a": {"replace"}}},
+		{Sites: list("*"), Options: map[string][]string{"*": {"replace"}}}, {Sites: list("*"), Lifetime: "1h"}, {Sites: list("*"), Renew: true, Lifetime: "1s"},
 	} {
 		if _, err := planRights(req); !errors.Is(err, httpapi.ErrInvalid) {
 			t.Errorf("%+v: %v", req, err)

@@ -11,13 +11,16 @@ import (
 const (
 	InvitationPrefix  = "bucket-relay-invite-"
 	InvitationVersion = "1"
+	// InvitationVersionStrict has the same fields. It marks an invitation that release 0.4.0 must reject,
+	// because that release would ignore a field that protects files.
+	InvitationVersionStrict = "2"
 )
 
 // InvitationText returns the one line that carries an invitation. object is a compact JSON object with at
 // least one field. Package setup of the command defines the fields and parses the text.
-func InvitationText(object []byte) string {
+func InvitationText(version string, object []byte) string {
 	fields := object[:len(object)-1]
-	return InvitationPrefix + InvitationVersion + ":" + base64.RawURLEncoding.EncodeToString(slices.Concat(fields, []byte(InvitationChecksum(fields))))
+	return InvitationPrefix + version + ":" + base64.RawURLEncoding.EncodeToString(slices.Concat(fields, []byte(InvitationChecksum(fields))))
 }
 
 // InvitationChecksum returns the end of an invitation's JSON object: a field with the CRC of all bytes before it.

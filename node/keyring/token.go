@@ -50,10 +50,10 @@ type Token struct {
 
 	// The following fields are set only in the token of a site. A site's tokens all have the same ID.
 
-	Revision       uint64   // counts the changes of the site's rights since its invitation
-	Renews         bool     // the site fetches its next token before this one expires
-	Replace        []string // clusters in whose inboxes a new file replaces a file of the same name
-	Subdirectories bool     // the site's outboxes and inboxes include subdirectories
+	Revision       uint64              // counts the changes of the site's rights since its invitation
+	Renews         bool                // the site fetches its next token before this one expires
+	Options        map[string][]string // the names of the options of the site's inboxes, by cluster
+	Subdirectories bool                // the site's outboxes and inboxes include subdirectories
 
 	Key KeyID // the network key that signed the token
 }
@@ -71,10 +71,10 @@ type payload struct {
 	CA    string `json:"ca"`
 	jwt.RegisteredClaims
 
-	Revision       uint64   `json:"rev,omitempty"`
-	Renews         bool     `json:"renews,omitempty"`
-	Replace        []string `json:"replace,omitempty"`
-	Subdirectories bool     `json:"subdirs,omitempty"`
+	Revision       uint64              `json:"rev,omitempty"`
+	Renews         bool                `json:"renews,omitempty"`
+	Options        map[string][]string `json:"options,omitempty"`
+	Subdirectories bool                `json:"subdirs,omitempty"`
 }
 
 // Sign sets the ID and Key of t, and returns it as a signed JWT. It uses the network key with the given ID,
@@ -92,7 +92,7 @@ func (r *Ring) SignAgain(t Token, with KeyID) string {
 	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, payload{
 		Scope:    strings.Join(t.Scopes, " "),
 		CA:       base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
-		Revision: t.Revision, Renews: t.Renews, Replace: t.Replace, Subdirectories: t.Subdirectories,
+		Revision: t.Revision, Renews: t.Renews, Options: t.Options, Subdirectories: t.Subdirectories,
 		RegisteredClaims: jwt.RegisteredClaims{
 			ID: t.ID, Subject: t.Holder, IssuedAt: jwt.NewNumericDate(t.Made), ExpiresAt: jwt.NewNumericDate(t.Expires),
 		},
@@ -150,7 +150,7 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 
 func (p payload) token(signer KeyID) Token {
 	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject, Key: signer}
-	t.Revision, t.Renews, t.Replace, t.Subdirectories = p.Revision, p.Renews, p.Replace, p.Subdirectories
+	t.Revision, t.Renews, t.Options, t.Subdirectories = p.Revision, p.Renews, p.Options, p.Subdirectories
 	if p.IssuedAt != nil {
 		t.Made = p.IssuedAt.UTC()
 	}

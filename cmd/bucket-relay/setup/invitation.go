@@ -12,13 +12,13 @@ import (
 	"unicode"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 const (
 	// Prefix starts the text of every invitation. The format's version and a colon follow it.
-	Prefix  = keyring.InvitationPrefix
-	version = keyring.InvitationVersion
+	Prefix = keyring.InvitationPrefix
 	// MaxBytes limits the text of an invitation. One with 100 clusters takes less than half of it.
 	MaxBytes = 128 << 10
 )
@@ -31,7 +31,7 @@ var (
 	ErrDamaged = errors.New("the invitation is incomplete or damaged; copy it again")
 	// ErrSeveral is returned for a text with more than one invitation.
 	ErrSeveral = errors.New("this text contains several invitations; keep only the one for this machine")
-	// ErrVersion is returned for an invitation in an unknown format.
+	// ErrVersion is returned for an invitation in an unknown format, or with an unknown inbox option.
 	ErrVersion = errors.New("the invitation comes from a newer version of bucket-relay; upgrade this machine")
 )
 
@@ -56,7 +56,7 @@ type Invitation struct {
 	CollectDirs    []Spool `json:"collect_dirs,omitempty"`
 	Subdirectories bool    `json:"subdirectories,omitempty"`
 	// Options has the names of the [config.InboxOptions] for clusters in Collect.
-	Options map[string][]string `json:"options,omitempty"`
+	Options fsm.InboxOptions `json:"options,omitempty"`
 	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.
 	Fallbacks map[string][]string `json:"fallbacks,omitempty"`
 }
@@ -107,7 +107,7 @@ func parseCompact(text string) (Invitation, error) {
 		return Invitation{}, ErrNoInvitation
 	case len(found) > 1:
 		return Invitation{}, ErrSeveral
-	case text[found[0][2]:found[0][3]] != version:
+	case !slices.Contains([]string{keyring.InvitationVersion, keyring.InvitationVersionStrict}, text[found[0][2]:found[0][3]]):
 		return Invitation{}, ErrVersion
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(payload.FindString(text[found[0][1]:]))
@@ -123,17 +123,33 @@ func parseCompact(text string) (Invitation, error) {
 	if decoder.Decode(&inv) != nil || !inv.isComplete() {
 		return Invitation{}, ErrDamaged
 	}
+	for _, names := range inv.AllOptions() {
+		if _, found := config.UnknownOption(names); found {
+			return Invitation{}, ErrVersion
+		}
+	}
 	return inv, inv.CheckNames()
 }
 
 // Text returns the invitation as one line.
 func (inv Invitation) Text() string {
 	raw, _ := json.Marshal(inv) // strings always encode
-	return keyring.InvitationText(raw)
+	return keyring.InvitationText(config.InvitationVersion(inv.AllOptions()), raw)
 }
 
 // IsMember reports whether the invitation is for a member rather than a site.
 func (inv Invitation) IsMember() bool { return inv.Keys != "" }
+
+// AllOptions returns the options of the inboxes, including those in a site's token.
+func (inv Invitation) AllOptions() fsm.InboxOptions {
+	return inv.Options.Edited(inv.rights().Options, nil)
+}
+
+// rights returns the content of a site's token, or the zero Token for a member.
+func (inv Invitation) rights() keyring.Token {
+	_, token, _ := keyring.FromToken(inv.Token) // Parse has checked a site's token
+	return token
+}
 
 // CheckNames validates the names of the node and the clusters. Cluster names become directory names.
 func (inv Invitation) CheckNames() error {

@@ -45,15 +45,10 @@ func (p Plan) listedOutboxes() []Spool {
 // listedInboxes is listedOutboxes for the inboxes. An inbox also needs an entry for an option that the token lacks.
 func (p Plan) listedInboxes() []Spool {
 	return slices.DeleteFunc(p.Inboxes(), func(s Spool) bool {
-		inToken := config.OptionsIn(p.rights(), s.Cluster)
+		inToken := p.rights().Options[s.Cluster]
 		return p.isDerived(s, keyring.ScopeCollect, p.CollectDirs) &&
 			!slices.ContainsFunc(p.Options[s.Cluster], func(option string) bool { return !slices.Contains(inToken, option) })
 	})
-}
-
-// optionsOf returns the options of a cluster's inbox, from the flags, the invitation and its token.
-func (p Plan) optionsOf(cluster string) []string {
-	return slices.Concat(p.Options[cluster], config.OptionsIn(p.rights(), cluster))
 }
 
 // isDerived reports whether the node would open a directory without an entry.
@@ -62,12 +57,6 @@ func (p Plan) isDerived(s Spool, scope string, named []Spool) bool {
 		return false
 	}
 	return p.Management == Managed && !slices.Contains(named, s) && slices.Contains(p.rights().Scopes, scope+s.Cluster)
-}
-
-// rights returns the content of a site's token, or the zero Token for a member.
-func (p Plan) rights() keyring.Token {
-	_, token, _ := keyring.FromToken(p.Token) // Parse has checked a site's token
-	return token
 }
 
 func (p Plan) writeManaged(y *document) {

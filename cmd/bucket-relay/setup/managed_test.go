@@ -15,7 +15,7 @@ import (
 // A managed site gets the same outboxes and inboxes as one whose file lists them all.
 func TestManagedSiteListsOnlyWhatItCannotDerive(t *testing.T) {
 	token := keyring.Token{
-		Scopes: []string{"send:a", "send:named", "collect:b", "collect:local", "collect:*"}, Replace: []string{"b"}, Expires: time.Now().Add(time.Hour),
+		Scopes: []string{"send:a", "send:named", "collect:b", "collect:local", "collect:*"}, Options: map[string][]string{"b": {"replace"}}, Expires: time.Now().Add(time.Hour),
 	}
 	for _, tunnel := range []bool{true, false} {
 		dir := t.TempDir()

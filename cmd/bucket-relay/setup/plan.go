@@ -127,7 +127,7 @@ func (p Plan) configuration() string {
 		y.setting("    spool", s.Path)
 		y.setting("    address", p.collectorAddress())
 		for _, option := range config.InboxOptions() {
-			if slices.Contains(p.optionsOf(s.Cluster), option.Name) {
+			if slices.Contains(p.AllOptions()[s.Cluster], option.Name) {
 				y.line("    " + option.Setting)
 			}
 		}

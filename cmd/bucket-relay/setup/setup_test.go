@@ -70,6 +70,17 @@ func TestInvitationSurvivesWrappedLines(t *testing.T) {
 	}
 }
 
+// Release 0.4.0 ignores options, and rejects every version but 1.
+func TestOnlyProcessedKeepsOlderVersionsFromJoining(t *testing.T) {
+	for option, version := range map[string]string{"replace": "1:", "by-sender": "1:", "processed": "2:"} {
+		want := sitePlan("").Invitation
+		want.Options = map[string][]string{"orders": {option}}
+		if got, err := Parse(want.Text()); err != nil || !reflect.DeepEqual(got, want) || !strings.HasPrefix(want.Text(), Prefix+version) {
+			t.Errorf("%s: %.24s was parsed as %+v, %v", option, want.Text(), got, err)
+		}
+	}
+}
+
 func TestParseRejectsBadInvitations(t *testing.T) {
 	good := sitePlan("").Invitation
 	with := func(change func(*Invitation)) string {
@@ -82,7 +93,8 @@ func TestParseRejectsBadInvitations(t *testing.T) {
 		want error
 	}{
 		"a token":       {good.Token, ErrNoInvitation},
-		"newer version": {strings.Replace(good.Text(), "-1:", "-2:", 1), ErrVersion},
+		"newer version": {strings.Replace(good.Text(), "-1:", "-3:", 1), ErrVersion},
+		"newer option":  {with(func(i *Invitation) { i.Options = map[string][]string{"a": {"future"}} }), ErrVersion},
 		"no servers":    {with(func(i *Invitation) { i.Servers = nil }), ErrDamaged},
 		"bad token":     {with(func(i *Invitation) { i.Token = "x" }), ErrDamaged},
 		"bad key":       {with(func(i *Invitation) { i.Token, i.Keys, i.Seeds = "", "x", []string{"n1:1"} }), ErrDamaged},

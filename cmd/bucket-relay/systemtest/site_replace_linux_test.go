@@ -98,7 +98,7 @@ func TestReplacedSiteMissesNoFile(t *testing.T) {
 		t.Errorf("the site's devices have %d of %d files", len(got), flow.samples.made())
 	}
 	site := members[0].awaitSite("shop", "the last device", func(s httpapi.Site) bool { return s.NodeID == last.status().NodeID && s.Rights != nil })
-	if r := site.Rights; !slices.Equal(site.Collectors, first.Collectors) || !slices.Equal(r.Send, []string{"alarms"}) || !slices.Equal(r.Replace, []string{"prices"}) || !r.Renews {
+	if r := site.Rights; !slices.Equal(site.Collectors, first.Collectors) || !slices.Equal(r.Send, []string{"alarms"}) || !slices.Equal(r.Options["prices"], []string{"replace"}) || !r.Renews {
 		t.Errorf("the site has the collectors %q and the rights %+v", site.Collectors, r)
 	}
 	if sites, text := members[0].sites(); len(sites) != 1 {

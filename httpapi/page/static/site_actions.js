@@ -36,22 +36,38 @@ function ask(heading, fields, dryRun) {
   openDialog(form);
 }
 
+const OPTION_EFFECTS = {
+  replace: 'a new file replaces a file of the same name',
+  'by-sender': 'each sender has a directory',
+  processed: 'senders keep each file until it is processed',
+};
+
+// optionsWhere returns the options that pass a test, by cluster. It omits a cluster that has none.
+function optionsWhere(clusters, test) {
+  return Object.fromEntries(clusters.map((cluster) => [cluster, Object.keys(OPTION_EFFECTS).filter((name) => test(cluster, name))]).filter(([, names]) => names.length));
+}
+
+// optionsOf is safe for a cluster with a name such as "constructor".
+const optionsOf = (options = {}, cluster) => (Object.hasOwn(options, cluster) ? options[cluster] : []);
+
 // rightsFields returns the inputs for a site's rights, and a function that reads them.
-function rightsFields({ send = [], collect = [], replace = [] }) {
+function rightsFields({ send = [], collect = [], options }) {
   const sends = textInput('send', send.join(', '), 'clusters, separated by commas'), collects = textInput('collect', collect.join(', '), 'clusters, separated by commas');
-  const options = el('div');
-  const drawOptions = () => syncList(options, without(words(collects), ['*']), (cluster) => cluster,
-    (cluster) => checkbox(`In ${cluster}, a new file replaces a file of the same name`, { value: cluster, checked: replace.includes(cluster) }), () => {});
+  const boxes = el('div');
+  const boxesOf = (cluster) => el('div', {}, ...Object.entries(OPTION_EFFECTS).map(([name, effect]) =>
+    checkbox(`In ${cluster}, ${effect}`, { value: `${cluster},${name}`, checked: optionsOf(options, cluster).includes(name) })));
+  const drawOptions = () => syncList(boxes, without(words(collects), ['*']), (cluster) => cluster, boxesOf, () => {});
+  const isChecked = (cluster, name) => [...boxes.querySelectorAll(':checked')].some((box) => box.value === `${cluster},${name}`);
   collects.addEventListener('input', drawOptions);
   drawOptions();
   return {
-    fields: [labelled('Sends to', sends), labelled('Collects', collects), options],
-    read: () => ({ send: words(sends), collect: words(collects), replace: [...options.querySelectorAll(':checked')].map((box) => box.value) }),
+    fields: [labelled('Sends to', sends), labelled('Collects', collects), boxes],
+    read: () => ({ send: words(sends), collect: words(collects), options: optionsWhere(words(collects), isChecked) }),
   };
 }
 
-// inboxNames marks the clusters whose inboxes replace files.
-export const inboxNames = ({ collect = [], replace = [] }) => collect.map((cluster) => (replace.includes(cluster) ? `${cluster} (replace)` : cluster));
+// inboxNames adds the options of its inbox to each cluster.
+export const inboxNames = ({ collect = [], options }) => collect.map((cluster) => (optionsOf(options, cluster).length ? `${cluster} (${options[cluster].join(', ')})` : cluster));
 
 function describeRights(rights) {
   return `sends to ${rights.send?.join(', ') || 'no cluster'}; collects ${inboxNames(rights).join(', ') || 'no cluster'}${rights.renews ? '; its token renews itself' : ''}`;
@@ -104,12 +120,15 @@ export function changeSite(site) {
   const rights = rightsFields(before), renew = !before.renews && checkbox('Renew its token automatically', { id: 'renew' });
   ask(`Change ${site.name}`, [...rights.fields, renew], async () => {
     const after = rights.read(), request = { sites: [site.name], renew: Boolean(renew && renew.firstChild.checked) };
-    for (const kind of ['send', 'collect', 'replace']) {
+    for (const kind of ['send', 'collect']) {
       request[kind] = without(after[kind], before[kind]);
       request[`stop_${kind}`] = without(before[kind], after[kind]);
     }
-    request.stop_replace = without(request.stop_replace, request.stop_collect);
-    if (!request.renew && Object.values(request).flat().filter(Boolean).length === 1) throw new Error('Nothing has been changed.');
+    const onlyIn = (a, b) => optionsWhere(after.collect, (cluster, name) => without(optionsOf(a.options, cluster), optionsOf(b.options, cluster)).includes(name));
+    request.options = onlyIn(after, before);
+    request.stop_options = onlyIn(before, after);
+    const changes = ['send', 'stop_send', 'collect', 'stop_collect', 'options', 'stop_options'].flatMap((kind) => Object.keys(request[kind]));
+    if (!request.renew && !changes.length) throw new Error('Nothing has been changed.');
     const planned = await setRights({ ...request, dry_run: true });
     if (!planned.changed) throw new Error('The site already has these rights.');
     const withdraws = request.stop_send.length + request.stop_collect.length > 0;

@@ -22,7 +22,7 @@ export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => ti
 export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
-  const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], replace: s.rights?.replace }), s.last_received),
+  const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
     join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
