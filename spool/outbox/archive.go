@@ -214,19 +214,43 @@ func (a *archive) sync() error {
 	return nil
 }
 
-// copyAll durably copies the files that are about to be removed, if the archive needs copies. The
-// originals may be removed only after it succeeds.
-func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) error {
-	copied := false
+// copyAll durably copies the files that are about to be removed and that cannot be renamed into the
+// archive. It returns which files those are. Their originals may be removed only after it succeeds.
+func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) (copied []bool, err error) {
+	copied = make([]bool, len(items))
 	for i, it := range items {
-		if a.needsCopy && last[i] && errs[i] == nil {
-			errs[i], copied = a.copy(q, it), true
+		if !last[i] || errs[i] != nil {
+			continue
+		}
+		if copied[i] = a.needsCopy; !copied[i] {
+			copied[i], errs[i] = isFollowed(q, it)
+		}
+		if copied[i] {
+			errs[i] = a.copy(q, it)
 		}
 	}
-	if !copied {
-		return nil
+	if !slices.Contains(copied, true) {
+		return copied, nil
 	}
-	return a.sync()
+	return copied, a.sync()
+}
+
+// isFollowed reports whether a file is an output of `each --out` whose input a sender retains. Such a file
+// has a tracking id and a second hard link. `each` waits for the link count to drop to 1, which a rename
+// into the archive would prevent.
+func isFollowed(q *Queue, it Item) (bool, error) {
+	if it.stat.Links == 1 {
+		return false, nil
+	}
+	f, st, err := q.open(it)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil // archived and removed by an earlier call
+	}
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = f.Close() }()
+	return st.Links > 1 && spool.TrackingIDOf(f.Tag()) != "", nil
 }
 
 // copy copies one file into the archive. It recognizes the copy of an interrupted call by its

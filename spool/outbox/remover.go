@@ -44,9 +44,11 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 		resent, archived = rm.resent.find(to, items, last, keep)
 	}
 	defer resent.close()
+	var copied []bool
 	if to != nil {
 		rm.logOrder(to, q, items, archived)
-		if err := to.copyAll(q, items, archived, errs); err != nil {
+		var err error
+		if copied, err = to.copyAll(q, items, archived, errs); err != nil {
 			return err
 		}
 	}
@@ -55,7 +57,7 @@ func (rm *remover) removeLast(q *Queue, items []Item, last, keep []bool, errs []
 			return
 		}
 		into := to
-		if !archived[i] {
+		if to == nil || !archived[i] || copied[i] {
 			into = nil
 		}
 		if errs[i] = rm.removeContent(q, items[i], into); errs[i] == nil {
@@ -117,12 +119,11 @@ func (rm *remover) logOrder(to *archive, q *Queue, items []Item, archived []bool
 	rm.positions.report(to.order.append(to.dir, lines))
 }
 
-// removeContent removes a file's content or renames it into the archive. If the archive needs copies,
-// the copy already exists.
+// removeContent removes a file's content or renames it into the archive unless that is nil.
 func (rm *remover) removeContent(q *Queue, it Item, to *archive) error {
 	d, name := q.locate(it)
 	var err error
-	if to != nil && !to.needsCopy {
+	if to != nil {
 		err = to.move(d, name, it)
 	} else {
 		err = d.Remove(name)
