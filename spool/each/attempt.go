@@ -156,6 +156,9 @@ func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, comman
 
 // begin makes an attempt durable before it starts, and creates the file for its output.
 func (r *runner) begin(t *input) (*output, error) {
+	if err := t.protect(); err != nil {
+		return nil, err
+	}
 	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
 		return nil, err
 	}
@@ -163,7 +166,7 @@ func (r *runner) begin(t *input) (*output, error) {
 	if err != nil {
 		return nil, err
 	}
-	out.ordered = r.cfg.Ordered
+	out.ordered, out.witnessMu = r.cfg.Ordered, &r.store.witnessMu
 	if err := out.begin(t); err != nil {
 		return nil, errors.Join(err, out.close())
 	}
@@ -191,11 +194,15 @@ func (r *runner) runWith(t *input, out *output, log *outputLog) commandResult {
 // the command never runs again for this input. The remaining steps are therefore retried until they
 // succeed. If the runner stops first, the next start finishes them.
 func (r *runner) deliver(t *input, out *output) (as string, err error) {
+	if err := out.tagFor(t); err != nil {
+		return "", err
+	}
 	some, err := out.complete()
 	if err != nil || !some {
 		return "", err
 	}
-	if !r.retryUntilDone(t.removeInputDurably) {
+	t.successNote = out.note()
+	if !r.retryUntilDone(func() error { return r.store.noteSuccessOf(t) }) || !r.retryUntilDone(t.removeInputDurably) {
 		return "", nil
 	}
 	r.retryUntilDone(func() error {
@@ -205,6 +212,9 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 		}
 		return err
 	})
+	if t.trackingID() != "" {
+		r.chain.follow(out)
+	}
 	return as, nil
 }
 
@@ -223,13 +233,16 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	default:
 		to, pause := r.nextTry(t, v)
 		res.NextS = pause.Seconds()
-		res.Outcome, move = Retry, func() error { return r.store.later.put(t, to) }
+		res.Outcome, move = Retry, func() error { return r.store.postpone(t, to) }
 	}
 	remove := t.removeInput
 	if r.cfg.To != nil { // otherwise a power cut could repeat the file without its record
 		remove = t.removeWorkDirDurably
 	} else if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
 		remove = t.removeInputDurably
+	}
+	if move == nil && !r.retryUntilDone(func() error { return r.store.noteSuccessOf(t) }) {
+		return false
 	}
 	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
 		return false // the next start recovers the work directory
@@ -245,15 +258,18 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 			kept, err = r.store.discard(t)
 		}
 		res.Leftovers = cmp.Or(kept, res.Leftovers)
-		return err
+		return errors.Join(err, t.removeSavedTag())
 	})
 	return true
 }
 
-// moveInput calls the function move until it succeeds. If the command has removed its input, the
+// moveInput calls the function move until it succeeds. If the command has removed an untracked input, the
 // outcome becomes Gone. It returns false if the input stays in its work directory, where the next
 // open recovers it.
 func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool) {
+	if !r.retryUntilDone(t.restore) {
+		return false
+	}
 	tried := false
 	r.retryUntilDone(func() error {
 		err := t.checkInput()

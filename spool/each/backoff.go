@@ -94,9 +94,7 @@ func (l *backoffQueue) firstDue() time.Time {
 	return time.Time{}
 }
 
-// put durably moves an input into a slot, or into a later one if its name is taken there.
-func (l *backoffQueue) put(t *input, s slot) error { return l.move(t.dir, t.name, t.path, s) }
-
+// move durably moves a file into a slot, or into a later one if its name is taken there.
 func (l *backoffQueue) move(from disk.Dir, name, path string, s slot) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

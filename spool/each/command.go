@@ -62,8 +62,7 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 		limited, cancel = context.WithTimeout(r.kill, r.cfg.Timeout)
 		defer cancel()
 	}
-	tag, _ := readTag(t.dir, t.name) // after an error, the command cannot read the file either
-	cmd, opened, err := r.command(limited, t, tag)
+	cmd, opened, err := r.command(limited, t)
 	defer func() {
 		for _, f := range opened {
 			_ = f.Close() // opened for reading
@@ -78,7 +77,7 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 	}
 	if err != nil {
 		killGroup(cmd.Process)
-		t.restoreTag(tag)
+		t.restoreTag()
 	}
 	e := commandResult{code: cmd.ProcessState.ExitCode(), ran: true, err: err}
 	switch {
@@ -92,7 +91,7 @@ func (r *runner) run(t *input, stdout, stderr io.Writer) commandResult {
 }
 
 // command prepares the command for a file. The caller closes the opened files, also after an error.
-func (r *runner) command(ctx context.Context, t *input, tag string) (cmd *exec.Cmd, opened []*os.File, err error) {
+func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened []*os.File, err error) {
 	path := filepath.Join(t.dir.Path(), t.name)
 	args := make([]string, len(r.cfg.Command))
 	for i, arg := range r.cfg.Command {
@@ -100,7 +99,7 @@ func (r *runner) command(ctx context.Context, t *input, tag string) (cmd *exec.C
 	}
 	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "RELAY_NAME="+publicName(t.path, r.cfg.Ordered), fmt.Sprint("RELAY_ATTEMPT=", t.try), r.marker(t.try, workName(t.path)),
-		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(tag), "RELAY_SENDER="+r.cfg.senderOf(tag, t.path))
+		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t.tag), "RELAY_SENDER="+r.cfg.senderOf(t.tag, t.path))
 	cmd.SysProcAttr = ownGroup()
 	cmd.Cancel = func() error { return endGroup(cmd.Process) }
 	cmd.WaitDelay = r.cfg.seams.exitTimeout // between SIGTERM and SIGKILL

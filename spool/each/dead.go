@@ -74,6 +74,9 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 	if err != nil {
 		return err
 	}
+	if err := s.writeNoteOf(t, note{noteFailed, why.Code}); err != nil {
+		return err
+	}
 	id := spool.ID{Spool: s.id, Seq: uint64(why.At.UnixMicro())}
 	for ; ; id.Seq++ {
 		if len(printed) > maxOutputBytes {
@@ -109,6 +112,8 @@ type DeadLetters struct {
 	// what the directory entry reveals. The entry of a long path holds a hash instead of the name, so name
 	// is "" for any entry that looks like such a hash. A nil function selects all dead letters.
 	Select func(id spool.ID, name string) bool
+
+	openDir func(path string) (disk.Dir, error) // nil: disk.Open
 }
 
 // asideDirs are the directories that a DeadLetters value works in.
@@ -120,7 +125,10 @@ type asideDirs struct {
 
 // open returns fs.ErrNotExist when no command ever ran for the inbox.
 func (a DeadLetters) open() (d asideDirs, err error) {
-	root, err := disk.Open(a.Inbox)
+	if a.openDir == nil {
+		a.openDir = disk.Open
+	}
+	root, err := a.openDir(a.Inbox)
 	if err != nil {
 		return d, err
 	}
@@ -181,20 +189,25 @@ func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error
 		if errors.Is(err, fs.ErrNotExist) { // removed concurrently
 			return ctx.Err()
 		}
-		one.Size = st.Size
-		text, err := disk.ReadSmall(d.dead, sidecarName(one.ID, reasonInfix, name), maxReasonBytes)
-		if err == nil {
-			err = json.Unmarshal(text, &one.Why)
-		}
-		if err != nil {
-			one.Why = Why{Reason: "cannot read the reason file: " + disk.RootCauseText(err)}
-		}
+		one.Size, one.Why = st.Size, readWhy(d.dead, one.ID, name)
 		if workName(one.Path) == name {
 			one.Name = one.Path
 		}
 		return errors.Join(visit(d, one), ctx.Err())
 	})
 	return errors.Join(err, d.close())
+}
+
+// readWhy returns the reason of a dead letter, or a Why that says why the reason cannot be read.
+func readWhy(dead disk.Dir, id spool.ID, label string) (why Why) {
+	text, err := disk.ReadSmall(dead, sidecarName(id, reasonInfix, label), maxReasonBytes)
+	if err == nil {
+		err = json.Unmarshal(text, &why)
+	}
+	if err != nil {
+		return Why{Reason: "cannot read the reason file: " + disk.RootCauseText(err)}
+	}
+	return why
 }
 
 func (a DeadLetters) selects(id spool.ID, label string) bool {
@@ -207,28 +220,53 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
 // is taken, a number is added to it.
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, func(d asideDirs, one Dead) error {
+	return a.change(ctx, match, notePending, func(d asideDirs, one Dead) error {
 		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
 		return err
 	})
 }
 
-// Remove deletes the matching dead letters.
+// Remove deletes the matching dead letters. A sender that retains such a file learns that it was discarded.
 func (a DeadLetters) Remove(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, func(d asideDirs, one Dead) error {
+	return a.change(ctx, match, noteDiscarded, func(d asideDirs, one Dead) error {
 		return removeTree(d.dead, one.entry()) // in format version 1, a dead letter can be a directory
 	})
 }
 
-// change calls do for each matching dead letter. It continues after a failure.
-func (a DeadLetters) change(ctx context.Context, match func(Dead) bool, do func(asideDirs, Dead) error) error {
+// withNote gives a tracked dead letter a note of the given kind and then calls do. If do fails, the note is restored.
+func (d asideDirs) withNote(one Dead, kind noteKind, do func(asideDirs, Dead) error) error {
+	tag, _ := readTag(d.dead, one.entry()) // the runner corrects the note of an unreadable dead letter
+	name := string(spool.TrackingIDOf(tag))
+	if name == "" {
+		return do(d, one)
+	}
+	notes, err := d.each.Sub(notesDir, false)
+	if errors.Is(err, fs.ErrNotExist) { // only a runner creates the directory, because it must own it
+		return do(d, one)
+	}
+	if err != nil {
+		return withPermissionRemedy(err)
+	}
+	defer func() { _ = notes.Close() }() // writeNote has synced it
+	if err := writeNote(notes, name, note{kind: kind}); err != nil {
+		// The cause is not wrapped, because fs.ErrNotExist would mean that the dead letter is gone.
+		return errors.New("record the change for the sender of " + one.Name + ": " + withPermissionRemedy(err).Error())
+	}
+	if err = do(d, one); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(err, writeNote(notes, name, note{noteFailed, one.Code}))
+	}
+	return err
+}
+
+// change calls do for each matching dead letter, whose note gets the given kind. It continues after a failure.
+func (a DeadLetters) change(ctx context.Context, match func(Dead) bool, kind noteKind, do func(asideDirs, Dead) error) error {
 	var failed []error
 	var gone []Dead // only ID and Name are set
 	err := a.walk(ctx, func(d asideDirs, one Dead) error {
 		if !match(one) {
 			return nil
 		}
-		if err := do(d, one); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := d.withNote(one, kind, do); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			failed = append(failed, err)
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -33,6 +34,10 @@ type output struct {
 	part       disk.File
 	bytes      int64
 	failed     error // the error of a write
+
+	id          spool.TrackingID // of the input, if the output is followed until it leaves the outbox
+	unprotected string           // why the output of a tracked input is not followed
+	witnessMu   *sync.Mutex      // see store.witnessMu
 }
 
 // openOut opens an outbox and the journal's staging directory in it.
@@ -79,10 +84,13 @@ func (o *output) drop() error {
 	return errors.Join(err, o.Stage.Remove(o.name+partSuffix))
 }
 
+// isDropped reports whether the output is empty and will not be published.
+func (o *output) isDropped() bool { return o.bytes == 0 && !o.keepEmpty }
+
 // complete makes the output durable and renames it to .whole. From then on the input is done.
 // It reports whether there is anything to publish. An empty output is dropped unless o.keepEmpty is set.
 func (o *output) complete() (bool, error) {
-	if o.bytes == 0 && !o.keepEmpty {
+	if o.isDropped() {
 		return false, o.drop()
 	}
 	var err error
@@ -99,6 +107,9 @@ func (o *output) complete() (bool, error) {
 		err = o.Stage.Rename(o.name+partSuffix, o.Stage, o.name+wholeSuffix)
 	}
 	o.part = nil
+	if err == nil {
+		err = o.link()
+	}
 	if err == nil {
 		err = o.Stage.Sync()
 	}
@@ -160,13 +171,16 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	if o.ordered, _, err = readOrder(s.each); err != nil {
 		return errors.Join(err, o.close())
 	}
-	var whole, paths []string
+	var whole, paths, links []string
 	err = disk.Each(o.Stage, func(e disk.Entry) error {
 		if strings.HasSuffix(e.Name, partSuffix) {
 			return o.Stage.Remove(e.Name)
 		}
 		if strings.HasSuffix(e.Name, pathSuffix) {
 			paths = append(paths, e.Name)
+		}
+		if strings.HasSuffix(e.Name, sentSuffix) {
+			links = append(links, e.Name)
 		}
 		if name, ok := strings.CutSuffix(e.Name, wholeSuffix); ok {
 			whole = append(whole, name)
@@ -179,6 +193,11 @@ func (s *store) recoverOutputs(path string, open func(string) (disk.Dir, error))
 	for _, name := range whole {
 		if err == nil {
 			err = s.recoverWhole(o, name)
+		}
+	}
+	for _, name := range links {
+		if err == nil {
+			err = s.removeStaleLink(o.Stage, name)
 		}
 	}
 	for _, name := range paths {
@@ -210,10 +229,14 @@ func (s *store) recoverWhole(o *output, staged string) error {
 	if err != nil {
 		return err
 	}
-	if err := newInput(d, path, n, 0).removeInputDurably(); err != nil {
+	t := newInput(d, path, n, 0)
+	o.name, o.path = staged, path
+	if err := s.recoverNote(t, o); err != nil {
 		return err
 	}
-	o.name, o.path = staged, path
+	if err := t.removeInputDurably(); err != nil {
+		return err
+	}
 	_, err = o.publish()
 	return err
 }

@@ -15,6 +15,9 @@ import (
 // attempt counts, because its command may have caused the crash.
 func (r *runner) recover() error {
 	s := r.store
+	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile)); err != nil { // a killed runner may have left unsynced notes
+		return err
+	}
 	if err := s.eachTry(s.migrate); err != nil {
 		return err
 	}
@@ -37,7 +40,17 @@ func (r *runner) recover() error {
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}
-	return s.removeOrphanedSidecars()
+	if err := errors.Join(s.eachTry(removeIfSavedTag), s.removeOrphanedSidecars()); err != nil {
+		return err
+	}
+	return r.recoverNotes()
+}
+
+func removeIfSavedTag(_ int, d *disk.Tree, e disk.Entry) error {
+	if !isSavedTag(e) {
+		return nil
+	}
+	return d.Remove(e.Name)
 }
 
 // eachTry visits the entries of all try/<n> directories. visit may change the directory.
@@ -77,6 +90,9 @@ func (s *store) migrate(_ int, d *disk.Tree, e disk.Entry) error {
 
 // recoverEntry clears one entry of try/<n>.
 func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
+	if isSavedTag(e) {
+		return nil
+	}
 	if !e.Type.IsDir() {
 		return r.reportLeftovers(r.store.sweep(d, e.Name))
 	}
@@ -96,8 +112,11 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if err := t.checkInput(); err != nil {
 		return err
 	}
+	if err := t.recoverTag(); err != nil {
+		return err
+	}
 	if n < r.cfg.Tries {
-		err = r.store.later.put(t, slot{due: time.Now().Unix(), tries: n, waits: t.waits})
+		err = r.store.postpone(t, slot{due: time.Now().Unix(), tries: n, waits: t.waits})
 	} else {
 		err = r.store.setAside(t, Why{Code: "crash", Reason: "bucket-relay or the machine stopped while the command was running", Tries: n}, "")
 	}

@@ -32,7 +32,7 @@ const (
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, status, failed, children, settling, finder.Signal and the two contexts.
+// all fields. Attempts use only cfg, store, status, failed, chain, children, settling, finder.Signal and the two contexts.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when no more files may be taken
@@ -41,6 +41,7 @@ type runner struct {
 	status   *status
 	children *children
 	failed   *failedUploads
+	chain    *chain
 
 	finder       *intake.Finder
 	found        []*intake.File // the files to process next
@@ -58,6 +59,7 @@ type runner struct {
 	reported     map[string]bool
 	check        checkState
 	login        *sidecar.LoginWait // set during the wait after a rejected login
+	reconcileAt  time.Time          // when the notes are next compared with the files
 
 	ordered   *orderedInbox // nil unless cfg.Ordered
 	published *OrderStatus  // the content of the file blocked; nil until it is written
@@ -114,7 +116,9 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	}
 	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, children: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
+	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()
+	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
 	r.failed = newFailedUploads()
 	if cfg.To != nil {
 		r.check = neverChecked
@@ -181,6 +185,11 @@ func (r *runner) reopen(why error) *runner {
 func (r *runner) loop() error {
 	tick := time.NewTicker(r.cfg.seams.checkInterval)
 	defer tick.Stop()
+	following, stop := context.WithCancel(r.ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { r.chain.followLoop(following) })
+	defer wg.Wait()
+	defer stop()
 	for {
 		r.startAttempts()
 		select {
@@ -321,6 +330,9 @@ func (r *runner) startAttempts() {
 			}
 			if r.ordered != nil && r.running == 0 && r.ordered.seq.isCheapToCount() {
 				r.publishOrderStatus()
+			}
+			if r.running == 0 {
+				r.reconcileIfDue()
 			}
 			r.finder.ScheduleWake(r.nextDue())
 			return

@@ -34,19 +34,3 @@ func (c Config) senderOf(tag, path string) string {
 	}
 	return sender
 }
-
-// restoreTag returns its tag to an input that a failed command has replaced, as `sed -i` does. The
-// input would otherwise lose its sender, and with it its place in the order.
-func (t *input) restoreTag(tag string) {
-	if tag == "" {
-		return
-	}
-	f, err := t.dir.Open(t.name)
-	if err != nil {
-		return // the command has removed the input
-	}
-	defer func() { _ = f.Close() }() // opened for reading
-	if f.Tag() == "" && f.SetTag(tag) == nil {
-		_ = f.Sync() // the command's own changes are not durable either
-	}
-}

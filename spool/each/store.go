@@ -28,6 +28,8 @@ const (
 	orderedFile  = "ordered"
 	blockedFile  = "blocked"
 	retriesFile  = "retries"
+	chainFile    = "chain"
+	notesDir     = "notes"
 	tryDir       = "try"
 	laterDir     = "later"
 	deadDir      = "dead"
@@ -50,12 +52,14 @@ type store struct {
 	each    disk.Dir
 	try     disk.Dir
 	dead    disk.Dir
+	notes   disk.Dir
 	lock    *os.File
 	id      spool.SpoolID
 	later   backoffQueue
 	sent    sentRecords
 	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
 	uploadsOnly bool
+	witnessMu   sync.Mutex // held while the witness in a staging directory is checked or created
 
 	mu    sync.Mutex         // guards what follows
 	tries map[int]*disk.Tree // try/<n> by n, opened once
@@ -76,6 +80,14 @@ type input struct {
 	waits int        // the number of backoffs so far
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
+
+	tag          string // valid if isIdentified
+	isIdentified bool
+	isUnreadable bool      // the tag cannot be read
+	original     disk.File // a tracked input as its command received it, or nil
+	successNote  note      // the note after a success; zero unless the output is followed
+	hadNote      bool      // noteSuccessOf has removed a note
+	isNotedDone  bool      // noteSuccessOf has succeeded
 }
 
 func newInput(dir *disk.Tree, path string, try, waits int) *input {
@@ -121,11 +133,12 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	if s.id, err = loadID(s.each); err != nil {
 		return s, err
 	}
-	for name, to := range map[string]*disk.Dir{tryDir: &s.try, laterDir: &s.later.dir, deadDir: &s.dead} {
+	for name, to := range map[string]*disk.Dir{tryDir: &s.try, laterDir: &s.later.dir, deadDir: &s.dead, notesDir: &s.notes} {
 		if *to, err = s.each.Sub(name, true); err != nil {
 			return s, err
 		}
 	}
+	s.notes = disk.NewSyncedDir(s.notes)
 	return s, errors.Join(s.each.Sync(), s.later.load())
 }
 
@@ -184,7 +197,7 @@ func loadID(each disk.Dir) (spool.SpoolID, error) {
 
 // close closes all directories and releases the lock.
 func (s *store) close() error {
-	dirs := []disk.Dir{s.dead, s.later.dir, s.try, s.each}
+	dirs := []disk.Dir{s.notes, s.dead, s.later.dir, s.try, s.each}
 	if s.root != nil {
 		dirs = append(dirs, s.root)
 	}
@@ -253,6 +266,9 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 
 // release marks an attempt as finished.
 func (s *store) release(t *input) {
+	if t.original != nil {
+		_ = t.original.Close() // opened for reading
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busy, attemptKey{t.try, t.path})
@@ -262,7 +278,8 @@ func (s *store) release(t *input) {
 // are moved into such a directory would never be found again.
 func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 	err := errors.Join(disk.CheckAtPath(open, s.root, s.wasLink), disk.CheckPathLeadsTo(open, s.each.Path(), s.each),
-		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead))
+		disk.Within(s.each, tryDir, s.try), disk.Within(s.each, laterDir, s.later.dir), disk.Within(s.each, deadDir, s.dead),
+		disk.Within(s.each, notesDir, s.notes))
 	if s.sent.dir != nil {
 		err = errors.Join(err, disk.Within(s.each, sentDir, s.sent.dir))
 	}
@@ -277,6 +294,11 @@ func (s *store) checkInPlace(open func(string) (disk.Dir, error)) error {
 // returnToInbox moves a claimed file back to the inbox and ends its attempt before it has started.
 // It may be called again after an error.
 func (s *store) returnToInbox(t *input) error {
+	if t.checkInput() == nil { // otherwise an earlier call has moved it
+		if err := s.writeNoteOf(t, note{}); err != nil {
+			return err
+		}
+	}
 	if _, err := sidecar.MoveFree(t.dir, t.name, s.root, t.path, nil); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -291,10 +313,21 @@ func (s *store) returnToInbox(t *input) error {
 // putBack returns a file to where it was before its attempt. The attempt does not count.
 func (s *store) putBack(t *input) error {
 	if t.try == 1 && t.waits == 0 {
+		if err := s.writeNoteOf(t, note{}); err != nil {
+			return err
+		}
 		err := s.root.Put(t.dir, t.name, t.path, false)
 		if !errors.Is(err, fs.ErrExist) {
 			return errors.Join(err, s.root.Sync())
 		}
 	}
-	return s.later.put(t, slot{due: time.Now().Unix(), tries: t.try - 1, waits: t.waits})
+	return s.postpone(t, slot{due: time.Now().Unix(), tries: t.try - 1, waits: t.waits})
+}
+
+// postpone durably moves an input into a slot of later/.
+func (s *store) postpone(t *input, to slot) error {
+	if err := s.writeNoteOf(t, note{}); err != nil {
+		return err
+	}
+	return s.later.move(t.dir, t.name, t.path, to)
 }

@@ -20,6 +20,10 @@ type Counts struct {
 	Blocker sidecar.Blocker // why the running process makes no progress
 	Order   OrderStatus     // the files that the running process holds back to keep their order
 	Retries RetryStatus     // the files whose upload the running process will retry
+	Chain   ChainStatus     // the outputs of the running process that are not protected
+	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
+	// notes, so [States] reports no file as processed until a later version has started.
+	WithoutNotes bool
 }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
@@ -71,6 +75,12 @@ func (w *Watch) Count() (c Counts, err error) {
 	if c.Retries, err = readReport[RetryStatus](d.each, retriesFile); err != nil {
 		return c, err
 	}
+	if c.Chain, err = readReport[ChainStatus](d.each, chainFile); err != nil {
+		return c, err
+	}
+	if c.WithoutNotes, err = lacksNotes(d.each); err != nil {
+		return c, err
+	}
 	c.Waiting, c.Taken, err = countUnfinished(d.each)
 	return c, err
 }
@@ -104,7 +114,12 @@ func countLeftovers(each disk.Dir) (n int, err error) {
 func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
 	n := 0
 	err = eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
-		return disk.Each(sub, func(disk.Entry) error { n++; return nil })
+		return disk.Each(sub, func(e disk.Entry) error {
+			if !isSavedTag(e) {
+				n++
+			}
+			return nil
+		})
 	})
 	if err != nil || n == 0 {
 		return 0, 0, err

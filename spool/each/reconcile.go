@@ -1,0 +1,192 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	// discardedNoteAge is how long a sender can learn that its file was discarded.
+	discardedNoteAge = 30 * 24 * time.Hour
+	// The pause after a reconciliation is reconcileInterval, or reconcilePause times its duration if that is longer.
+	reconcileInterval = time.Minute
+	reconcilePause    = 100
+)
+
+// reconciliation compares the notes with the files. They differ after an operator has moved or deleted
+// a file by hand, and after a runner that writes no notes. No attempt may run meanwhile.
+type reconciliation struct {
+	store *store
+	notes map[string]note // by name
+	// unmatched has the names of the pending and failed notes whose file has not been found yet.
+	unmatched     map[string]bool
+	hasUnreadable bool // a file in the journal may have any tracking id
+}
+
+// recoverNotes reconciles the notes at the start, and follows the outputs of earlier runners.
+func (r *runner) recoverNotes() error {
+	notes, err := r.reconcile(!r.status.hasAllNotes)
+	if err != nil {
+		return withPermissionRemedy(err)
+	}
+	for name, n := range notes {
+		if n.hasOutput() {
+			r.chain.add(spool.TrackingID(name), n)
+		}
+	}
+	r.status.confirmNotes()
+	return nil
+}
+
+// reconcileIfDue reconciles the notes of an idle runner.
+func (r *runner) reconcileIfDue() {
+	if time.Now().Before(r.reconcileAt) {
+		return
+	}
+	if _, err := r.reconcile(false); err != nil {
+		r.reportOnce("cannot clean up the notes for senders: "+withPermissionRemedy(err).Error(), notesDir)
+	}
+}
+
+// reconcile returns the notes that it has read. It opens the files of the journal only if a note needs
+// its file, or if notes may be missing.
+func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
+	defer func(began time.Time) {
+		r.reconcileAt = time.Now().Add(max(r.cfg.seams.scaled(reconcileInterval), reconcilePause*time.Since(began)))
+	}(time.Now())
+	c := reconciliation{store: r.store, notes: map[string]note{}, unmatched: map[string]bool{}}
+	if err := disk.Each(r.store.notes, c.load); err != nil || len(c.unmatched) == 0 && !mayLackNotes {
+		return c.notes, err
+	}
+	if err := c.matchFiles(); err != nil {
+		return nil, err
+	}
+	discarded, err := c.resolveOrphans()
+	if discarded > 0 {
+		r.reportError(fmt.Errorf("unfinished files were removed from %s by another program; their senders are told that they were discarded (files: %d)", r.cfg.Inbox, discarded))
+	}
+	return c.notes, err
+}
+
+// load reads an entry of notes/, and removes it if it has expired.
+func (c *reconciliation) load(e disk.Entry) error {
+	isTemporary := strings.HasPrefix(e.Name, disk.NewPrefix) // another process may be writing it
+	if !isTemporary && !isTrackingID(e.Name) && !isWorkName(e.Name) {
+		return nil
+	}
+	var n note
+	var err error
+	if !isTemporary {
+		n, err = readNote(c.store.notes, e.Name)
+	}
+	switch {
+	case err != nil:
+	case isTemporary || n.kind == noteDiscarded:
+		c.notes[e.Name] = n
+		var st disk.Stat
+		if st, err = c.store.notes.Stat(e.Name); err == nil && time.Since(st.MTime) > discardedNoteAge {
+			err = c.store.notes.Remove(e.Name)
+		}
+	case n.kind == notePending || n.kind == noteFailed:
+		c.notes[e.Name], c.unmatched[e.Name] = n, true
+	default:
+		c.notes[e.Name] = n
+	}
+	if errors.Is(err, fs.ErrNotExist) { // its output has just left
+		return nil
+	}
+	return err
+}
+
+// matchFiles finds the files of the notes, and writes missing notes. It reads dead/ before the inbox, so
+// it cannot miss a dead letter that another process retries.
+func (c *reconciliation) matchFiles() error {
+	s := c.store
+	err := disk.Each(s.dead, func(e disk.Entry) error {
+		_, seq, name, ok := spool.CutFileName(e.Name)
+		if !ok || !e.Type.IsRegular() {
+			return nil
+		}
+		return c.match(s.dead, e.Name, func() note { return note{noteFailed, readWhy(s.dead, spool.ID{Spool: s.id, Seq: seq}, name).Code} })
+	})
+	if err == nil {
+		err = eachAttemptDir(s.each, func(sub disk.Dir, _ slot) error {
+			return eachFile(sub, func(d disk.Dir, name string) error { return c.match(d, name, func() note { return note{} }) })
+		})
+	}
+	if err != nil || len(c.unmatched) == 0 {
+		return err
+	}
+	err = eachFile(s.root, func(d disk.Dir, name string) error {
+		if err := c.match(d, name, nil); err != nil || len(c.unmatched) > 0 {
+			return err
+		}
+		return fs.SkipAll
+	})
+	if errors.Is(err, fs.SkipAll) {
+		return nil
+	}
+	return err
+}
+
+// match records that a file exists. If a tracked file has no note and missing is not nil, match writes the
+// note that missing returns.
+func (c *reconciliation) match(d disk.Dir, name string, missing func() note) error {
+	tag, err := readTag(d, name)
+	if err != nil {
+		c.hasUnreadable = c.hasUnreadable || !errors.Is(err, fs.ErrNotExist)
+		return nil
+	}
+	id := string(spool.TrackingIDOf(tag))
+	delete(c.unmatched, id)
+	if _, ok := c.notes[id]; ok || id == "" || missing == nil {
+		return nil
+	}
+	return writeNote(c.store.notes, id, missing())
+}
+
+// resolveOrphans marks the notes without a file as discarded, and returns their number.
+func (c *reconciliation) resolveOrphans() (discarded int, err error) {
+	if c.hasUnreadable {
+		return 0, nil
+	}
+	for name := range c.unmatched {
+		if !isTrackingID(name) { // the input has become readable or is gone
+			err = disk.RemoveIfExists(c.store.notes, name)
+		} else if n, readErr := readNote(c.store.notes, name); readErr == nil && n == c.notes[name] { // otherwise `dead rm` has changed it
+			discarded++
+			err = writeNote(c.store.notes, name, note{kind: noteDiscarded})
+		}
+		if err != nil {
+			break
+		}
+	}
+	return discarded, err
+}
+
+// eachFile visits the regular files below a directory. It skips hidden directories, which hold no inputs,
+// and directories that this user may not read, into which no input can have been returned.
+func eachFile(d disk.Dir, visit func(d disk.Dir, name string) error) error {
+	return disk.Each(d, func(e disk.Entry) error {
+		if e.Type.IsRegular() {
+			return visit(d, e.Name)
+		}
+		if !e.Type.IsDir() || e.Name[0] == '.' {
+			return nil
+		}
+		sub, err := d.Sub(e.Name, false)
+		if errors.Is(err, fs.ErrNotExist) || disk.IsNotPermitted(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		return errors.Join(eachFile(sub, visit), sub.Close())
+	})
+}

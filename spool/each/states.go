@@ -1,0 +1,182 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
+)
+
+// Tracked identifies a file that an inbox has published with a tracking id.
+type Tracked struct {
+	Path string // the path under which the file was published
+	ID   spool.TrackingID
+}
+
+// States returns the state of each file, in the order of files. The caller must have found every file
+// absent from the inbox before the call. A file of which the journal has no record is processed.
+//
+// Only a missing entry counts as absent. Any other error, such as a note that this user may not read,
+// fails the whole call. States changes nothing and is safe for concurrent use, also while Run is active.
+func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err error) {
+	j := journalView{stages: stageDirs{open: disk.Open}}
+	defer func() {
+		if err = errors.Join(err, j.close()); err != nil {
+			states, err = nil, fmt.Errorf("read the journal of `bucket-relay each`: %w", withPermissionRemedy(err))
+		}
+	}()
+	if err := j.open(inbox); err != nil {
+		return nil, err
+	}
+	states = make([]spool.Processing, len(files))
+	for i, f := range files {
+		if states[i], err = j.stateOf(f); err != nil {
+			return nil, err
+		}
+	}
+	return states, nil
+}
+
+// journalView reads a journal for one call of States. A directory that does not exist is nil.
+type journalView struct {
+	firstTry, notes disk.Dir
+	opened          []disk.Dir
+	lacksNotes      bool // see Counts.WithoutNotes
+	stages          stageDirs
+}
+
+// open opens the directories. A runner creates notes/ before it takes a file, and removes neither directory.
+func (j *journalView) open(inbox disk.Dir) (err error) {
+	sub := func(parent disk.Dir, name string) disk.Dir {
+		if parent == nil || err != nil {
+			return nil
+		}
+		d, subErr := parent.Sub(name, false)
+		if subErr != nil {
+			if !errors.Is(subErr, fs.ErrNotExist) {
+				err = subErr
+			}
+			return nil
+		}
+		j.opened = append(j.opened, d)
+		return d
+	}
+	each := sub(sub(inbox, relayDir), journalDir)
+	if each != nil {
+		j.lacksNotes, err = lacksNotes(each)
+	}
+	j.firstTry, j.notes = sub(sub(each, tryDir), "1"), sub(each, notesDir)
+	return err
+}
+
+func (j *journalView) close() error {
+	errs := []error{j.stages.close()}
+	for _, d := range j.opened {
+		errs = append(errs, d.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// stateOf checks try/1 first and the notes second. A file gets its note before it leaves try/1, and keeps
+// the note until it is done, so this order cannot miss a file that moves.
+func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
+	if !isTrackingID(string(f.ID)) {
+		return spool.Processing{}, fmt.Errorf("%q has the invalid tracking id %q", f.Path, f.ID)
+	}
+	isRunning, err := j.isInFirstTry(f)
+	if err != nil {
+		return spool.Processing{}, err
+	}
+	n, found, err := j.noteOf(f)
+	switch {
+	case err != nil:
+		return spool.Processing{}, err
+	case n.kind == noteFailed:
+		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(n.detail)}, nil
+	case isRunning, j.lacksNotes:
+	case !found, n.hasOutput() && j.stages.hasLeft(n.detail, f.ID):
+		return spool.Processing{State: spool.ProcessingDone}, nil
+	case n.kind == noteLost:
+		return spool.Processing{State: spool.ProcessingFailed, Reason: "output lost"}, nil
+	case n.kind == noteDiscarded:
+		return spool.Processing{State: spool.ProcessingDiscarded}, nil
+	}
+	return spool.Processing{State: spool.ProcessingPending}, nil
+}
+
+// isInFirstTry reports whether try/1 has an entry that may belong to the file. An empty work directory
+// counts, because its command may have moved the input.
+func (j *journalView) isInFirstTry(f Tracked) (bool, error) {
+	if j.firstTry == nil {
+		return false, nil
+	}
+	// Recovery moves an upload into a work directory, so the work directory is checked last.
+	places := []struct{ entry, input string }{{spool.FlatName(f.Path), spool.FlatName(f.Path)}, {workName(f.Path), workPath(f.Path)}}
+	if !fitsInEntry(f.Path) {
+		places = places[1:]
+	}
+	for _, p := range places {
+		_, err := j.firstTry.Stat(p.entry)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return false, err
+		}
+		tag, _ := readTag(disk.NewTree(j.firstTry), p.input) // an unreadable input may be the file
+		if id := spool.TrackingIDOf(tag); id == "" || id == f.ID {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// noteOf returns the note for the file's tracking id, or else the note of an unreadable input with its path.
+func (j *journalView) noteOf(f Tracked) (n note, found bool, err error) {
+	if j.notes == nil {
+		return n, false, nil
+	}
+	// The note for the path is read first, because it is removed after the other note has been written.
+	_, pathErr := j.notes.Stat(workName(f.Path))
+	if n, err = readNote(j.notes, string(f.ID)); errors.Is(err, fs.ErrNotExist) {
+		err = pathErr
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return n, false, nil
+	}
+	return n, err == nil, err
+}
+
+// lacksNotes reports whether a runner that writes no notes is running, or has left files in the journal.
+func lacksNotes(each disk.Dir) (bool, error) {
+	if complete, err := hasAllNotes(each); complete || err != nil {
+		return false, err
+	}
+	if running, err := sidecar.IsRunning(each); running || err != nil {
+		return running, err
+	}
+	anyEntry := func(d disk.Dir, _ slot) error { return disk.Each(d, func(disk.Entry) error { return fs.SkipAll }) }
+	err := eachAttemptDir(each, anyEntry)
+	if err == nil {
+		err = withSub(each, deadDir, func(dead disk.Dir) error { return anyEntry(dead, slot{}) })
+	}
+	if errors.Is(err, fs.SkipAll) {
+		return true, nil
+	}
+	if errors.Is(err, fs.ErrNotExist) { // no runner has completed its start
+		return false, nil
+	}
+	return false, err
+}
+
+// withSub calls do with an open subdirectory.
+func withSub(parent disk.Dir, name string, do func(disk.Dir) error) error {
+	d, err := parent.Sub(name, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(d), d.Close())
+}

@@ -1,0 +1,144 @@
+package each
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A command may replace or remove its input, and the tracking id is then lost with the input's tag. While
+// a command runs, the runner therefore keeps a tracked input open and saves its tag beside the work directory.
+
+// savedTagPrefix precedes the name of a work directory in the name of a saved tag.
+const savedTagPrefix = ".tag."
+
+func isSavedTag(e disk.Entry) bool {
+	return e.Type == fs.ModeSymlink && strings.HasPrefix(e.Name, savedTagPrefix)
+}
+
+func (t *input) savedTagName() string { return savedTagPrefix + workName(t.path) }
+
+// trackingID returns "" if the input is not tracked, or if its tag has not been read.
+func (t *input) trackingID() spool.TrackingID { return spool.TrackingIDOf(t.tag) }
+
+// identify reads the input's tag unless it is known.
+func (t *input) identify() {
+	if !t.isIdentified {
+		tag, err := readTag(t.dir, t.name)
+		t.tag, t.isIdentified, t.isUnreadable = tag, err == nil, err != nil
+	}
+}
+
+// protect reads the input's tag, and prepares a tracked input for a command that replaces or removes
+// it. The next Sync of t.dir makes the saved tag durable.
+func (t *input) protect() error {
+	f, err := t.dir.Open(t.name)
+	if err != nil {
+		return nil // the command cannot read the file either
+	}
+	if t.tag, t.isIdentified = f.Tag(), true; t.trackingID() == "" {
+		return f.Close()
+	}
+	t.original = f
+	if err := t.dir.Symlink(t.tag, t.savedTagName()); !disk.IsUnsupported(err) {
+		return err
+	}
+	return nil
+}
+
+// removeSavedTag removes the tag that protect has saved.
+func (t *input) removeSavedTag() error {
+	if t.original == nil {
+		return nil
+	}
+	return disk.RemoveIfExists(t.dir, t.savedTagName())
+}
+
+// recoverTag identifies the input of an interrupted attempt, and returns its saved tag to it.
+func (t *input) recoverTag() error {
+	tag, err := t.dir.Readlink(t.savedTagName())
+	if errors.Is(err, fs.ErrNotExist) {
+		t.identify()
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	t.tag, t.isIdentified = tag, true
+	t.restoreTag()
+	return nil
+}
+
+// restoreTag returns its tag to an input that a command has replaced, as `sed -i` does. The input would
+// otherwise lose its tracking id and its sender, and with the sender its place in the order.
+func (t *input) restoreTag() {
+	if t.tag == "" {
+		return
+	}
+	f, err := t.dir.Open(t.name)
+	if err != nil {
+		return // the command has removed the input
+	}
+	defer func() { _ = f.Close() }() // opened for reading
+	if f.Tag() == "" && f.SetTag(t.tag) == nil {
+		_ = f.Sync() // the command's own changes are not durable either
+	}
+}
+
+// restore recreates a tracked input that an unsuccessful command has removed, or has replaced with a
+// file that cannot take the tag. The sender would otherwise retain a file that no operator can retry or discard.
+func (t *input) restore() error {
+	if t.original == nil {
+		return nil
+	}
+	if t.checkInput() == nil {
+		t.restoreTag()
+		if tag, err := readTag(t.dir, t.name); err == nil && spool.TrackingIDOf(tag) == t.trackingID() {
+			return nil
+		}
+	}
+	if st, err := t.dir.Stat(workName(t.path)); err == nil {
+		makeWritable(filepath.Join(t.dir.Path(), workName(t.path)), st.Mode)
+	}
+	work, err := t.dir.Sub(workName(t.path), true)
+	if err != nil {
+		return err
+	}
+	const copyName = disk.NewPrefix + "input"
+	if err = disk.RemoveIfExists(work, copyName); err == nil {
+		err = errors.Join(t.copyOriginal(work, copyName), work.Sync())
+	}
+	if err == nil { // the leftovers may be the only copy until now, and may occupy the input's path
+		err = disk.Each(work, func(e disk.Entry) error {
+			if e.Name == copyName {
+				return nil
+			}
+			return removeTree(work, e.Name)
+		})
+	}
+	if err == nil {
+		err = t.dir.Put(work, copyName, t.name, false)
+	}
+	return errors.Join(err, work.Close())
+}
+
+// copyOriginal writes a durable copy of the file that protect has opened.
+func (t *input) copyOriginal(to disk.Dir, name string) error {
+	st := t.original.Opened()
+	f, err := to.Create(name, st.Mode.Perm()|0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(f, io.NewSectionReader(t.original, 0, st.Size)); err == nil {
+		err = errors.Join(f.SetTag(t.tag), f.SetTimes(st.MTime))
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
