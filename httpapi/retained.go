@@ -1,5 +1,7 @@
 package httpapi
 
+import "time"
+
 // Retained counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and
 // keeps until they are processed. They are not queued and are never late.
 type Retained struct {
@@ -38,6 +40,14 @@ type SiteRetained struct {
 	Files   int   `json:"files"`
 	OldestS int64 `json:"oldest_s"`         // age of the oldest file in seconds
 	Failed  int   `json:"failed,omitempty"` // how many of the files are dead letters at a collector
+}
+
+// After returns the counts as they are when the given time has passed since the report.
+func (r SiteRetained) After(elapsed time.Duration) Retained {
+	if r.Files == 0 {
+		return Retained{}
+	}
+	return Retained{Files: r.Files, OldestS: float64(r.OldestS) + max(0, elapsed.Seconds()), Failed: r.Failed}
 }
 
 func (r SiteRetained) bounded() SiteRetained {

@@ -180,6 +180,9 @@ the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
 stuck. They are delivered if a collector with the same id returns. Otherwise,
 redirect them with 'queue move' or discard them with 'queue drop'.
 
+The same applies to the files that senders retain until they are processed.
+They are sent again, flagged as possible duplicates.
+
 If another node is waiting to register the same id, such as a client node whose
 data directory was wiped, that node gets the collector and its queued files. The
 output reports this, and the JSON output has the field handed_over_to.
@@ -249,7 +252,9 @@ func newDrain() *cobra.Command {
 		Short: "Stop routing new files to a collector",
 		Long: `Stop routing new files to a collector. Files that are already queued for it are
 still delivered. You can stop the collector when 'bucket-relay spools --all'
-shows no files queued for it.
+shows no files queued for it. With 'acknowledge: processed', also wait until no
+file is delivered and not processed: senders send such files again after the
+collector is removed.
 
 The collector stays in the state draining, even if its node restarts, until you
 run the command with --undo.

@@ -32,11 +32,16 @@ empty.
 
 No file is deleted from the node's outboxes and inboxes. Undelivered files stay
 in an outbox until a node is started with that outbox again. The command
-therefore fails while an outbox holds files, unless you give --force.`,
+therefore fails while an outbox holds files, unless you give --force. That
+includes the files that an outbox retains until they are processed.
+
+If a collector of the node has 'acknowledge: processed', let its consumer empty
+the inbox first. Senders treat unprocessed files as undelivered when their
+collector leaves, so these files may be processed twice.`,
 		Example: `  bucket-relay leave --addr http://10.0.0.7:10088
   bucket-relay leave --force`,
 	}
-	force := cmd.Flags().Bool("force", false, "leave even if outboxes hold undelivered files")
+	force := cmd.Flags().Bool("force", false, "leave even if outboxes hold undelivered or retained files")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		status, err := c.node.Status(ctx)
 		if err != nil {
@@ -69,6 +74,10 @@ func requireEmptyOutboxes(ctx context.Context, c *httpapi.Client) error {
 		if n := s.Queued + s.InFlight; s.Kind == httpapi.KindOutbox && n > 0 {
 			full = append(full, fmt.Errorf("outbox %s (%s) holds %s", console.Printable(s.Name), console.Printable(s.Path),
 				console.Count(n, "undelivered file", "undelivered files")))
+		}
+		if n := s.Retained.Files; n > 0 {
+			full = append(full, fmt.Errorf("outbox %s (%s) holds the second copy of %s delivered and not processed", console.Printable(s.Name), console.Printable(s.Path),
+				console.Count(n, "file that is", "files that are")))
 		}
 	}
 	if len(full) == 0 {

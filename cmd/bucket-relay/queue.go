@@ -44,7 +44,10 @@ func newQueueList() *cobra.Command {
 		Short:   "List queues and their status",
 		Long: `List the queues of a node's outboxes. Stuck queues come first, each with a
 reason and a remedy. A stuck queue needs an operator. A waiting queue resumes by
-itself.`,
+itself.
+
+FILES and OLDEST cover the undelivered files. A line below a queue counts the
+files that it has delivered and retains until they are processed.`,
 		Example: `  bucket-relay queue ls
   bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
@@ -93,6 +96,7 @@ func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
 		}
 		t.Add(withID(q.CollectorName, q.Queue, wide), q.Spool, files, oldest(q.Files, q.OldestS), conditionTextWithAge(q.Condition()))
 		addRemedy(t, q.Remedy)
+		addRetained(t, q.Retained)
 	}
 	printOr(w, t, "there are no queues: no files are waiting for a collector")
 }

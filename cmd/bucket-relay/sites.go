@@ -36,6 +36,10 @@ the token renews itself and the site is in contact or has more than 14 days
 left. STATUS is ok, waiting (recovers by itself) or stuck (an operator must
 act). A site that has missed three heartbeats is silent.
 
+A line below a site counts the files that it has delivered and retains until
+they are processed. They are not part of BACKLOG. A site reports them once the
+oldest is 2 minutes old or one has failed.
+
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
 has not caught up. With upgrade or no-base-dir, the site needs that one step.
 A site that has opted-out opens no directories, and at one that is overridden,
@@ -54,7 +58,7 @@ them or gives each its own token. They still send and receive files.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters, have not caught up, ask for the name of another node, or whose token expires within 14 days")
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
 	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
@@ -79,7 +83,7 @@ func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error
 
 func isUntroubled(s httpapi.Site) bool {
 	sharesName := strings.Contains(s.Name, "~")
-	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead == 0 && (s.TokenExpires == nil || renewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
+	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead+s.Retained.Failed == 0 && (s.TokenExpires == nil || renewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {
@@ -94,6 +98,7 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
 			backlog, oldestAge(s), dead, tokenCell(s), rights, conditionText(s.Condition()))
 		addRemedy(t, s.Remedy)
+		addRetained(t, s.Retained)
 	}
 	return t
 }

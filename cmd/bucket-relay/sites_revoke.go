@@ -116,9 +116,12 @@ func printFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting waitingFiles) 
 	if s.Backlog > 0 {
 		fmt.Fprintf(w, "  the device cannot send the %s that its last report listed in its outboxes\n", console.Count(s.Backlog, "file", "files"))
 	}
+	if s.Retained > 0 {
+		fmt.Fprintf(w, "  the device had the second copy of %s delivered and not processed\n", console.Count(s.Retained, "file that is", "files that are"))
+	}
 }
 
-// waitingFiles has the files that members have queued, by collector id. It is nil if they are unknown.
+// waitingFiles has the files that members have queued or retain, by collector id. It is nil if they are unknown.
 type waitingFiles map[string]int
 
 // countTimeout limits the count, which only illustrates a change that is already made.
@@ -138,7 +141,7 @@ func countWaiting(ctx context.Context, node *httpapi.Client, sites []httpapi.Rev
 	for _, n := range all.Nodes {
 		for _, s := range n.Spools {
 			for _, target := range s.Targets {
-				waiting[target.Collector] += target.Queued
+				waiting[target.Collector] += target.Queued + target.Retained.Files
 			}
 		}
 	}

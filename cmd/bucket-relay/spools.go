@@ -29,6 +29,12 @@ wait for any of its collectors, and for each 'bucket-relay fetch' that fills it.
 A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
 with a reason and a remedy. To find a single file, use 'bucket-relay trace'.
 
+An outbox retains the files that it has delivered to a collector with
+'acknowledge: processed'. A line below the collector counts those that are not
+processed yet, and names one that has failed. They do not count as queued. A
+line that starts with 'unprotected' says which files would not survive the loss
+of that collector's machine.
+
 With --all, the spools of a site (a client node) come from its last report.`,
 		Example: `  bucket-relay spools
   bucket-relay spools --all
@@ -146,6 +152,9 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		if u := s.Inbox.Unread; u != nil && u.Files > 0 {
 			state += fmt.Sprintf(", %d unread", u.Files)
 		}
+		if s.Inbox.Acknowledge != "" {
+			state += "; acknowledges " + s.Inbox.Acknowledge + " files"
+		}
 	}
 	dead := strconv.Itoa(s.Dead)
 	if s.Kind == httpapi.KindInbox {
@@ -156,6 +165,12 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	}
 	t.Add(fmt.Sprintf("%s %s", s.Kind, withID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, oldest(s.Queued+s.InFlight, s.OldestS), state)
 	addRemedy(t, s.Remedy)
+	if len(s.Targets) == 0 { // a site's report has only the total
+		addRetained(t, s.Retained)
+	}
+	if s.Inbox != nil {
+		addUnprotected(t, s.Inbox.Unprotected)
+	}
 	for _, f := range s.Fetchers {
 		addFetcher(t, f, s)
 	}
@@ -214,6 +229,10 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", oldest(target.Queued+target.InFlight, target.OldestS), state)
 	if c.Remedy != shownRemedy {
 		addRemedy(t, c.Remedy)
+	}
+	addRetained(t, target.Retained)
+	if target.Unprotected != "" {
+		t.AddNote("unprotected: " + target.Unprotected)
 	}
 }
 

@@ -53,6 +53,8 @@ type backlog struct {
 	OldestS    float64 `json:"oldest_s"` // of the files that should be moving
 	WarnAfterS float64 `json:"warn_after_s"`
 	Where      string  `json:"where,omitempty"` // the spool or queue of the oldest file
+	// Retained counts the files that are delivered and not processed. They are not part of Files.
+	Retained httpapi.Retained `json:"retained,omitzero"`
 
 	cause spool.Condition
 }
@@ -107,7 +109,11 @@ func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duratio
 		}
 		return checkWarning, checked{Summary: summary, Remedy: b.cause.Remedy, Backlog: &b}, nil
 	}
-	summary := fmt.Sprintf("%s: %s queued", status.Name, console.Count(b.Files, "file", "files"))
+	if i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained }); i >= 0 {
+		s := spools.Spools[i]
+		return checkWarning, checked{Summary: fmt.Sprintf("%s: outbox %s: %s", status.Name, s.Name, s.Reason), Remedy: s.Remedy, Backlog: &b}, nil
+	}
+	summary := fmt.Sprintf("%s: %s queued", status.Name, console.Count(b.Files, "file", "files")) + andRetained(b.Retained)
 	if !condition.OK() {
 		summary += "; " + conditionText(condition)
 	}
@@ -138,7 +144,7 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 		if s.Kind != httpapi.KindOutbox {
 			continue
 		}
-		b.Files += s.Queued + s.InFlight
+		b.Files, b.Retained = b.Files+s.Queued+s.InFlight, b.Retained.Plus(s.Retained)
 		for _, w := range s.Waiting {
 			if c := w.Condition(); !c.OK() && !c.Since.IsZero() {
 				consider(time.Since(c.Since).Seconds(), "the outbox "+s.Name, c)

@@ -85,6 +85,14 @@ var (
 	metricDeliveredBytes = counter("queue_delivered_bytes_total", "Bytes of the files that the collector of a queue has acknowledged.", "outbox", "queue")
 	metricWireBytes      = counter("queue_wire_bytes_total", "Bytes exchanged with the collector of a queue in both directions, after compression and including TLS.", "outbox", "queue")
 
+	metricRetained       = gauge("queue_retained_files", "Files of a queue that are delivered and not processed. They are not part of relay_queue_files. A queue that has never retained a file has no series.", "outbox", "queue")
+	metricRetainedBytes  = gauge("queue_retained_bytes", "Size of the retained files of a queue.", "outbox", "queue")
+	metricRetainedOldest = gauge("queue_retained_oldest_seconds", "Age of the oldest retained file of a queue.", "outbox", "queue")
+	metricRetainedFailed = gauge("queue_retained_failed_files", "Retained files of a queue that are dead letters at its collector.", "outbox", "queue")
+	metricProcessed      = counter("queue_processed_files_total", "Retained files of a queue that the consumer has processed.", "outbox", "queue")
+	metricDiscarded      = counter("queue_discarded_files_total", "Retained files of a queue whose dead letters an operator has removed at the collector.", "outbox", "queue")
+	metricUnprotected    = gauge("queue_unprotected", "Always 1. There is a series while the files of a queue do not survive the loss of its collector's machine, although the collector has `acknowledge: processed`.", "outbox", "queue")
+
 	metricReceiving    = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
 	metricPartial      = gauge("inbox_partial_files", "Interrupted uploads to an inbox that can be resumed.", "inbox", "collector")
 	metricPublished    = counter("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
@@ -100,6 +108,7 @@ var (
 	metricEachBacklog  = gauge("inbox_each_backlog_age_seconds", "How long the oldest file has waited because 'bucket-relay each' is blocked or must retry an upload.", "inbox", "collector")
 	metricHeldBack     = gauge("inbox_held_back_files", "Files that 'bucket-relay each --ordered' holds back behind a failed file.", "inbox", "collector")
 	metricLeftovers    = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
+	metricNotRetained  = counter("inbox_unprotected_files_total", "Files that an inbox with `acknowledge: processed` has published, and that no sender retains. Other inboxes have no series.", "inbox", "collector")
 	metricRefused      = counter("inbox_refused_connections_total", "Connections to an inbox that were rejected because of the connection limits.", "inbox", "collector")
 
 	metricPolls     = gauge("network_blocked_polls", "Long polls that are waiting for a change of the table.")

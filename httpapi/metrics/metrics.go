@@ -161,7 +161,24 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		s.emit(metricDelivered, float64(t.Delivered), sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
 		s.emit(metricDeliveredBytes, float64(t.DeliveredBytes), sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
 		s.emit(metricWireBytes, float64(t.WireBytes), sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
+		s.retained(t, sp.Name, httpapi.QueueName(t.Cluster, t.Collector))
 	}
+}
+
+// retained adds no series for the default acknowledgment, which most of a large network's queues have.
+func (s scrape) retained(t httpapi.Target, outbox, queue string) {
+	if t.Unprotected != "" {
+		s.emit(metricUnprotected, 1, outbox, queue)
+	}
+	if t.Retained.Files == 0 && t.Processed+t.Discarded == 0 {
+		return
+	}
+	s.emit(metricRetained, float64(t.Retained.Files), outbox, queue)
+	s.emit(metricRetainedBytes, float64(t.Retained.Bytes), outbox, queue)
+	s.emit(metricRetainedOldest, t.Retained.OldestS, outbox, queue)
+	s.emit(metricRetainedFailed, float64(t.Retained.Failed), outbox, queue)
+	s.emit(metricProcessed, float64(t.Processed), outbox, queue)
+	s.emit(metricDiscarded, float64(t.Discarded), outbox, queue)
 }
 
 func (s scrape) queues(list httpapi.QueueList) {
@@ -191,6 +208,9 @@ func (s scrape) inbox(sp httpapi.Spool) {
 	s.emit(metricRenamed, float64(c.Renamed), sp.Name, c.Collector)
 	s.emit(metricSyncFails, float64(c.SyncFailures), sp.Name, c.Collector)
 	s.emit(metricRefused, float64(c.RefusedConns), sp.Name, c.Collector)
+	if c.Acknowledge != "" {
+		s.emit(metricNotRetained, float64(c.Unprotected.Files), sp.Name, c.Collector)
+	}
 	if sp.Each != nil && sp.Each.Unreadable == "" {
 		s.emit(metricInboxDead, float64(sp.Each.Dead), sp.Name, c.Collector)
 		s.emit(metricLeftovers, float64(sp.Each.Leftovers), sp.Name, c.Collector)

@@ -4,14 +4,17 @@ import "github.com/bucket-relay/bucket-relay/httpapi"
 
 // Every member exports the metrics of all sites. The label "site" is the name of a [httpapi.Site].
 var (
-	metricSite        = gauge("site_info", "Always 1. There is one series for each site (client node). The version is empty for a site that sends no reports.", "site", "version")
-	metricSiteStatus  = gauge("site_status", "Always 1. The label status of a site is ok, waiting (recovers without an operator, or is silent) or stuck (an operator must act).", "site", "status")
-	metricSiteSilent  = gauge("site_silent", "1 if a site has missed three heartbeats.", "site")
-	metricSiteContact = gauge("site_last_contact_timestamp_seconds", "Time of a site's last contact with a member.", "site")
-	metricSiteBacklog = gauge("site_backlog_files", "Files in the outboxes of a site, as of its last report.", "site")
-	metricSiteOldest  = gauge("site_oldest_timestamp_seconds", "Time since which the oldest file in the outboxes of a site has waited. A site without a backlog has no series.", "site")
-	metricSiteDead    = gauge("site_dead_files", "Dead letters of a site, as of its last report.", "site")
-	metricSiteToken   = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
+	metricSite               = gauge("site_info", "Always 1. There is one series for each site (client node). The version is empty for a site that sends no reports.", "site", "version")
+	metricSiteStatus         = gauge("site_status", "Always 1. The label status of a site is ok, waiting (recovers without an operator, or is silent) or stuck (an operator must act).", "site", "status")
+	metricSiteSilent         = gauge("site_silent", "1 if a site has missed three heartbeats.", "site")
+	metricSiteContact        = gauge("site_last_contact_timestamp_seconds", "Time of a site's last contact with a member.", "site")
+	metricSiteBacklog        = gauge("site_backlog_files", "Files in the outboxes of a site, as of its last report.", "site")
+	metricSiteOldest         = gauge("site_oldest_timestamp_seconds", "Time since which the oldest file in the outboxes of a site has waited. A site without a backlog has no series.", "site")
+	metricSiteDead           = gauge("site_dead_files", "Dead letters of a site, as of its last report.", "site")
+	metricSiteRetained       = gauge("site_retained_files", "Files of a site that are delivered and not processed, as of its last report. A site reports them once the oldest is 2 minutes old or one has failed, and otherwise has no series.", "site")
+	metricSiteRetainedOldest = gauge("site_retained_oldest_seconds", "Age of the oldest retained file of a site.", "site")
+	metricSiteRetainedFailed = gauge("site_retained_failed_files", "Retained files of a site that are dead letters at a collector.", "site")
+	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
 )
 
 func (s scrape) site(site httpapi.Site) {
@@ -24,5 +27,10 @@ func (s scrape) site(site httpapi.Site) {
 		s.emit(metricSiteBacklog, float64(site.Backlog), site.Name)
 		s.timestamp(metricSiteOldest, site.Oldest, site.Name)
 		s.emit(metricSiteDead, float64(site.Dead), site.Name)
+	}
+	if r := site.Retained; r.Files > 0 {
+		s.emit(metricSiteRetained, float64(r.Files), site.Name)
+		s.emit(metricSiteRetainedOldest, r.OldestS, site.Name)
+		s.emit(metricSiteRetainedFailed, float64(r.Failed), site.Name)
 	}
 }

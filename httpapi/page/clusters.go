@@ -36,8 +36,8 @@ func (c ClusterRow) matches(f filter) bool {
 // the network.
 //
 // It embeds the API's type, so that a new field of [httpapi.Queue] reaches the page's JavaScript
-// without a change here. Files and OldestS cover all outboxes. The other embedded fields come from
-// the queue with the worst status among the queues that have files.
+// without a change here. Files, OldestS and Retained cover all outboxes. The other embedded fields come
+// from the queue with the worst status among the queues that have files.
 type QueueRow struct {
 	httpapi.Queue
 
@@ -74,13 +74,14 @@ func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 		r.Nodes = append(r.Nodes, n.id())
 	}
 	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
-	if q.Files > 0 {
+	retained := r.Retained.Plus(q.Retained)
+	if q.Files > 0 || q.Retained.Files > 0 && q.Status == httpapi.StatusStuck {
 		if len(r.In) == 0 || worseFirst(q.Condition().Status, r.Condition().Status) < 0 {
 			r.Queue = q
 		}
 		r.In = append(r.In, OutboxQueue{q, n.id(), n.Name})
 	}
-	r.Files, r.OldestS = files, oldest
+	r.Files, r.OldestS, r.Retained = files, oldest, retained
 }
 
 func (r QueueRow) matches(f filter) bool { return f.matches(r.Cluster, r.Collector, r.Node, r.Name) }

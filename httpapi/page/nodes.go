@@ -11,14 +11,15 @@ import (
 
 // NodeRow is one node.
 type NodeRow struct {
-	ID       string        `json:"id"`
-	Name     string        `json:"name"`
-	Version  string        `json:"version"`
-	Role     httpapi.Role  `json:"role"`
-	Files    int           `json:"files"` // queued files
-	OldestS  float64       `json:"oldest_s"`
-	Disk     *httpapi.Disk `json:"disk,omitempty"`
-	Warnings []string      `json:"warnings,omitempty"`
+	ID       string           `json:"id"`
+	Name     string           `json:"name"`
+	Version  string           `json:"version"`
+	Role     httpapi.Role     `json:"role"`
+	Files    int              `json:"files"` // queued files
+	OldestS  float64          `json:"oldest_s"`
+	Retained httpapi.Retained `json:"retained,omitzero"`
+	Disk     *httpapi.Disk    `json:"disk,omitempty"`
+	Warnings []string         `json:"warnings,omitempty"`
 	spool.Condition
 
 	spools []string // names, for the filter
@@ -39,17 +40,21 @@ func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool, d.La
 
 // SpoolRow is an outbox or inbox of a node.
 type SpoolRow struct {
-	ID       string       `json:"id"`
-	Name     string       `json:"name"`
-	Label    string       `json:"label"` // the name for display
-	Kind     httpapi.Kind `json:"kind"`
-	Path     string       `json:"path"`
-	Files    int          `json:"files"` // queued files; for an inbox, unread files
-	OldestS  float64      `json:"oldest_s"`
-	Dead     int          `json:"dead"`
-	LastFile *time.Time   `json:"last_file,omitempty"`
-	Paused   bool         `json:"paused,omitempty"` // the whole outbox is paused
-	Queues   []QueueRow   `json:"queues"`           // the worst queues and pools that have files
+	ID       string           `json:"id"`
+	Name     string           `json:"name"`
+	Label    string           `json:"label"` // the name for display
+	Kind     httpapi.Kind     `json:"kind"`
+	Path     string           `json:"path"`
+	Files    int              `json:"files"` // queued files; for an inbox, unread files
+	OldestS  float64          `json:"oldest_s"`
+	Dead     int              `json:"dead"`
+	Retained httpapi.Retained `json:"retained,omitzero"`
+	// Acknowledge and Unprotected are as in [httpapi.InboxCounts].
+	Acknowledge string              `json:"acknowledge,omitempty"`
+	Unprotected httpapi.Unprotected `json:"unprotected,omitzero"`
+	LastFile    *time.Time          `json:"last_file,omitempty"`
+	Paused      bool                `json:"paused,omitempty"` // the whole outbox is paused
+	Queues      []QueueRow          `json:"queues"`           // the worst queues and pools that have queued or retained files
 	spool.Condition
 }
 
@@ -73,6 +78,7 @@ func (s *survey) newNodeRows() []NodeRow {
 			row.spools = append(row.spools, sp.Name)
 			if sp.Kind == httpapi.KindOutbox {
 				row.Files, row.OldestS = row.Files+sp.Queued+sp.InFlight, max(row.OldestS, sp.OldestS)
+				row.Retained = row.Retained.Plus(sp.Retained)
 			}
 		}
 		rows = append(rows, row)
@@ -111,7 +117,7 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	for _, sp := range n.Spools {
 		row := SpoolRow{
 			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Label: names.ofCollector(sp.Name), Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
-			Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
+			Retained: sp.Retained, Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)
@@ -119,6 +125,7 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 		}
 		if sp.Inbox != nil {
 			row.Files, row.OldestS, row.LastFile = 0, 0, sp.Inbox.LastFile
+			row.Acknowledge, row.Unprotected = sp.Inbox.Acknowledge, sp.Inbox.Unprotected
 			if u := sp.Inbox.Unread; u != nil {
 				row.Files = u.Files
 				if u.Oldest != nil {
@@ -132,11 +139,11 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	return rows
 }
 
-// queuesOf returns one page of an outbox's queues and pools that have files.
+// queuesOf returns one page of an outbox's queues and pools that have queued or retained files.
 func (n NodeReport) queuesOf(outbox string, names collectorNames) []QueueRow {
 	var rows []QueueRow
 	for _, q := range n.Queues {
-		if q.Spool == outbox && q.Files > 0 {
+		if q.Spool == outbox && q.Files+q.Retained.Files > 0 {
 			row := newQueueRow(q.Cluster, q.Collector, names)
 			row.add(n, q)
 			rows = append(rows, *row)

@@ -181,7 +181,7 @@ func queueProblem(q QueueRow) Problem {
 		ID: "queue " + q.Queue.Queue, Cluster: q.Cluster, Queue: &q, Files: q.Files, OldestS: q.OldestS, Condition: conditionOf(q.Condition()),
 		Title: fmt.Sprintf("Files for %s are %s", q.Name, q.Status), subject: q.Name, similar: "queues are " + q.Status,
 	}
-	if q.Files == 0 {
+	if len(q.In) == 0 {
 		p.Title, p.similar = fmt.Sprintf("Collector %s is unreachable", q.Name), "collectors are unreachable"
 		p.Remedy = "start the collector's node, or check the network path to it"
 	}

@@ -31,6 +31,7 @@ type SiteRow struct {
 	Files        int                 `json:"files"`
 	OldestS      float64             `json:"oldest_s"`
 	Dead         int                 `json:"dead"`
+	Retained     httpapi.Retained    `json:"retained,omitzero"`
 	TokenExpires *time.Time          `json:"token_expires,omitempty"`
 	TokenSoon    bool                `json:"token_soon,omitempty"` // the token has expired, or will within tokenWarning
 	Collectors   []string            `json:"collectors,omitempty"`
@@ -83,7 +84,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		row := SiteRow{
 			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent,
 			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
-			TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
+			Retained: site.Retained, TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
 			Verified: site.Verified, LastSent: site.LastSent, LastReceived: site.LastReceived, Rights: site.Rights,
 			Condition: conditionOf(site.Condition()), sends: site.Sends, spools: site.Spools,
 		}

@@ -33,6 +33,8 @@ type Summary struct {
 	AtSites  int     `json:"at_sites"` // the part of Files that sites have reported
 	OldestS  float64 `json:"oldest_s"`
 	Dead     int     `json:"dead"`
+	// Retained counts the files that are delivered and not processed, including those at sites.
+	Retained httpapi.Retained `json:"retained,omitzero"`
 	// FilesPerS is the rate of deliveries to all clusters.
 	FilesPerS float64  `json:"files_per_s"`
 	Disk      *NodeRow `json:"disk,omitempty"` // the node with the fullest disk
@@ -63,13 +65,14 @@ func (s *survey) summary() Summary {
 			f.Disk = &n
 		}
 		f.Files, f.OldestS = f.Files+n.Files, max(f.OldestS, n.OldestS)
+		f.Retained = f.Retained.Plus(n.Retained)
 	}
 	for _, site := range s.sites {
 		if !isTroubled(site.Status) {
 			f.SitesOK++
 		}
 		f.Files, f.OldestS, f.Dead = f.Files+site.Files, max(f.OldestS, site.OldestS), f.Dead+site.Dead
-		f.AtSites += site.Files
+		f.AtSites, f.Retained = f.AtSites+site.Files, f.Retained.Plus(site.Retained)
 	}
 	for _, d := range s.deadRows {
 		f.Dead += d.Files

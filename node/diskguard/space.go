@@ -9,6 +9,7 @@ import (
 // Space is a sample of a disk's free space. The zero value means that the space is unknown.
 type Space struct {
 	FreeBytes, SizeBytes, ReserveBytes int64
+	FreeInodes, Inodes                 int64 // Inodes is 0 if the file system has no fixed number of them
 	// Shortage says whether free bytes or free inodes are running out. It is "" if neither is.
 	Shortage string
 }
@@ -19,7 +20,10 @@ func SpaceAt(path string) Space {
 	if err != nil || sp.TotalBytes == 0 {
 		return Space{}
 	}
-	return Space{FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(), Shortage: sp.Shortage(sp.Reserve(), 0)}
+	return Space{
+		FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(),
+		FreeInodes: sp.FreeInodes, Inodes: sp.TotalInodes, Shortage: sp.Shortage(sp.Reserve(), 0),
+	}
 }
 
 // UsableBytes returns the free bytes beyond the reserve, or math.MaxInt64 if the space is unknown.

@@ -140,11 +140,13 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	}
 	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
 	s.Managed, s.Unopened, s.Overridden = r.Managed, slices.Clone(r.Unopened), slices.Clone(r.Overridden)
+	s.Retained = r.Retained.After(now.Sub(r.At))
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
 	}
 	for _, one := range r.Spools {
 		out := httpapi.Spool{Name: one.Name, Kind: one.Kind, Queued: one.Files, Dead: one.Dead, Targets: []httpapi.Target{}}
+		out.Retained = one.Retained.After(now.Sub(r.At))
 		if one.Files > 0 {
 			out.OldestS = max(0, now.Sub(r.At).Seconds()) + float64(one.OldestS)
 		}

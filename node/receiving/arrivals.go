@@ -10,16 +10,19 @@ type Arrival struct {
 	Bytes     int64
 }
 
-// publishedFunc returns the function for inbox.Config.Published. It records the files in the history, and
-// reports each to [Config.Arrived].
-func (in *Inboxes) publishedFunc(record recorder) func([]inbox.Publication) {
-	if in.cfg.Arrived == nil {
-		return record.published
-	}
+// publishedFunc returns the function for inbox.Config.Published. It records the files in the history and in
+// the collector's retention, and reports each to [Config.Arrived].
+func (in *Inboxes) publishedFunc(r *role, record recorder) func([]inbox.Publication) {
+	senderOf := func(p inbox.Publication) string { return in.names.of(p.Sender, "", record.eventOf(p).Peer) }
 	return func(all []inbox.Publication) {
 		record.published(all)
 		for _, p := range all {
-			in.cfg.Arrived(Arrival{Collector: record.collector, Node: record.eventOf(p).Peer, Site: p.Sender.Name, Bytes: p.Size})
+			if r.acknowledgesProcessed() {
+				r.retention.published(p, senderOf)
+			}
+			if in.cfg.Arrived != nil {
+				in.cfg.Arrived(Arrival{Collector: record.collector, Node: record.eventOf(p).Peer, Site: p.Sender.Name, Bytes: p.Size})
+			}
 		}
 	}
 }

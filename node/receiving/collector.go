@@ -35,6 +35,7 @@ type role struct {
 	monitor   disk.Monitor
 	stalled   atomic.Bool    // the result of the last isStalled
 	check     diskguard.Task // runs checkLocked
+	retention retention      // used only with `acknowledge: processed`
 
 	checking sync.Mutex                   // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -59,7 +60,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	cfg := inbox.Config{
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: in.publishedFunc(record), Recovered: record.recovered,
+		Published: in.publishedFunc(r, record), Recovered: record.recovered,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Monitor: &r.monitor,
 	}
 	if former != "" {
@@ -75,7 +76,7 @@ func (r *role) endpoint() transfer.Inbox {
 	case r.stalled.Load():
 		return stalledInbox{box, r.acknowledgesProcessed()}
 	case r.acknowledgesProcessed():
-		return trackingInbox{box, &r.monitor}
+		return observedInbox{trackingInbox{box, &r.monitor}, &r.retention}
 	}
 	return box
 }

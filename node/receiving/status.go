@@ -22,6 +22,7 @@ type Status struct {
 	Stats        inbox.Stats
 	RefusedConns uint64
 	Each         EachStatus
+	Unprotected  Unprotected
 }
 
 // Statuses returns the status of every collector that listens. It never waits for a disk.
@@ -30,7 +31,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 		box := r.inbox.Load()
 		s := Status{
 			Collector: r.cfg, Address: r.server.Addr(), Stopped: r.stopReason(), Warnings: box.Warnings(),
-			Stats: box.Stats(), Each: *r.each.status.Load(),
+			Stats: box.Stats(), Each: *r.each.status.Load(), Unprotected: r.retention.unprotected(),
 		}
 		s.Each = s.Each.withBacklog(s.Stats.Unread)
 		if r.listener != nil {

@@ -29,11 +29,14 @@ func (s Status) subject() health.Subject {
 func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	subject := s.subject()
 	if !claims.OK() {
+		if s.Stats.Full || s.Space.Shortage != "" {
+			claims = s.withRetained(claims)
+		}
 		all = append(all, subject.Issue("claim", claims).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	if s.Stats.Full {
-		all = append(all, subject.Issue("reserve", spool.Stuck("the disk is full and the outbox's reserve is used up",
-			"free space on the disk of "+s.Path)).Affecting(s.Queued, s.Stats.Oldest))
+		all = append(all, subject.Issue("reserve", s.withRetained(spool.Stuck("the disk is full and the outbox's reserve is used up",
+			"free space on the disk of "+s.Path))).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	for _, u := range slices.Concat(s.Rejected, s.Waiting) {
 		if u.Condition.OK() {
@@ -46,22 +49,25 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		all = append(all, issue)
 	}
 	all = append(all, queueIssues(s.Queues)...)
+	all = append(all, s.retainedIssues()...)
 	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
 		all = append(all, subject.Issue("dead letters", spool.Stuck("the outbox has dead letters",
 			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` sends a file again, and `dead rm ID --yes` deletes it").WithCode(spool.CodeDeadLetters)).Affecting(s.Stats.Dead, time.Time{}))
 	}
 	if s.Space.Shortage != "" {
-		all = append(all, subject.Issue("space", spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
-			"the node still sends its files; if that frees too little, free space on the disk of "+s.Path)))
+		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
+			"the node still sends its files; if that frees too little, free space on the disk of "+s.Path))))
 	}
 	return all
 }
 
 // queueIssues returns the issues of the queues that hold files, sorted by queue. Queues with the same
-// remedy share a cause, so the log has one line for a collector that several outboxes wait for.
+// remedy share a cause, so the log has one line for a collector that several outboxes wait for. Retained
+// files are never late, so a queue that has no other files counts only if it is stuck.
 func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 	for _, q := range queues {
-		if Exists(q) && !q.Condition.OK() && (q.Depth.Files > 0 || q.Depth.AtLeast) {
+		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && q.Condition.Status == spool.StatusStuck
+		if Exists(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Remedy}
 			all = append(all, issue.Affecting(q.Depth.Files, q.Depth.Oldest))
 		}

@@ -27,6 +27,7 @@ type Status struct {
 	Stats    outbox.Stats
 	InFlight int         // files being sent, each counted once
 	Queued   int         // claimed and unclaimed files that are not in flight
+	Retained Retained    // not part of Queued
 	Waiting  []Unclaimed // files that may be claimed later, sorted by reason
 	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
 	Queues   []delivery.QueueStatus
@@ -91,7 +92,7 @@ func (o *Outboxes) Blocked() string {
 // Exists reports whether an operator should see a queue: it has a directory, and it has files or its
 // collector is in the table.
 func Exists(q delivery.QueueStatus) bool {
-	return q.HasDirectory && (q.State != delivery.StateGone || q.Depth.Files > 0)
+	return q.HasDirectory && (q.State != delivery.StateGone || q.Depth.Files+q.Retained.Files > 0)
 }
 
 func (o *Outboxes) statusOf(r *role) Status {
@@ -111,6 +112,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Space = *space
 	}
 	loopback := o.network.Loopback()
+	s.Retained = retainedOf(s.Queues, loopback.Table())
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
 		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)

@@ -31,6 +31,12 @@ const (
 	// Changed reports may use bytesPerInterval in each heartbeat interval, and a site can save up burstBytes.
 	// At a heartbeat of a minute, that is 1.5 MB a day.
 	bytesPerInterval, burstBytes = 1000, 64 << 10
+
+	// retainedAge is the age from which retained files are reported. A distant collector gets its first query
+	// after a minute, so the files of a consumer that keeps up stay younger.
+	retainedAge = 2 * time.Minute
+	// Retained files alone cause up to retainedBurst reports in quick succession, and then one per retainedInterval.
+	retainedBurst, retainedInterval = 4, 15 * time.Minute
 )
 
 // Source provides the state of a site. Its methods must not block.
@@ -52,13 +58,14 @@ type Reporter struct {
 	connected time.Time // when the site last reached a server after a start or a failure
 	early     *rate.Limiter
 	bytes     *rate.Limiter // for changed reports
+	retained  *rate.Limiter // for reports in which only the retained files have changed
 }
 
 // NewReporter returns a Reporter for a site with the given heartbeat interval.
 func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes),
+		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
 	}
 }
 
@@ -79,7 +86,7 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		r.source.Refresh()
 		next, _ = r.source.Sampled()
 	}
-	if r.serial == "" || !sameReport(r.last, next, now.Sub(r.lastAt)) && r.bytes.AllowN(now, min(sizeOf(next), burstBytes)) {
+	if r.serial == "" || r.isNews(next, now) && r.bytes.AllowN(now, min(sizeOf(next), burstBytes)) {
 		r.last, r.lastAt, r.serial = next, now, rand.Text()[:8]
 		w.Report = &next
 	}
@@ -112,12 +119,26 @@ func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 	}
 }
 
+// isNews reports whether a report differs enough from the last one to be sent. The end of all retained files
+// is always news, because the members would otherwise show files that do not exist.
+func (r *Reporter) isNews(next httpapi.SiteReport, now time.Time) bool {
+	elapsed := now.Sub(r.lastAt)
+	switch {
+	case !sameReport(r.last, next, elapsed):
+		return true
+	case slices.EqualFunc(r.last.Spools, next.Spools, func(a, b httpapi.SiteSpool) bool { return sameRetained(a.Retained, b.Retained, elapsed) }) &&
+		sameRetained(r.last.Retained, next.Retained, elapsed):
+		return false
+	}
+	return next.Retained.Files == 0 || r.retained.AllowN(now, 1)
+}
+
 func sizeOf(report httpapi.SiteReport) int {
 	body, _ := json.Marshal(report) // a report has only strings and integers
 	return len(body)
 }
 
-// sameReport reports whether b is what a becomes when nothing but time passes.
+// sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 	return a.Name == b.Name && a.Version == b.Version && sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) &&
 		a.Managed == b.Managed && a.FallbackExpires.Equal(b.FallbackExpires) &&
@@ -128,8 +149,16 @@ func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 }
 
 func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {
-	aged := b.OldestS == 0 && a.OldestS == 0 || (time.Duration(b.OldestS-a.OldestS)*time.Second-elapsed).Abs() <= ageTolerance
-	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy && aged
+	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy && hasAged(a.OldestS, b.OldestS, elapsed)
+}
+
+func sameRetained(a, b httpapi.SiteRetained, elapsed time.Duration) bool {
+	return a.Files == b.Files && a.Failed == b.Failed && hasAged(a.OldestS, b.OldestS, elapsed)
+}
+
+// hasAged reports whether two ages in seconds have the same start, or are both absent.
+func hasAged(before, after int64, elapsed time.Duration) bool {
+	return before == 0 && after == 0 || (time.Duration(after-before)*time.Second-elapsed).Abs() <= ageTolerance
 }
 
 // ReportOf returns the report of a node with the given status and spools.
@@ -144,6 +173,12 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		}
 		if r.Dead += one.Dead; s.Kind == httpapi.KindOutbox {
 			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
+		}
+		if kept := s.Retained; kept.Failed > 0 || kept.OldestS >= retainedAge.Seconds() {
+			one.Retained = httpapi.SiteRetained{Files: kept.Files, OldestS: int64(kept.OldestS), Failed: kept.Failed}
+			r.Retained = httpapi.SiteRetained{
+				Files: r.Retained.Files + kept.Files, OldestS: max(r.Retained.OldestS, one.Retained.OldestS), Failed: r.Retained.Failed + kept.Failed,
+			}
 		}
 		for _, t := range s.Targets {
 			queued[t.Cluster] += t.Queued + t.InFlight

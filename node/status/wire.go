@@ -24,6 +24,7 @@ func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
 		Targets: targetsOf(s), Pools: poolsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
 		Fetchers: fetchersOf(s.Fetchers), Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
+		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
 	setIssue(&out, worst)
 	if s.Pending {
@@ -47,12 +48,12 @@ func rateText(bytesPerSecond int64) string {
 	return fmt.Sprintf("%g MB/s", float64(bytesPerSecond)/1e6)
 }
 
-// targetsOf lists the collectors that the rules can select or that have queued files. The result is
+// targetsOf lists the collectors that the rules can select or that have queued or retained files. The result is
 // never nil.
 func targetsOf(s sending.Status) []httpapi.Target {
 	targets := []httpapi.Target{}
 	for _, q := range s.Queues {
-		hasFiles := q.Depth.Files > 0 || q.InFlight > 0
+		hasFiles := q.Depth.Files > 0 || q.InFlight > 0 || q.Retained.Files > 0
 		if q.Collector != "" && (hasFiles || q.Routed && q.State != delivery.StateGone) {
 			targets = append(targets, targetOf(q, s.WireBytes[q.Name]))
 		}
@@ -70,6 +71,7 @@ func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
 	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
+	t.Retained, t.Processed, t.Discarded, t.Unprotected = retainedOf(q), q.Retained.Processed, q.Retained.Discarded, q.Retained.Unprotected
 	t.SetCondition(q.Condition)
 	switch wait := time.Until(q.NextAttempt); {
 	case q.State == delivery.StateBackoff && wait >= time.Second:
@@ -78,6 +80,17 @@ func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 		t.Reason = "receives no new files"
 	}
 	return t
+}
+
+func retainedOf(q delivery.QueueStatus) httpapi.Retained {
+	r := q.Retained
+	if r.Files == 0 {
+		return httpapi.Retained{}
+	}
+	return httpapi.Retained{
+		Files: r.Files, Bytes: r.Bytes, OldestS: secondsSince(r.Oldest),
+		Failed: r.Failed, FailedName: r.FailedName, FailedReason: r.FailedReason, Remedy: sending.FailedRemedy(q),
+	}
 }
 
 // queuesOf returns an outbox's entries in GET /v1/queues, sorted by name.
@@ -90,7 +103,7 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
 			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest), LateS: new(q.Late.Seconds()),
 		}
-		out.Ordered, out.BlockedBy = q.Ordered, q.BlockedBy
+		out.Ordered, out.BlockedBy, out.Retained = q.Ordered, q.BlockedBy, retainedOf(q)
 		out.SetCondition(q.Condition)
 		queues = append(queues, out)
 	}
@@ -150,6 +163,9 @@ func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 		},
 	}
 	setIssue(&out, worst)
+	if c.Acknowledge == config.AcknowledgeProcessed {
+		out.Inbox.Acknowledge, out.Inbox.Unprotected = string(c.Acknowledge), httpapi.Unprotected(s.Unprotected)
+	}
 	if st.Unread.Files >= 0 {
 		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: timeOf(st.Oldest)}
 	}

@@ -2,7 +2,7 @@
 
 import { queueButtons, pause, resume, setMode } from './actions.js';
 import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
-import { backlog, count, duration, files, join, number, senders, size } from './format.js';
+import { backlog, count, duration, files, join, number, retained, senders, size } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { state } from './state.js';
 
@@ -37,14 +37,20 @@ const makeRow = () => el('div', { className: 'row' }, el('div', { className: 'de
 // describe draws a queue, an outbox or an inbox with its status, reason and remedy.
 function describe(row, item, name, ...details) {
   setChildren(row.firstChild, badge(item.status), el('b', {}, name), ...details.filter(Boolean).map((detail) => el('span', { className: 'soft' }, ...[detail].flat())),
-    message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy));
+    message('reason', item.reason), item.status !== 'ok' && message('remedy', item.remedy), ...failure(item.retained));
 }
+
+// failure names one of the retained files that have failed at their collector.
+const failure = (r) => (r?.failed_name ? [message('reason', `${r.failed_name} has failed${r.failed_reason ? `: ${r.failed_reason}` : ''}`), message('remedy', r.remedy)] : []);
+
+// unprotected describes the files of an inbox that no sender retains.
+const unprotected = (u) => u?.files && `${files(u.files)} unprotected${u.senders ? `, from senders such as ${u.senders.join(', ')}` : ''}`;
 
 const queueName = (q) => (q.collector ? q.name : `pool of ${q.cluster}`);
 
 function updateQueue(row, q) {
   const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any collector';
-  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q)));
+  describe(row, q, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), retained(q.retained)));
   row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));
 }
@@ -54,7 +60,8 @@ export function nodeList() {
     query: () => ({ list: 'nodes', filter: state.filter }),
     id: (n) => n.id,
     make: () => expandable(nodeBody),
-    update: (e, n) => e.show(n, ...cells(n, n.role, n.version, backlog(n.files, n.oldest_s), n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '')),
+    update: (e, n) => e.show(n, ...cells(n, n.role, n.version, join(backlog(n.files, n.oldest_s), retained(n.retained, { brief: true })),
+      n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '')),
     heading: heading('Node', 'Role', 'Version', 'Backlog', 'Disk'),
   });
 }
@@ -76,12 +83,13 @@ export function spoolList(nodeID, mayOperate) {
   const update = (e, s) => {
     const [row, queues] = e.children;
     const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
-    describe(row, s, `${s.kind} ${s.label}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+    describe(row, s, `${s.kind} ${s.label}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
+      retained(s.retained), s.acknowledge && `acknowledges ${s.acknowledge} files`, unprotected(s.unprotected)),
       s.last_file && ['last file ', when(s.last_file)]);
     const target = { kind: 'outbox', name: s.name, nodes: [nodeID()] };
     setButtons(row.lastChild, [mayOperate() && s.kind === 'outbox' && (s.paused ? ['Resume', () => resume(target)] : ['Pause …', () => pause(target, s.files)])]);
     syncList(queues, s.queues, (q) => q.queue, makeRow, (queue, q) => {
-      describe(queue, q, queueName(q), backlog(q.files, q.oldest_s));
+      describe(queue, q, queueName(q), join(backlog(q.files, q.oldest_s), retained(q.retained)));
       setButtons(queue.lastChild, mayOperate() ? queueButtons(q) : []);
     });
   };

@@ -4,7 +4,7 @@ import { removeSite } from './actions.js';
 import { call } from './api.js';
 import { DeadLetters } from './dead.js';
 import { badge, el, message, setButtons, setChildren, setText, syncList, when } from './dom.js';
-import { backlog, count, join, number, timestamp } from './format.js';
+import { backlog, count, join, number, retained, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
 import { changeSite, inboxNames, inviteSite, revokeSite } from './site_actions.js';
@@ -25,7 +25,7 @@ export function siteCells(s) {
   const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
-    join(backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter')),
+    join(backlog(s.files, s.oldest_s), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter')),
     tokenCell(s));
   if (s.revoked) all[0].replaceChildren(badge('stuck', 'revoked'));
   return all;

@@ -1,0 +1,150 @@
+package receiving
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
+)
+
+const (
+	// maxEpochs limits how many epochs of outboxes a collector observes.
+	maxEpochs = 1 << 15
+	// maxUnprotectedSenders limits [Unprotected.Senders].
+	maxUnprotectedSenders = 5
+)
+
+// Unprotected counts the files that an inbox with `acknowledge: processed` has published, and that no
+// sender retains.
+type Unprotected struct {
+	Files   int
+	Senders []string // the first few names in sorted order
+}
+
+func (u *Unprotected) add(files int, sender string) {
+	u.Files += files
+	if i, found := slices.BinarySearch(u.Senders, sender); !found && i < maxUnprotectedSenders && sender != spool.UnknownSender {
+		u.Senders = slices.Insert(slices.Clone(u.Senders), i, sender)
+		u.Senders = u.Senders[:min(len(u.Senders), maxUnprotectedSenders)]
+	}
+}
+
+// retention finds the senders that retain nothing. A request does not say whether its sender retains files,
+// because that would cost bytes without the setting. The collector infers it:
+//
+//   - Only an outbox retains files, so a file whose idempotency key is no item id is unprotected.
+//   - An outbox that retains a file sends a query before it settles the file. An outbox that settles a file
+//     without any query retains nothing.
+//
+// The zero value is ready to use. Safe for concurrent use.
+type retention struct {
+	mu     sync.Mutex
+	epochs map[outboxEpoch]*epochFiles
+	others Unprotected // files that are not from an outbox, or whose epoch is no longer observed
+}
+
+// outboxEpoch is one run of an outbox. Its settings and its version stay the same during the run.
+type outboxEpoch struct {
+	spool spool.SpoolID
+	epoch uint64
+}
+
+type epochFiles struct {
+	sender   string
+	files    int
+	firstSeq uint64
+	behavior behavior
+}
+
+// behavior is what a collector has observed of an outbox.
+type behavior int
+
+const (
+	undetermined behavior = iota
+	settlesUnasked
+	asks
+)
+
+// published records a file. senderOf is called only if the name is needed.
+func (r *retention) published(p inbox.Publication, senderOf func(inbox.Publication) string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id, err := spool.ParseID(spool.BareKey(p.ID))
+	if err != nil {
+		r.others.add(1, senderOf(p))
+		return
+	}
+	e := r.epochLocked(id)
+	if e.files++; e.sender == "" {
+		e.sender = senderOf(p)
+	}
+}
+
+// asked records a query.
+func (r *retention) asked(keys []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, key := range keys {
+		if id, err := spool.ParseID(spool.BareKey(key)); err == nil {
+			r.epochLocked(id).behavior = asks
+		}
+	}
+}
+
+// settled records the watermarks of an outbox.
+func (r *retention) settled(id spool.SpoolID, marks []spool.Watermark) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range marks {
+		if e := r.epochs[outboxEpoch{id, m.Epoch}]; e != nil && e.behavior == undetermined && m.Seq >= e.firstSeq {
+			e.behavior = settlesUnasked
+		}
+	}
+}
+
+// unprotected returns the files that are known to be unprotected.
+func (r *retention) unprotected() Unprotected {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.unprotectedLocked()
+}
+
+func (r *retention) unprotectedLocked() Unprotected {
+	total := r.others
+	for _, e := range r.epochs {
+		if e.behavior == settlesUnasked {
+			total.add(e.files, e.sender)
+		}
+	}
+	return total
+}
+
+// epochLocked returns the record of a file's epoch. At maxEpochs, the observation of all epochs starts again.
+func (r *retention) epochLocked(id spool.ID) *epochFiles {
+	key := outboxEpoch{id.Spool, id.Epoch}
+	if e := r.epochs[key]; e != nil {
+		return e
+	}
+	if r.epochs == nil || len(r.epochs) >= maxEpochs {
+		r.others, r.epochs = r.unprotectedLocked(), map[outboxEpoch]*epochFiles{}
+	}
+	r.epochs[key] = &epochFiles{firstSeq: id.Seq}
+	return r.epochs[key]
+}
+
+// observedInbox reports the queries and watermarks that reach an inbox to its retention.
+type observedInbox struct {
+	trackingInbox
+	retention *retention
+}
+
+func (in observedInbox) States(keys []string) ([]spool.Processing, error) {
+	in.retention.asked(keys)
+	return in.trackingInbox.States(keys)
+}
+
+func (in observedInbox) Settle(id spool.SpoolID, marks []spool.Watermark) {
+	in.retention.settled(id, marks)
+	in.trackingInbox.Settle(id, marks)
+}

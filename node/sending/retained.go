@@ -1,0 +1,181 @@
+package sending
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file warns before retained files reach the limit of a queue or fill the disk of an outbox. Their age
+// alone is no problem, because a consumer may run once a day. Failed files are none either: the inbox that
+// has the dead letters is stuck, and one alarm is enough.
+//
+// The texts contain only rounded numbers, because each change of a text costs a site a report.
+
+const (
+	// Retained files make an outbox waiting when they use warnShare of a limit, and stuck at alarmShare.
+	warnShare, alarmShare = 0.5, 0.75
+	// idleTime is how long no retained file must finish before the consumer counts as stopped. It is twice
+	// the longest interval between queries.
+	idleTime = 10 * time.Minute
+	// blockBytes is the space that a small file occupies on common file systems.
+	blockBytes = 4096
+)
+
+// Retained sums up the files that an outbox has delivered and keeps until they are processed.
+type Retained struct {
+	Files, Failed int
+	Bytes         int64
+	Oldest        time.Time // zero if there are no files
+}
+
+// retainedOf returns the total of an outbox's queues. The queues of a cluster in mode all share their files,
+// so the largest stands for the cluster. A file that went to several clusters counts for each.
+func retainedOf(queues []delivery.QueueStatus, table fsm.Table) (total Retained) {
+	byCluster := map[fsm.ClusterName]Retained{}
+	for _, q := range queues {
+		r, sum := q.Retained, byCluster[q.Cluster]
+		switch {
+		case r.Files == 0:
+			continue
+		case table.Clusters[q.Cluster].Mode == fsm.ModeAll:
+			byCluster[q.Cluster] = Retained{Files: max(sum.Files, r.Files), Failed: max(sum.Failed, r.Failed), Bytes: max(sum.Bytes, r.Bytes)}
+		default:
+			byCluster[q.Cluster] = Retained{Files: sum.Files + r.Files, Failed: sum.Failed + r.Failed, Bytes: sum.Bytes + r.Bytes}
+		}
+		if total.Oldest.IsZero() || r.Oldest.Before(total.Oldest) {
+			total.Oldest = r.Oldest
+		}
+	}
+	for _, sum := range byCluster {
+		total.Files, total.Failed, total.Bytes = total.Files+sum.Files, total.Failed+sum.Failed, total.Bytes+sum.Bytes
+	}
+	return total
+}
+
+// retainedIssues returns a warning for each limit that the retained files approach.
+func (s Status) retainedIssues() (all []health.Issue) {
+	if s.Retained.Files == 0 {
+		return nil
+	}
+	add := func(cause string, c spool.Condition) {
+		if !c.OK() {
+			all = append(all, s.subject().Issue(cause, c.WithCode(spool.CodeRetained)).Affecting(s.Retained.Files, s.Retained.Oldest))
+		}
+	}
+	add("retained space", s.retainedSpace())
+	add("retained files", s.retainedFiles())
+	return all
+}
+
+// retainedSpace compares the retained files with the space that they could use: their own and the free space.
+func (s Status) retainedSpace() spool.Condition {
+	var share float64
+	if used := diskBytes(s.Retained.Files, s.Retained.Bytes); s.Space.SizeBytes > 0 {
+		share = float64(used) / float64(used+s.Space.FreeBytes)
+	}
+	resource := "space"
+	if inodes := float64(s.Retained.Files) / float64(int64(s.Retained.Files)+s.Space.FreeInodes); s.Space.Inodes > 0 && inodes > share {
+		share, resource = inodes, "inodes"
+	}
+	if share < warnShare {
+		return spool.Condition{}
+	}
+	cause := causeOfRetention(s.largestHolder())
+	c := spool.Waiting(fmt.Sprintf("retained files (about %s) use more than half of the %s available to the outbox, because %s", roundedBytes(s.Retained.Bytes), resource, cause.text),
+		cause.remedy+", or free space on the disk of "+s.Path+"; programs cannot add files once that disk is full")
+	if share >= alarmShare {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+// retainedFiles compares the fullest queue with its limit. A queue at its limit only slows down to the pace of
+// a working consumer, so it needs an operator only if no file finishes.
+func (s Status) retainedFiles() spool.Condition {
+	q := slices.MaxFunc(s.Queues, func(a, b delivery.QueueStatus) int { return cmp.Compare(a.Retained.Files, b.Retained.Files) })
+	share := float64(q.Retained.Files) / delivery.MaxRetained
+	if share < warnShare {
+		return spool.Condition{}
+	}
+	cause := causeOfRetention(q)
+	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", delivery.MaxRetained, cause.text),
+		cause.remedy+"; at the limit, the queue sends no more files")
+	if share >= alarmShare && cause.lasts {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}
+
+// withRetained adds the retained files to a condition about a full disk.
+func (s Status) withRetained(c spool.Condition) spool.Condition {
+	if s.Retained.Files == 0 {
+		return c
+	}
+	cause := causeOfRetention(s.largestHolder())
+	c.Reason += fmt.Sprintf("; retained files use about %s, because %s", roundedBytes(s.Retained.Bytes), cause.text)
+	c.Remedy += "; to release the retained files, " + cause.remedy
+	return c
+}
+
+// largestHolder returns the queue whose retained files use the most space. The outbox must have a queue.
+func (s Status) largestHolder() delivery.QueueStatus {
+	return slices.MaxFunc(s.Queues, func(a, b delivery.QueueStatus) int {
+		return cmp.Compare(diskBytes(a.Retained.Files, a.Retained.Bytes), diskBytes(b.Retained.Files, b.Retained.Bytes))
+	})
+}
+
+// retentionCause explains why a queue retains many files.
+type retentionCause struct {
+	text, remedy string
+	lasts        bool // the files do not finish without an operator
+}
+
+func causeOfRetention(q delivery.QueueStatus) retentionCause {
+	r, collector := q.Retained, "collector "+string(q.Collector)
+	isIdle := time.Since(r.LastFinished) >= idleTime && time.Since(r.Oldest) >= idleTime
+	switch {
+	case q.State == delivery.StateBackoff, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
+		return retentionCause{
+			text:   fmt.Sprintf("the node cannot ask %s which files are processed (%s)", collector, q.Condition.Reason),
+			remedy: cmp.Or(q.Condition.Remedy, "check "+collector+" and the network path to it"), lasts: isIdle,
+		}
+	case r.Failed > 0 && (q.Ordered || 2*r.Failed >= r.Files): // an ordered queue retains all files behind a failed one
+		return retentionCause{"files have failed at " + collector, FailedRemedy(q), true}
+	case isIdle:
+		return retentionCause{"the consumer of " + collector + " has stopped finishing files", "start or repair the program that reads the inbox of " + collector, true}
+	}
+	return retentionCause{"the consumer of " + collector + " has not finished them", "check that the program that reads the inbox of " + collector + " runs and keeps up", false}
+}
+
+// FailedRemedy returns the remedy for the failed files that a queue retains, or "" if it has none.
+func FailedRemedy(q delivery.QueueStatus) string {
+	if q.Retained.Failed == 0 {
+		return ""
+	}
+	return fmt.Sprintf("run `bucket-relay dead ls` on the node of collector %s; there, `dead retry ID` processes a file again, and `dead rm ID --yes` discards it", q.Collector)
+}
+
+// diskBytes estimates the space that files occupy.
+func diskBytes(files int, bytes int64) int64 { return max(bytes, int64(files)*blockBytes) }
+
+// roundedBytes formats a size in decimal units, with two significant digits.
+func roundedBytes(n int64) string {
+	value, units := float64(n), []string{"bytes", "KB", "MB", "GB", "TB"}
+	for ; value >= 995 && len(units) > 1; units = units[1:] {
+		value /= 1000
+	}
+	if value >= 100 {
+		value = math.Round(value/10) * 10
+	} else if value >= 10 {
+		value = math.Round(value)
+	}
+	return fmt.Sprintf("%g %s", math.Round(value*10)/10, units[0])
+}
