@@ -76,3 +76,21 @@ tests:
             exp_annotations:
               summary: No member can tell whether the expected files of stock have arrived.
               manual: deploy/manual/metrics.md#relayexpectunknown
+
+  - name: a stopped consumer causes an alert, and a dead letter no second one
+    interval: 1m
+    input_series:
+      - { series: 'relay_site_retained_oldest_seconds{job="relay", instance="n1", site="stopped"}', values: 7200x30 }
+      - { series: 'relay_site_retained_oldest_seconds{job="relay", instance="n2", site="stopped"}', values: 7200x30 }
+      - { series: 'relay_site_retained_oldest_seconds{job="relay", instance="n1", site="failed"}', values: 7200x30 }
+      - { series: 'relay_site_retained_failed_files{job="relay", instance="n1", site="failed"}', values: 1x30 }
+      - { series: 'relay_queue_retained_oldest_seconds{job="relay", instance="n1", outbox="out", queue="c@k1"}', values: 7200x30 }
+      - { series: 'relay_queue_retained_failed_files{job="relay", instance="n1", outbox="out", queue="c@k1"}', values: 1x30 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RelayFilesNotProcessed
+        exp_alerts:
+          - exp_labels: { job: relay, site: stopped, severity: warning }
+            exp_annotations:
+              summary: A delivered file of stopped has not been processed for 2h 0m 0s.
+              manual: deploy/manual/metrics.md#relayfilesnotprocessed

@@ -1,0 +1,103 @@
+package sending
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// retaining returns an outbox with 1 GB of free space. The consumer of its collector k1 finished no file in the
+// last day, and its collector k0 holds one small file.
+func retaining(files int, bytes int64, change func(*Status, *delivery.QueueStatus)) Status {
+	oldest := time.Now().Add(-24 * time.Hour)
+	s := Status{Name: "out", Path: "/srv/out", Space: diskguard.Space{FreeBytes: 1e9, SizeBytes: 1e11}, Queues: []delivery.QueueStatus{
+		{Name: "c@k0", Cluster: "c", Collector: "k0", HasDirectory: true, Retained: delivery.Retained{Files: 1, Bytes: 1, Oldest: oldest}},
+		{Name: "c@k1", Cluster: "c", Collector: "k1", HasDirectory: true, Retained: delivery.Retained{Files: files, Bytes: bytes, Oldest: oldest}},
+	}}
+	if change != nil {
+		change(&s, &s.Queues[1])
+	}
+	s.Retained = retainedOf(s.Queues, fsm.Table{})
+	return s
+}
+
+func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
+	const stopped = "the consumer of collector k1 has stopped finishing files"
+	working := func(_ *Status, q *delivery.QueueStatus) { q.Retained.LastFinished = time.Now() }
+	unreachable := func(_ *Status, q *delivery.QueueStatus) {
+		q.State, q.Condition = delivery.StateBackoff, spool.Waiting("connection refused", "start it")
+	}
+	failed := func(n int, ordered bool) func(*Status, *delivery.QueueStatus) {
+		return func(_ *Status, q *delivery.QueueStatus) { q.Retained.Failed, q.Ordered = n, ordered }
+	}
+	for name, tc := range map[string]struct {
+		outbox         Status
+		status         spool.Status
+		reason, remedy string
+	}{
+		"old files are not late":         {retaining(100, 9e8, nil), spool.StatusOK, "", ""},
+		"the inbox reports failed files": {retaining(100, 1e6, failed(100, false)), spool.StatusOK, "", ""},
+		"an unreachable collector":       {retaining(100, 1e6, unreachable), spool.StatusOK, "", ""},
+		"an unknown disk": {retaining(100, 9e9, func(s *Status, _ *delivery.QueueStatus) { s.Space = diskguard.Space{} }),
+			spool.StatusOK, "", ""},
+		"a stuck queue without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) { q.Condition = spool.Stuck("blocked", "unblock") }),
+			spool.StatusStuck, "blocked", "unblock"},
+
+		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use more than half of the space available to the outbox, because " + stopped, "start or repair"},
+		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
+		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "collector k1 has not finished them", "keeps up"},
+		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.Space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
+		"most of the inodes": {retaining(3000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
+			spool.StatusStuck, "inodes", ""},
+
+		"half of the files":                {retaining(delivery.MaxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
+		"most of the files":                {retaining(delivery.MaxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
+		"a slow consumer paces its sender": {retaining(delivery.MaxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
+
+		"the collector is the cause":   {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask collector k1 which files are processed (connection refused)", "start it"},
+		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at collector k1", "dead ls"},
+		"one dead letter is not":       {retaining(100, 3e9, failed(1, false)), spool.StatusStuck, stopped, ""},
+		"unless the outbox is ordered": {retaining(100, 3e9, failed(1, true)), spool.StatusStuck, "files have failed", "dead ls"},
+
+		"a full disk": {retaining(10, 52e6, func(s *Status, _ *delivery.QueueStatus) { s.Space.Shortage = "little is free" }),
+			spool.StatusWaiting, "little is free; retained files use about 52 MB, because " + stopped, "to release the retained files, start or repair"},
+		"a used reserve": {retaining(10, 52e6, func(s *Status, _ *delivery.QueueStatus) { s.Stats.Full = true }),
+			spool.StatusStuck, "used up; retained files use about 52 MB, because " + stopped, "start or repair"},
+	} {
+		got := health.Worst(tc.outbox.issues(spool.Condition{}))
+		if got.Status != tc.status || !strings.Contains(got.Reason, tc.reason) || !strings.Contains(got.Remedy, tc.remedy) {
+			t.Errorf("%s: got %+v", name, got.Condition)
+		}
+	}
+}
+
+// Each change of a reason costs a site a report.
+func TestRetainedWarningStaysTheSameWhileFilesArrive(t *testing.T) {
+	before, after := retaining(60000, 1.21e9, nil).retainedIssues(), retaining(60100, 1.22e9, nil).retainedIssues()
+	if len(before) != 2 || len(after) != 2 || before[0].Condition != after[0].Condition || before[1].Condition != after[1].Condition {
+		t.Errorf("%+v became %+v", before, after)
+	}
+}
+
+func TestFileRetainedForAllCollectorsCountsOnce(t *testing.T) {
+	queues := retaining(7, 700, nil).Queues
+	for mode, want := range map[fsm.Mode]int{fsm.ModeAll: 7, fsm.ModeOne: 8} {
+		if got := retainedOf(queues, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Mode: mode}}}); got.Files != want {
+			t.Errorf("mode %s: %+v", mode, got)
+		}
+	}
+}
+
+func TestRoundedBytes(t *testing.T) {
+	for n, want := range map[int64]string{7: "7 bytes", 994: "990 bytes", 999: "1 KB", 1249e3: "1.2 MB", 52499e3: "52 MB", 456e9: "460 GB", 3e15: "3000 TB"} {
+		if got := roundedBytes(n); got != want {
+			t.Errorf("%d: %q, want %q", n, got, want)
+		}
+	}
+}
