@@ -45,6 +45,15 @@ groups:
           summary: The consumer of inbox {{ $labels.name }} at {{ $labels.instance }} has stopped taking files.
           manual: deploy/manual/metrics.md#relayinboxnotread
 
+      # A failed file is a dead letter of an inbox, which has its own alerts.
+      - alert: RelayFilesNotProcessed
+        expr: (relay_queue_retained_oldest_seconds > 3600 unless relay_queue_retained_failed_files > 0) or max by (job, site) (relay_site_retained_oldest_seconds > 3600 unless relay_site_retained_failed_files > 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A delivered file of {{ $labels.outbox }}{{ $labels.site }} has not been processed for {{ $value | humanizeDuration }}.
+          manual: deploy/manual/metrics.md#relayfilesnotprocessed
+
       - alert: RelayNothingArrived
         expr: time() - relay_inbox_last_file_timestamp_seconds > 86400
         for: 5m

@@ -34,7 +34,8 @@ performance data, then any remedy, and has these exit codes:
 
   0  OK        Nothing is stuck, and no file is late.
   1  WARNING   A file has waited for longer than --warn-after. Pauses and
-               send windows do not count.
+               send windows do not count. Or the files that an outbox retains
+               until they are processed use half of a limit.
   2  CRITICAL  Something is stuck, or the node does not respond.
   3  UNKNOWN   The check itself failed, for example for lack of a token.`,
 		Example: `  bucket-relay status

@@ -179,6 +179,32 @@ func TestQueueMetrics(t *testing.T) {
 	}
 }
 
+func TestRetainedMetrics(t *testing.T) {
+	t.Parallel()
+	kept := httpapi.Retained{Files: 5, Bytes: 500, OldestS: 60, Failed: 2}
+	m := withNumbers(httpapi.NetworkNumbers{Sites: []httpapi.Site{{Name: "van", Retained: kept}, {Name: "idle"}}})
+	m.Spools = func() httpapi.Spools {
+		return httpapi.Spools{Spools: []httpapi.Spool{
+			{Name: "o", Kind: httpapi.KindOutbox, Targets: []httpapi.Target{
+				{Cluster: "c", Collector: "k", Retained: kept, Processed: 7, Discarded: 1, Unprotected: "same machine"}, {Cluster: "c", Collector: "default"},
+			}},
+			{Name: "k", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{Collector: "k", Acknowledge: "processed", Unprotected: httpapi.Unprotected{Files: 3}}},
+			{Name: "default", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{}},
+		}}
+	}
+	const queue = `{outbox="o",queue="c@k"} `
+	want := []string{
+		"relay_queue_retained_files" + queue + "5", "relay_queue_retained_bytes" + queue + "500", "relay_queue_retained_oldest_seconds" + queue + "60",
+		"relay_queue_retained_failed_files" + queue + "2", "relay_queue_processed_files_total" + queue + "7", "relay_queue_discarded_files_total" + queue + "1",
+		"relay_queue_unprotected" + queue + "1", `relay_inbox_unprotected_files_total{collector="k",inbox="k"} 3`,
+		`relay_site_retained_files{site="van"} 5`, `relay_site_retained_oldest_seconds{site="van"} 60`, `relay_site_retained_failed_files{site="van"} 2`,
+	}
+	got := mustScrape(t, m, "relay_queue_retained", "relay_queue_processed", "relay_queue_discarded", "relay_queue_unprotected", "relay_inbox_unprotected", "relay_site_retained")
+	if diff := cmp.Diff(want, got, ignoreOrder); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
 func TestSiteMetrics(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)

@@ -97,6 +97,25 @@ func TestPageShowsAllFiguresOfASite(t *testing.T) {
 	b.WantClean(addr)
 }
 
+func TestPageShowsRetainedFiles(t *testing.T) {
+	b, s := pagetest.Open(t), newHealthyNetwork()
+	kept := httpapi.Retained{Files: 1200, OldestS: 250, Failed: 2, FailedName: "<b>a.json", FailedReason: "exit code 65", Remedy: "run `bucket-relay dead ls`"}
+	n := &s.nodes[0]
+	n.Spools[0].Retained = httpapi.Retained{Files: 1200, OldestS: 250, Failed: 2}
+	n.Queues = append(n.Queues, httpapi.Queue{Spool: "camera", Queue: "images@images_a", Cluster: "images", Collector: "images_a", Status: httpapi.StatusOK, Retained: kept})
+	s.sites = []httpapi.Site{{Name: "van", NodeID: "van-id", Version: "v0.5.0", Status: httpapi.StatusOK, LastContact: time.Now(), Retained: httpapi.Retained{Files: 30, OldestS: 600}}}
+	addr := s.serve(t, nil)
+	b.Visit(addr, 1280, 800)
+	b.Want("the total", text("#summary", `Queued\s+0\s.*Not processed\s+1,230\s+oldest 10 min · 2 failed`))
+	click(b, "#tab-nodes")
+	click(b, "#nodes summary")
+	b.Want("the queue", text("#nodes", `1,200 delivered and not processed, oldest 4 min, 2 failed\s+<b>a.json has failed: exit code 65.*dead ls`))
+	b.Shot("retained")
+	click(b, "#view-sites")
+	b.Want("the site", text("#sites", `30 not processed, oldest 10 min`))
+	b.WantClean(addr)
+}
+
 // An operator with 1,000 sites groups and filters them. A site is queried only on request.
 func TestPageWithAThousandSites(t *testing.T) {
 	b, s := pagetest.Open(t), newFleetNetwork(1000)

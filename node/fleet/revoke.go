@@ -150,7 +150,7 @@ func (h Holders) Describe(holder Holder) httpapi.RevokedSite {
 	}
 	slices.Sort(out.Tokens)
 	for _, s := range holder.Devices {
-		out.Backlog += s.Backlog
+		out.Backlog, out.Retained = out.Backlog+s.Backlog, out.Retained+s.Retained.Files
 		for _, id := range s.Collectors {
 			if c, listed := h.table.Collector(fsm.CollectorID(id)); listed {
 				cluster := h.table.Clusters[c.Cluster]

@@ -8,7 +8,8 @@
 // that an inbox at a new path imports the record of deliveries from its former directory.
 //
 // [Inboxes.Statuses] reports the state as values, which package status converts to JSON. The status
-// also covers `bucket-relay each`, a separate process that works in an inbox.
+// also covers `bucket-relay each`, a separate process that works in an inbox, and the files of senders
+// that retain nothing ([Unprotected]).
 //
 // Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.
 package receiving

@@ -11,7 +11,7 @@
 //
 // The package also applies reloads, and serves the admin API's routes for pauses (<data_dir>/pauses.json),
 // queue changes and resends. [Outboxes.Statuses] reports the state as values, which package status
-// converts to JSON.
+// converts to JSON. The status includes the warnings about retained files that approach a limit.
 //
 // Package delivery decides what to send, and package spool/outbox keeps the files on disk.
 package sending

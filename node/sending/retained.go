@@ -27,6 +27,8 @@ const (
 	idleTime = 10 * time.Minute
 	// blockBytes is the space that a small file occupies on common file systems.
 	blockBytes = 4096
+	// maxRetained is the most files that a queue retains.
+	maxRetained = 100_000
 )
 
 // Retained sums up the files that an outbox has delivered and keeps until they are processed.
@@ -101,12 +103,12 @@ func (s Status) retainedSpace() spool.Condition {
 // a working consumer, so it needs an operator only if no file finishes.
 func (s Status) retainedFiles() spool.Condition {
 	q := slices.MaxFunc(s.Queues, func(a, b delivery.QueueStatus) int { return cmp.Compare(a.Retained.Files, b.Retained.Files) })
-	share := float64(q.Retained.Files) / delivery.MaxRetained
+	share := float64(q.Retained.Files) / maxRetained
 	if share < warnShare {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(q)
-	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", delivery.MaxRetained, cause.text),
+	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", maxRetained, cause.text),
 		cause.remedy+"; at the limit, the queue sends no more files")
 	if share >= alarmShare && cause.lasts {
 		c.Status = spool.StatusStuck

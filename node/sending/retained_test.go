@@ -56,9 +56,9 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"most of the inodes": {retaining(3000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
 			spool.StatusStuck, "inodes", ""},
 
-		"half of the files":                {retaining(delivery.MaxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
-		"most of the files":                {retaining(delivery.MaxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
-		"a slow consumer paces its sender": {retaining(delivery.MaxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
+		"half of the files":                {retaining(maxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
+		"most of the files":                {retaining(maxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
+		"a slow consumer paces its sender": {retaining(maxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
 
 		"the collector is the cause":   {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask collector k1 which files are processed (connection refused)", "start it"},
 		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at collector k1", "dead ls"},

@@ -17,7 +17,9 @@ func retainingOutbox(files int, oldest time.Duration, failed int) []httpapi.Spoo
 
 func TestConsumerThatKeepsUpCostsASiteNoByte(t *testing.T) {
 	idle := simulateDay(t, func(int) []httpapi.Spool { return retainingOutbox(0, 0, 0) })
-	busy := simulateDay(t, func(minute int) []httpapi.Spool { return retainingOutbox(1+minute%7, time.Duration(minute%90)*time.Second, 0) })
+	busy := simulateDay(t, func(minute int) []httpapi.Spool {
+		return retainingOutbox(1+minute%7, time.Duration(minute%90)*time.Second, 0)
+	})
 	body, err := json.Marshal(busy.last)
 	if err != nil || busy.bytes != idle.bytes || strings.Contains(string(body), "retained") {
 		t.Errorf("%d bytes instead of %d, with the report %s: %v", busy.bytes, idle.bytes, body, err)
