@@ -35,6 +35,10 @@ const (
 	// Unsupported is for an optional feature that a peer has declined, such as compression. Work continues
 	// without the feature meanwhile.
 	Unsupported
+	// Await is for a query on the LAN about work that may take any time, such as the processing of a file.
+	Await
+	// AwaitMetered is Await over a link that may be metered.
+	AwaitMetered
 
 	policyCount
 )
@@ -44,13 +48,15 @@ type curve struct{ first, plateau, limit time.Duration }
 
 func (p Policy) curve() curve {
 	return [policyCount]curve{
-		Poll:        {150 * time.Millisecond, 150 * time.Millisecond, 900 * time.Millisecond},
-		Control:     {100 * time.Millisecond, 5 * time.Second, 5 * time.Second},
-		Unavailable: {250 * time.Millisecond, 5 * time.Second, 30 * time.Second},
-		Work:        {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
-		Offline:     {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
-		Rejected:    {250 * time.Millisecond, time.Second, meteredLimit},
-		Unsupported: {2 * time.Second, 6 * time.Hour, 6 * time.Hour},
+		Poll:         {150 * time.Millisecond, 150 * time.Millisecond, 900 * time.Millisecond},
+		Control:      {100 * time.Millisecond, 5 * time.Second, 5 * time.Second},
+		Unavailable:  {250 * time.Millisecond, 5 * time.Second, 30 * time.Second},
+		Work:         {250 * time.Millisecond, 30 * time.Second, 30 * time.Second},
+		Offline:      {150 * time.Millisecond, 150 * time.Millisecond, meteredLimit / 18},
+		Rejected:     {250 * time.Millisecond, time.Second, meteredLimit},
+		Unsupported:  {2 * time.Second, 6 * time.Hour, 6 * time.Hour},
+		Await:        {time.Second, 30 * time.Second, 30 * time.Second},
+		AwaitMetered: {time.Minute, 5 * time.Minute, meteredLimit},
 	}[p]
 }
 

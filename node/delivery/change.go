@@ -16,13 +16,14 @@ import (
 )
 
 // Changed is the result of a move or a drop. Files counts the affected files. Left counts the files
-// that could not be moved or dropped.
-type Changed struct{ Files, Left int }
+// that could not be moved or dropped. Delivered is how many of Files had a receipt, and were not known
+// to be processed.
+type Changed struct{ Files, Left, Delivered int }
 
 // Count returns how many files Drop would delete now, without stopping the queue.
 func (u *Uploader) Count(ctx context.Context, name string) (Changed, error) {
-	d, err := u.depth(ctx, name)
-	return Changed{Files: d.Files}, err
+	c, _, err := u.count(ctx, name)
+	return c, err
 }
 
 // CountMove returns what Move would do now, without stopping the queue.
@@ -33,21 +34,24 @@ func (u *Uploader) CountMove(ctx context.Context, name, to string) (Changed, err
 		}
 		return u.Count(ctx, name)
 	}
-	d, err := u.depth(ctx, name)
+	c, shared, err := u.count(ctx, name)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if _, movable := u.router.clusterForShared(name); movable {
-		return Changed{Files: d.Files}, err
+		return c, err
 	}
-	return Changed{Files: d.Files - d.Shared, Left: d.Shared}, err
+	return Changed{Files: c.Files - shared, Left: shared, Delivered: min(c.Delivered, c.Files-shared)}, err
 }
 
-func (u *Uploader) depth(ctx context.Context, name string) (outbox.Depth, error) {
+// count counts the files of a queue, including the retained ones, and how many of them are shared.
+func (u *Uploader) count(ctx context.Context, name string) (c Changed, shared int, err error) {
 	h, err := u.find(name)
 	if err != nil {
-		return outbox.Depth{}, err
+		return c, 0, err
 	}
-	return h.files.Count(ctx)
+	d, err := h.files.Count(ctx)
+	delivered := h.files.Delivered()
+	return Changed{Files: d.Files + delivered.Retained, Delivered: delivered.Retained + delivered.Released}, d.Shared + delivered.Shared, err
 }
 
 // handle gives access to a queue or a pool. Holding turn suspends its loop.
@@ -162,9 +166,9 @@ func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Cha
 	})
 }
 
-// eachWaiting suspends a queue, calls do with batches of the files that were claimed before the
-// given time, and resumes the queue. do returns the number of files it handled and the files that
-// stay.
+// eachWaiting suspends a queue, forgets its receipts, calls do with batches of the files that were claimed
+// before the given time, and resumes the queue. do returns the number of files it handled and the files
+// that stay.
 func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
 	h, err := u.find(name)
 	if err != nil {
@@ -178,6 +182,7 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 		if err := h.queue.unload(ctx); err != nil {
 			return Changed{}, err
 		}
+		h.queue.retention.forgetAll()
 	}
 	var c Changed
 	var stay []outbox.Item
@@ -202,11 +207,21 @@ func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Tim
 		}
 		n, left, doErr := do(h.files, old)
 		c.Files += n
+		c.Delivered += min(n, countReleased(old)-countReleased(left))
 		c.Left += len(old) - n
 		stay, err = append(stay, left...), errors.Join(err, doErr)
 	}
 	h.files.Return(stay...)
 	return c, err
+}
+
+func countReleased(items []outbox.Item) (n int) {
+	for _, it := range items {
+		if it.Released {
+			n++
+		}
+	}
+	return n
 }
 
 // Retry requeues the selected dead letters that match, and returns their number. Each goes to the

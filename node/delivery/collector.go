@@ -42,7 +42,19 @@ type collector struct {
 	failure     *link.Error        // the last failure; nil after a success, and never nil while the breaker is open
 	// hasEarlierMarks is set once the collector has the final watermarks of earlier epochs.
 	hasEarlierMarks bool
+	receipts        receiptKind // of the last receipt
+	// returns counts the signs that another process or inbox may have taken the collector's place.
+	returns int
 }
+
+// receiptKind says when a collector releases the sender from keeping a file.
+type receiptKind uint8
+
+const (
+	noReceipt        receiptKind = iota // the collector has issued no receipt since the uploader was opened
+	finalReceipt                        // the file is published
+	retainingReceipt                    // the file is processed
+)
 
 // codeGossip is the failure code for a collector whose node gossip considers failed.
 const codeGossip = "unseen"
@@ -55,6 +67,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 		}
 		c.link = open(e.endpoint)
 		c.generation++
+		c.returns++
 		c.learnCapabilities()
 	}
 	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
@@ -63,6 +76,7 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 	}
 	if !c.listed || e.token != c.token { // the collector has returned to the table, or has a new token
 		c.schedule.RestartBackoff(now)
+		c.returns++
 	}
 	c.tableEntry = e
 }
@@ -91,6 +105,7 @@ func (c *collector) setGossip(down bool, now time.Time) {
 		c.markHealthy()
 	default:
 		c.schedule.RestartBackoff(now)
+		c.returns++
 	}
 }
 
@@ -106,6 +121,9 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	for i := range r.results {
 		err := r.results[i].Err
 		if err == nil {
+			if c.receipts = finalReceipt; r.results[i].Receipt.Retain {
+				c.receipts = retainingReceipt
+			}
 			c.hasEarlierMarks = c.hasEarlierMarks || r.closesEarlier
 			c.markHealthy()
 			return
@@ -169,6 +187,7 @@ func (c *collector) recordProbe(generation int, err error, now time.Time) {
 func (c *collector) markHealthy() {
 	if !c.schedule.Health().OK() {
 		c.log.Debug("collector has recovered", "collector", c.id)
+		c.returns++
 	}
 	c.schedule.Recover()
 	c.failure = nil

@@ -26,7 +26,7 @@ type diagnosis struct {
 
 // condition returns the queue's most important problem.
 func (d diagnosis) condition() spool.Condition {
-	c := d.sending()
+	c := d.withRetained(d.sending())
 	if c.Status == spool.StatusWaiting && c.Remedy == "" {
 		c.Remedy = fmt.Sprintf("if this persists, check %s and the network path to it", d.collector())
 	}
@@ -120,9 +120,13 @@ func (d diagnosis) failure() string {
 
 // collector names the queue's collector, and its node if the name is known.
 func (d diagnosis) collector() string {
-	text := "collector " + string(d.q.id)
-	if name := d.q.nodeNameLocked(); name != "" {
-		text += " on " + name
+	return describeCollector(d.q.id, d.q.nodeNameLocked())
+}
+
+func describeCollector(id fsm.CollectorID, nodeName string) string {
+	text := "collector " + string(id)
+	if nodeName != "" {
+		text += " on " + nodeName
 	}
 	return text
 }

@@ -21,6 +21,7 @@ type Config struct {
 	// SendWindow says when files without high priority may be sent. The zero value is always open.
 	SendWindow sendwindow.Windows
 	Network    func() string // returns the id of the table's network, or ""
+	Node       string        // id of this node in the table; may be empty
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
 	// must not block or call the Uploader. If it is nil, messages name only the collector.
 	NodeName func(node string) string

@@ -167,7 +167,7 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 func (d *directory) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
 	items := itemsOf(files)
 	for i, f := range files {
-		items[i].Note = &file{attempts: f.attempts}
+		items[i].Note, items[i].Released = &file{attempts: f.attempts}, false
 	}
 	renewed, failed, err := d.files.Move(ctx, items, d.files)
 	d.setFault(opRenew, err)

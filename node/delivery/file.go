@@ -48,7 +48,7 @@ func newFile(it outbox.Item, now time.Time) *file {
 			f.doubtSince = now
 		}
 	}
-	f.item = it
+	f.item, f.duplicate = it, f.duplicate || it.Released
 	return f
 }
 

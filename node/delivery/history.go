@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -41,11 +42,10 @@ func (r *recorder) record(kind history.Kind, queue string, items []outbox.Item, 
 
 // delivered records the files of a finished request that have a receipt. It waits for the history,
 // so that a kill cannot lose the record of a file that has left the outbox.
-func (r *recorder) delivered(req *request) {
+func (r *recorder) delivered(req *request, now time.Time) {
 	if !r.history.Keeps() {
 		return
 	}
-	now := time.Now()
 	events := make([]history.Event, 0, len(req.Files))
 	for i, f := range req.Files {
 		if req.results[i].Err != nil {
@@ -55,7 +55,7 @@ func (r *recorder) delivered(req *request) {
 		e := history.Event{
 			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256,
 			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
-			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate,
+			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i),
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -64,6 +64,29 @@ func (r *recorder) delivered(req *request) {
 			e.ID = f.item.ID.String()
 		}
 		events = append(events, e)
+	}
+	r.history.Record(events)
+}
+
+// outcomes records the new states of retained files. Like delivered, it waits for the history. A file that is
+// pending again, because its dead letter is retried, gets no event.
+func (r *recorder) outcomes(query *query, changes []change) {
+	if !r.history.Keeps() {
+		return
+	}
+	kinds := map[spool.ProcessingState]history.Kind{
+		spool.ProcessingDone: history.Processed, spool.ProcessingFailed: history.Failed, spool.ProcessingDiscarded: history.Discarded,
+	}
+	now, h := time.Now(), query.holder
+	events := make([]history.Event, 0, len(changes))
+	for _, c := range changes {
+		if kind, ok := kinds[c.to.State]; ok {
+			it := h.from.dir.files.ItemOf(&c.file.RetainedFile)
+			events = append(events, history.Event{
+				At: now, Kind: kind, Name: it.Name, ID: h.keyOf(c.file), Size: it.Size,
+				Spool: r.outbox, Queue: h.to.name, Peer: query.target.node, Taken: it.Since, Reason: c.to.Reason,
+			})
+		}
 	}
 	r.history.Record(events)
 }

@@ -44,6 +44,7 @@ func (q *queue) work() time.Duration {
 	q.startProbe()
 	if q.attached() {
 		q.retryRemovals()
+		q.retention.work()
 		q.expire()
 		q.load()
 		q.startProbe()    // the first file makes an overdue probe necessary
@@ -150,9 +151,10 @@ func (q *queue) load() {
 func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context, int) ([]outbox.Item, error)) {
 	now := time.Now()
 	q.mu.Lock()
-	n, fixed := wanted(q.loaded), routing.IsAll(q.collector.mode)
+	n, fixed := min(wanted(q.loaded), q.retention.roomLocked(q.loaded)), routing.IsAll(q.collector.mode)
+	held := q.retention.holdsOrderLocked()
 	q.mu.Unlock()
-	if n == 0 || q.u.closing.Load() || now.Before(q.loadAt) {
+	if n == 0 || held || q.u.closing.Load() || now.Before(q.loadAt) {
 		return
 	}
 	items, err := take(q.u.ctx, n)
@@ -167,7 +169,11 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 			it.Fixed = fixed
 		}
 		it.Fixed = it.Fixed || q.u.outbox.Ordered()
-		q.schedule.Add(newFile(it, now))
+		f := newFile(it, now)
+		if it.Released && it.Note == nil && !it.Fixed {
+			f.doubtSince = q.retention.doubtSinceLocked(now)
+		}
+		q.schedule.Add(f)
 	}
 }
 
@@ -177,7 +183,7 @@ func (q *queue) startRequests() {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.schedule.Advance(now)
-	if !q.collector.listed || !q.pause.OK() || q.u.closing.Load() {
+	if !q.collector.listed || !q.pause.OK() || q.u.closing.Load() || q.retention.holdsOrderLocked() {
 		return
 	}
 	period := q.u.period.Load()
@@ -189,10 +195,11 @@ func (q *queue) startRequests() {
 		if !ok {
 			return
 		}
+		r := newRequestLocked(scheduled, q, q, period)
 		if scheduled.InOrder {
-			q.order.sending = new(*scheduled.Files[0])
+			q.order.sending, r.after = new(*scheduled.Files[0]), q.retention.lastKeyLocked()
 		}
-		newRequestLocked(scheduled, q, q, period).start()
+		r.start()
 	}
 }
 
@@ -236,6 +243,7 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
 	consider(q.failover.deadlineLocked(now))
+	consider(q.retention.deadlineLocked())
 	consider(now.Add(expiryInterval(q.u.cfg.MaxAge)), q.u.cfg.MaxAge > 0 && q.loaded > 0)
 	if q.dir != nil {
 		n, at := q.dir.pendingRemovals()

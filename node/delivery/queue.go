@@ -18,7 +18,8 @@ import (
 // only its own queue.
 //
 // The queue does the locking and connects its parts: the directory holds the files, the schedule
-// decides what to send, the collector tracks health, and failover gives files to other collectors.
+// decides what to send, the collector tracks health, failover gives files to other collectors, and
+// retention keeps delivered files until they are processed.
 // The methods in this file are the queue's inputs. Those in loop.go do its work.
 type queue struct {
 	u       *Uploader
@@ -40,6 +41,7 @@ type queue struct {
 	schedule  *schedule.Schedule[*file]
 	collector collector
 	failover  failover
+	retention retention
 	order     queueOrder
 	totals    Totals
 }
@@ -52,7 +54,8 @@ func newQueue(u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID) *queue {
 		u: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
 		schedule: s, collector: collector{id: id, log: u.cfg.Logger, schedule: s, unlistedSince: time.Now()},
 	}
-	q.failover.q = q
+	q.failover.q, q.retention.q = q, q
+	q.retention.limit = MaxRetained
 	return q
 }
 
@@ -119,7 +122,7 @@ func (q *queue) available(now time.Time) bool {
 func (q *queue) acceptsUrgent() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.schedule.Health().OK() && q.availableLocked(time.Now(), false)
+	return q.schedule.Health().OK() && q.availableLocked(time.Now(), false) && !q.retention.fullLocked()
 }
 
 // capacity returns how many more files the collector can accept and how full its queue is, from 0
@@ -129,7 +132,7 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
-	case !q.availableLocked(now, alone):
+	case !q.availableLocked(now, alone) || q.retention.fullLocked():
 		return 0, 1
 	case !q.schedule.Health().OK():
 		return 1, 0
@@ -152,7 +155,7 @@ func (q *queue) availableLocked(now time.Time, alone bool) bool {
 	return true
 }
 
-// depthLocked returns the number of files queued for or promised to the collector.
+// depthLocked returns the number of files queued for or promised to the collector, without retained files.
 func (q *queue) depthLocked() int {
 	if q.dir == nil {
 		return q.promised
@@ -167,7 +170,7 @@ func (q *queue) capacityLocked() int {
 		n, _ := q.dir.pendingRemovals()
 		unsent -= n
 	}
-	return q.schedule.Capacity(unsent)
+	return min(q.schedule.Capacity(unsent), q.retention.roomLocked(unsent))
 }
 
 // neededLocked reports whether the collector's return matters: files are queued for it, or other
@@ -216,24 +219,30 @@ func (q *queue) release(n int, kept []*file) {
 func (q *queue) unload(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for {
-		q.mu.Lock()
-		files := q.schedule.Remove(func(*file, bool) bool { return true })
-		for _, f := range files {
-			f.item.Note = f
-		}
-		q.loaded -= len(files)
-		busy := q.loaded > 0
-		q.mu.Unlock()
-		q.dir.files.Return(itemsOf(files)...)
-		q.retryRemovals()
-		if !busy {
-			return nil
-		}
+	for !q.tryUnload() {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("the queue still has files in flight: %w", ctx.Err())
 		case <-tick.C:
 		}
 	}
+	return nil
+}
+
+// tryUnload returns the waiting files to the directory, and reports whether no file is left in memory.
+// The caller must hold turn.
+func (q *queue) tryUnload() bool {
+	q.mu.Lock()
+	files := q.schedule.Remove(func(*file, bool) bool { return true })
+	for _, f := range files {
+		f.item.Note = f
+	}
+	q.loaded -= len(files)
+	unloaded := q.loaded == 0
+	q.mu.Unlock()
+	if len(files) > 0 { // Return wakes the loop
+		q.dir.files.Return(itemsOf(files)...)
+	}
+	q.retryRemovals()
+	return unloaded
 }

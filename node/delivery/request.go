@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/link"
@@ -24,6 +25,7 @@ type request struct {
 	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
 
 	period *sendPeriod // in which the files were chosen
+	after  string      // idempotency key of the last retained file of an ordered queue, or ""
 
 	// The receiving collector when the request started:
 	link            link.Link
@@ -80,7 +82,7 @@ func (r *request) send() {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 			continue
 		}
-		o.Cluster, o.Settled, o.InOrder = string(r.from.cluster), marks, r.InOrder
+		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
 		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
@@ -139,7 +141,8 @@ func mayStream(f *file) bool {
 // finish records the results and acts on the result of each file.
 func (r *request) finish() {
 	q, u := r.from, r.from.u
-	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: u.ctx.Err() != nil || r.windowClosed}
+	lostOrder := r.afterUnknown()
+	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: u.ctx.Err() != nil || r.windowClosed || lostOrder}
 	if r.toStandIn() {
 		r.to.mu.Lock()
 		r.recordLocked(t.now, t.stopping)
@@ -147,6 +150,7 @@ func (r *request) finish() {
 		q.mu.Lock()
 		r.Files[0].resume = r.Files[0].resume || r.windowClosed
 		t.sortStandIn(r)
+		q.retention.retainLocked(r, t)
 		q.mu.Unlock()
 	} else {
 		q.mu.Lock() // one critical section, so that no request overtakes the requeued files
@@ -160,14 +164,32 @@ func (r *request) finish() {
 		default:
 			t.sort(r)
 		}
+		q.retention.retainLocked(r, t)
+		if lostOrder {
+			q.retention.distrustAllLocked(causeUnknown)
+		}
 		q.mu.Unlock()
 	}
 	u.requests.Add(-1)
-	u.events.delivered(r)
+	u.events.delivered(r, t.now)
 	q.dispose(t)
 	if r.toStandIn() {
 		q.failover.endStandIn(r.to, len(t.delivered) > 0)
 	}
+}
+
+// retains reports whether the queue keeps the i-th file until it is processed. With max_age it keeps none,
+// because it would have to turn delivered files into dead letters.
+func (r *request) retains(i int) bool {
+	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.from.u.cfg.MaxAge <= 0
+}
+
+// afterUnknown reports whether the collector has rejected the request because it lacks an earlier file. That
+// counts against neither the collector nor the files.
+func (r *request) afterUnknown() bool {
+	return r.after != "" && slices.ContainsFunc(r.results, func(result spool.Result) bool {
+		return result.Err != nil && link.ErrorOf(result.Err).Code == link.CodeAfterUnknown
+	})
 }
 
 // recordLocked updates the schedule, the health and the totals of the receiving collector, and wakes

@@ -71,9 +71,7 @@ func (u *Uploader) advancePeriod(was *sendPeriod, now time.Time) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for _, q := range u.queues {
-		signal(q.wake)
-	}
+	u.wakeQueuesLocked()
 }
 
 // holds reports whether f has to wait for the next window.

@@ -64,15 +64,22 @@ func (fo *failover) startStandIn() {
 // endStandIn ends the request to a stand-in, after the directory has been updated.
 func (fo *failover) endStandIn(standIn *queue, deliveredAny bool) {
 	q := fo.q
-	if deliveredAny && q.dir.files.Empty() { // no later request will carry the watermarks
-		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
-		sendWatermarks(ctx, standIn, standInMarks(q.dir.files))
-		cancel()
+	if deliveredAny {
+		fo.settleIfEmpty(standIn)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	fo.standInBusy = false
 	signal(q.wake)
+}
+
+// settleIfEmpty sends a stand-in the watermarks of an empty queue, because no later request will carry them.
+func (fo *failover) settleIfEmpty(standIn *queue) {
+	if q := fo.q; q.dir.files.Empty() {
+		ctx, cancel := context.WithTimeout(q.u.ctx, settleTimeout)
+		defer cancel()
+		sendWatermarks(ctx, standIn, standInMarks(q.dir.files))
+	}
 }
 
 // takeDue removes files that are due for the same stand-in from the schedule: small files, or one

@@ -48,7 +48,14 @@ type Retained struct {
 	Files  int
 	Bytes  int64
 	Oldest time.Time // when the outbox claimed the oldest file; zero if there is none
-	Failed int       // how many of the files are dead letters at the collector
+	// Holder is the collector that has the oldest file. It is the queue's own collector or a stand-in.
+	// HolderNode is the name of its node, if that is known.
+	Holder     fsm.CollectorID
+	HolderNode string
+	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the
+	// earlier files are too.
+	Behind int
+	Failed int // how many of the files are dead letters at the collector
 	// FailedName and FailedReason describe one of the failed files.
 	FailedName, FailedReason string
 	// LastFinished is when a retained file was last reported as processed or discarded; zero if none was.
@@ -82,6 +89,7 @@ func (u *Uploader) Status() []QueueStatus {
 	for _, q := range u.queues {
 		s := q.status()
 		s.Routed = len(named) == 0 || slices.Contains(named, q.cluster)
+		s.Retained.Unprotected = u.router.unprotected(q)
 		all = append(all, s)
 	}
 	for _, p := range u.router.pools {
@@ -112,9 +120,12 @@ func (u *Uploader) FormerCollectors() map[string]string {
 }
 
 // nodeNameLocked returns the name of the collector's last known node, or "".
-func (q *queue) nodeNameLocked() string {
-	if nameOf, node := q.u.cfg.NodeName, q.collector.node; nameOf != nil && node != "" {
-		return nameOf(node)
+func (q *queue) nodeNameLocked() string { return q.u.nodeName(q.collector.node) }
+
+// nodeName returns the name of a node of the table, or "".
+func (u *Uploader) nodeName(node string) string {
+	if u.cfg.NodeName != nil && node != "" {
+		return u.cfg.NodeName(node)
 	}
 	return ""
 }
@@ -133,6 +144,7 @@ func (q *queue) status() QueueStatus {
 		s.HasDirectory, s.Depth = true, q.dir.files.Depth()
 		s.Late = q.lateLocked(s.Depth.Oldest)
 	}
+	s.Retained = q.retention.statusLocked()
 	d := diagnosis{q, s.Depth.Files}
 	s.Condition, s.Ordered = d.inOrder(d.condition()), q.u.outbox.Ordered()
 	if first, ok := q.firstLocked(); ok && first.blocks {
@@ -157,6 +169,13 @@ type FileStatus struct {
 	NextAttempt time.Time // zero if no attempt is scheduled
 	Attempts    int       // since the node started
 	Claimed     time.Time // zero if the file is not loaded into memory
+
+	// Retained reports that the file has a receipt and is kept until it is processed. Holder is then the name
+	// of the queue of the collector that has the file. Processing is that collector's last response, and is
+	// zero before the first.
+	Retained   bool
+	Holder     string
+	Processing spool.Processing
 }
 
 // FileStatus returns the status of the file id in the named queue.
@@ -177,6 +196,9 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	s := FileStatus{Condition: q.status().Condition}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if retained, ok := q.retention.fileStatusLocked(id); ok {
+		return retained
+	}
 	period := q.u.period.Load()
 	held := period.closed
 	for f := range q.schedule.Waiting() {
@@ -194,7 +216,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 		s.NextAttempt = q.schedule.Health().Until
 		return s
 	}
-	if q.collector.listed && (q.dir == nil || q.dir.fault() == "") {
+	if q.collector.listed && !q.retention.fullLocked() && (q.dir == nil || q.dir.fault() == "") {
 		s.Condition = healthy // the backoff of other files does not affect this one
 	}
 	for f, until := range q.schedule.Delayed() {

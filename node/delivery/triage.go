@@ -26,7 +26,7 @@ type triage struct {
 	schedule *schedule.Schedule[*file]
 	now      time.Time
 	took     time.Duration // of the request
-	stopping bool          // the uploader has canceled its requests
+	stopping bool          // failures count against no file, for example because the uploader has canceled its requests
 	ordered  bool
 
 	delivered []*file // the collector has the file

@@ -124,6 +124,7 @@ func (u *Uploader) SetRoutes(r Routes) {
 		}
 		q.configure(len(u.router.members[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
+	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
 	for _, p := range u.router.pools {
 		p.setPausedLocked(!r.pauseOf(p.cluster, "").OK())
 		signal(p.wake)
@@ -163,7 +164,10 @@ func (u *Uploader) EndBackoff() {
 	defer u.mu.Unlock()
 	now := time.Now()
 	for _, q := range u.queues {
-		q.updateCollector(func(c *collector) { c.schedule.EndBackoff(now) })
+		q.updateCollector(func(c *collector) {
+			c.schedule.EndBackoff(now)
+			q.retention.endBackoffLocked(now)
+		})
 	}
 }
 
@@ -181,6 +185,12 @@ func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *que
 		}
 	}
 	return q
+}
+
+func (u *Uploader) wakeQueuesLocked() {
+	for _, q := range u.queues {
+		signal(q.wake)
+	}
 }
 
 // signal sends on c without blocking.

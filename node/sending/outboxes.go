@@ -118,7 +118,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies,
 	}
 	o.common = delivery.Config{
-		Network: cfg.Network.ID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		Network: cfg.Network.ID, Node: cfg.NodeID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

@@ -271,7 +271,7 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	now := time.Now()
 	it := Item{ID: f.id, Name: f.Name, Since: now, AgedFrom: now, Urgent: in.isUrgent(f.Name),
-		Fixed: fixed, Note: f.sourceItem.Note, queue: in, body: body}
+		Fixed: fixed, Note: f.sourceItem.Note, Released: f.sourceItem.Released, queue: in, body: body}
 	if fixed && !it.FromVersion1() {
 		it.ID.Seq |= fixedBit
 	}

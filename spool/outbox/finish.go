@@ -22,6 +22,7 @@ import (
 // before the sync. The body of a shared file is durably removed before its last marker,
 // so a crash never leaves a body without a marker.
 func (q *Queue) Finish(ctx context.Context, items []Item) ([]error, error) {
+	defer q.reclaim(items) // a retained file that stays is part of the backlog again
 	return q.remove(ctx, items, true)
 }
 
@@ -59,15 +60,17 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 		return errs, err
 	}
 	var records []digestID
+	gone := make([]Item, 0, len(items))
 	for i, it := range items {
 		if errs[i] != nil {
 			continue
 		}
-		q.forget(it)
+		gone = append(gone, it)
 		if id := digestIDOf(q.name, it.key(), it.body); last[i] && (o.positions.enabled || o.digests.mayHave(id)) {
 			records = append(records, id)
 		}
 	}
+	q.forget(gone...)
 	o.digests.remove(records...)
 	o.positions.remove(records)
 	return errs, nil

@@ -211,6 +211,7 @@ func (q *Queue) lowestSeqs() (old, now uint64) {
 	for k := range q.incoming {
 		count(k)
 	}
+	q.retained.oldest(count)
 	if len(q.loaded) > 0 { // sorted, with earlier runs first
 		count(q.loaded[0].fileKey)
 		i, _ := slices.BinarySearchFunc(q.loaded, q.o.ids.epoch, func(w queueEntry, epoch uint64) int {

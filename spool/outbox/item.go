@@ -32,6 +32,9 @@ type Item struct {
 	Fixed bool
 	// FromEarlierRun reports that an earlier run claimed the file and may have sent it.
 	FromEarlierRun bool
+	// Released reports that the file had a receipt, which its owner has forgotten; see [Queue.Release]. It
+	// follows the file to another queue, and is lost at a restart.
+	Released bool
 	// Note is for use by the item's owner. It follows the file to another queue. It is lost at a
 	// restart and when the item is evicted from memory.
 	Note any
@@ -209,7 +212,8 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 	epoch, seq, name, _ := spool.CutFileName(w.name)
 	it = Item{ID: spool.ID{Spool: q.o.id, Epoch: epoch, Seq: seq}, Name: name, Since: q.o.ids.claimedAt(epoch, seq),
 		AgedFrom: q.o.ages.agedFrom(w.fileKey), Urgent: w.urgent,
-		Fixed: seq >= firstSeq && seq&fixedBit != 0, FromEarlierRun: epoch != q.o.ids.epoch, Note: w.note, queue: q}
+		Fixed: seq >= firstSeq && seq&fixedBit != 0, FromEarlierRun: epoch != q.o.ids.epoch, Note: w.note, queue: q,
+		Released: q.isReleased(w.fileKey)}
 	if w.shared {
 		it.body, err = q.bodyOf(w.name)
 	}

@@ -124,7 +124,7 @@ func (o *Outbox) Removed() (deliveries int) {
 	defer o.calls.leave()
 	for _, q := range o.Queues() {
 		if st, err := q.dir.Self(); err == nil && st.Links == 0 {
-			deliveries += q.Len()
+			deliveries += q.Len() + q.Delivered().Retained
 		}
 	}
 	return deliveries

@@ -18,8 +18,8 @@ import (
 // loads them.
 //
 // Dequeue, or a Move into this queue, gives each item to one owner. The owner keeps it until it calls
-// Finish, Drop, Return, Move or DeadLetter. All methods are safe for concurrent use with different
-// items.
+// Finish, Drop, Return, Retain, Move or DeadLetter. All methods are safe for concurrent use with
+// different items.
 type Queue struct {
 	o    *Outbox
 	name string
@@ -36,6 +36,8 @@ type Queue struct {
 	loaded   []queueEntry     // guarded by mu, like all fields below; oldest first
 	urgent   int              // entries in loaded that are urgent
 	dequeued map[fileKey]bool // dequeued or waiting for a writer; the value is true if shared
+	retained keySet           // see retained.go
+	released keySet           // the files whose items have Released set
 	// incoming holds the ids of earlier runs under which files are being added. A scan skips them.
 	// Pending ids of this run are recognized by their seq instead.
 	incoming map[fileKey]struct{}
@@ -140,6 +142,7 @@ type queueMaker func(name string, d disk.Dir, kind queueKind) *Queue
 
 func newQueue(o *Outbox, name string, d disk.Dir, kind queueKind) *Queue {
 	q := &Queue{o: o, name: name, dir: disk.NewSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
+	q.retained.ids, q.released.ids = &o.ids, &o.ids
 	q.unsealed.scan = &scanRequest{since: time.Now()} // an earlier run may have left unsealed files
 	return q
 }
@@ -171,6 +174,7 @@ func (q *Queue) add(it Item, seen bool) {
 	defer q.mu.Unlock()
 	delete(q.incoming, it.key())
 	delete(q.dequeued, it.key()) // a remnant of an earlier attempt may have been dequeued
+	q.noteReleasedLocked(it)
 	w := it.entry()
 	if !seen {
 		w.item = nil
@@ -271,6 +275,7 @@ func (q *Queue) hold(it Item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.dequeued[it.key()] = it.Shared()
+	q.noteReleasedLocked(it)
 	q.trackLocked(it.unsealed())
 }
 
@@ -282,10 +287,9 @@ func (q *Queue) forget(items ...Item) {
 		delete(q.dequeued, it.key())
 		delete(q.unsealed.files, it.key())
 	}
-	if len(items) > 0 {
-		q.unsealed.progress = time.Now()
-		q.unsealed.drain.add(len(items), q.unsealed.progress)
-	}
+	q.retained.remove(items)
+	q.released.remove(items)
+	q.unsealed.countProgress(len(items))
 }
 
 // Return gives back items that were not sent or not accepted. They keep their positions in the
@@ -376,7 +380,7 @@ func (q *Queue) pop(n int) []queueEntry {
 	return ws
 }
 
-// Depth describes the backlog of a queue.
+// Depth describes the backlog of a queue. Retained files are not part of it.
 type Depth struct {
 	Files int
 	// AtLeast reports that Files is a lower bound, because the directory has not been scanned
@@ -388,13 +392,19 @@ type Depth struct {
 
 // Depth returns the queue's backlog. It never waits for the disk.
 func (q *Queue) Depth() Depth {
+	d, _ := q.counts()
+	return d
+}
+
+// counts returns Depth and Delivered at one moment, so that no file is missing from both.
+func (q *Queue) counts() (Depth, Delivered) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d, first, found := q.depthLocked()
 	if found {
 		d.Oldest = q.o.ids.claimedAt(first.epoch, first.seq)
 	}
-	return d
+	return d, q.deliveredLocked()
 }
 
 // AgedFrom returns the [Item.AgedFrom] of the oldest file, or a later time. It is zero if no file is
@@ -446,14 +456,15 @@ func (q *Queue) Count(ctx context.Context) (Depth, error) {
 	return q.Depth(), nil
 }
 
-// Empty reports whether the queue is known to be empty. It never waits for the disk.
+// Empty reports whether the queue is known to have no files, not even retained ones. It never waits for
+// the disk.
 func (q *Queue) Empty() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.scanned && q.lenLocked() == 0
+	return q.scanned && q.lenLocked() == 0 && len(q.retained.files) == 0
 }
 
-// Len returns the number of known files in the queue.
+// Len returns the number of known files in the queue that are not retained.
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

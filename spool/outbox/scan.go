@@ -113,24 +113,16 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 	}
 }
 
-// isOnDiskLocked reports whether a file is only on disk: it is not dequeued, not in memory and not
-// being added.
+// isOnDiskLocked reports whether a file is only on disk: it is not dequeued, not retained, not in
+// memory and not being added.
 func (q *Queue) isOnDiskLocked(k fileKey) bool {
 	_, isDequeued := q.dequeued[k]
 	_, isIncoming := q.incoming[k]
 	_, isLoaded := slices.BinarySearchFunc(q.loaded, k, q.compare)
-	return !isDequeued && !isIncoming && !isLoaded
+	return !isDequeued && !isIncoming && !isLoaded && !q.retained.contains(k)
 }
 
-func (q *Queue) compare(w queueEntry, k fileKey) int {
-	switch {
-	case w.fileKey == k:
-		return 0
-	case q.o.ids.before(w.fileKey, k):
-		return -1
-	}
-	return 1
-}
+func (q *Queue) compare(w queueEntry, k fileKey) int { return q.o.ids.compare(w.fileKey, k) }
 
 // trimFound sorts the files found and leaves all but the oldest limit files of each priority on
 // disk.

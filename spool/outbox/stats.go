@@ -15,6 +15,10 @@ type Stats struct {
 	intake.Stats // Oldest also covers the queues
 	// Claimed is the number of queued files, each counted once. Dead is the number of dead letters.
 	Claimed, Dead int
+	// Retained is the number of files that have receipts from all their collectors and are kept until they
+	// are processed. They are not part of Claimed or Oldest. While only some queues have retained a shared
+	// file, the split between Claimed and Retained is an estimate, but their sum is not.
+	Retained int
 	// Full reports that the disk has no space for the reserve, which claims need on a full disk.
 	Full bool
 }
@@ -37,9 +41,11 @@ func (o *Outbox) Stats() Stats {
 	if foreign := o.foreign.count(); foreign.N > 0 {
 		s.Rejected[intake.Foreign] = foreign
 	}
-	markers, known := 0, true
+	markers, mostMarkers, retainedMarkers, known := 0, 0, 0, true
 	for _, q := range o.Queues() {
-		d := q.Depth()
+		d, delivered := q.counts()
+		s.Retained += delivered.Retained - delivered.Shared
+		mostMarkers, retainedMarkers = max(mostMarkers, d.Shared), retainedMarkers+delivered.Shared
 		s.Claimed += d.Files - d.Shared
 		markers, known = markers+d.Shared, known && !d.AtLeast
 		if !d.Oldest.IsZero() && (s.Oldest.IsZero() || d.Oldest.Before(s.Oldest)) {
@@ -48,9 +54,10 @@ func (o *Outbox) Stats() Stats {
 	}
 	shared := int(o.bodies.count.Load())
 	if known {
-		shared = min(shared, markers) // the other bodies belong to dead letters
+		shared = min(shared, markers+retainedMarkers) // the other bodies belong to dead letters
 	}
-	s.Claimed += shared
+	waiting := min(shared, max(mostMarkers, shared-retainedMarkers))
+	s.Claimed, s.Retained = s.Claimed+waiting, s.Retained+shared-waiting
 	return s
 }
 

@@ -26,6 +26,14 @@ type unsealedFiles struct {
 	transfers atomic.Int32 // open files of at least longTransfer bytes
 }
 
+// countProgress records that files have left the backlog.
+func (u *unsealedFiles) countProgress(files int) {
+	if files > 0 {
+		u.progress = time.Now()
+		u.drain.add(files, u.progress)
+	}
+}
+
 type unsealedFile struct {
 	fileKey
 	name  string // of the queue entry

@@ -1,0 +1,211 @@
+package delivery
+
+import (
+	"context"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// A holder is asked in rounds. The first query of a round is a sample of its files. Each further query follows
+// at once, and asks for the files after those whose state has just changed. The round ends when nothing
+// changes. Its cost therefore depends on the consumer's progress, and not on the number of retained files.
+
+const (
+	// The number of evenly spaced files in a sample. The files near both ends come on top.
+	nearSample    = link.MaxAsk - 64
+	distantSample = 64
+	// followersPerLead is how many further files a query asks for, per file whose state has changed.
+	followersPerLead = 4
+	// maxFinishBatch limits the files that are removed together. An ordered queue can finish all its files at once.
+	maxFinishBatch = link.MaxAsk
+)
+
+// query asks a holder for the states of some files. It runs in its own goroutine.
+type query struct {
+	holder *holder
+	target queryTarget
+	files  []*retainedFile // oldest first
+}
+
+// change is a new state of a retained file.
+type change struct {
+	file *retainedFile
+	to   spool.Processing
+}
+
+// mayQuery reports whether a query may start at queryAt. The collector's health does not matter: a queue
+// that is full has no file for a trial request.
+func (h *holder) mayQuery() bool {
+	q := h.from
+	return len(h.files) > 0 && !h.querying && h.distrust == "" && h.target.listed && !h.target.paused &&
+		q.pause.OK() && !q.u.period.Load().closed && !q.u.closing.Load()
+}
+
+// startQuery starts a query if one is due.
+func (h *holder) startQuery(now time.Time) {
+	if !h.mayQuery() || now.Before(h.queryAt) {
+		return
+	}
+	var files []*retainedFile
+	if len(h.leads) == 0 {
+		files = h.sample()
+	} else if files, h.leads = h.followers(), nil; len(files) == 0 {
+		h.queryAt = now.Add(h.nextPause())
+		return
+	}
+	h.query, h.querying = &query{holder: h, target: h.target, files: files}, true
+	h.from.u.wg.Go(h.query.run)
+}
+
+// nextPause returns the time until the next round.
+func (h *holder) nextPause() time.Duration {
+	if h.target.link.Path().Near {
+		return h.backoff.Next(retry.Await)
+	}
+	return h.backoff.Next(retry.AwaitMetered)
+}
+
+// sample starts a round and returns its first files. They are densest at both ends, because a consumer usually
+// works on the oldest files, or keeps up with the newest. Successive samples cover all files.
+func (h *holder) sample() (files []*retainedFile) {
+	size, open := distantSample, len(h.files)-h.behind
+	if h.target.link.Path().Near {
+		size = nearSample
+	}
+	h.round++
+	stride := (open + size - 1) / size
+	i, offset := 0, int(h.round%uint32(stride))
+	for _, f := range h.files {
+		if h.behind > 0 && f.state().State.Final() {
+			continue
+		}
+		if i%stride == offset || isPowerOfTwo(i+1) || isPowerOfTwo(open-i) {
+			files, f.round = append(files, f), h.round
+		}
+		i++
+	}
+	return files
+}
+
+func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
+
+// followers returns the files after each lead that this round has not asked for. Files that were retained
+// during the round wait for the next, so that a steady flow of files does not cause a steady flow of queries.
+func (h *holder) followers() (files []*retainedFile) {
+	next := 0
+	for _, lead := range h.leads {
+		at, _ := h.search(h.idOf(lead))
+		wanted := min(len(files)+followersPerLead, link.MaxAsk)
+		for next = max(next, at); next < len(h.files) && len(files) < wanted; next++ {
+			if f := h.files[next]; f.round != h.round && !f.state().State.Final() {
+				files, f.round = append(files, f), h.round
+			}
+		}
+	}
+	return files
+}
+
+// run sends the query and acts on the response.
+func (qu *query) run() {
+	h, q := qu.holder, qu.holder.from
+	keys := make([]string, len(qu.files))
+	for i, f := range qu.files {
+		keys[i] = h.keyOf(f)
+	}
+	states, err := qu.target.link.Ask(q.u.ctx, string(q.cluster), keys)
+
+	q.mu.Lock()
+	changes, finished := qu.applyLocked(states, err, time.Now())
+	q.loaded += len(finished)
+	q.mu.Unlock()
+
+	q.u.events.outcomes(qu, changes)
+	qu.finish(finished)
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	h.querying = false
+	signal(q.wake)
+}
+
+// applyLocked records the response and schedules the next query. It returns the new states, and the files
+// that the caller must remove.
+func (qu *query) applyLocked(states []spool.Processing, err error, now time.Time) (changes []change, finished []*retainedFile) {
+	h := qu.holder
+	if h.query != qu || h.from.u.ctx.Err() != nil && err != nil {
+		return nil, nil
+	}
+	h.query = nil
+	if err != nil {
+		h.recordFailure(link.ErrorOf(err), now)
+	} else {
+		changes = qu.recordStatesLocked(states, now)
+	}
+	if len(changes) > 0 {
+		h.backoff.Reset()
+		h.queryAt = now
+	} else if qu.target.returns == h.target.returns { // otherwise setTarget has made the next query due
+		h.queryAt = now.Add(h.nextPause())
+	}
+	return changes, h.takeFinished()
+}
+
+// recordFailure records a query that has failed. Only the collector's own refusal makes its receipts final.
+func (h *holder) recordFailure(e *link.Error, now time.Time) {
+	if e.Code == link.CodeNotAcknowledged {
+		h.distrust = causeNotAcknowledged
+		return
+	}
+	if h.failure == nil {
+		h.failingSince = now
+	}
+	h.failure = e
+	h.failures++
+}
+
+// recordStatesLocked records the states in a response, and returns those that have changed.
+func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []change) {
+	h, rt := qu.holder, &qu.holder.from.retention
+	h.failure, h.failures = nil, 0
+	for i, f := range qu.files {
+		was, is := f.state(), states[i]
+		if is.State == spool.ProcessingUnknown {
+			h.distrust = causeUnknown
+			continue
+		}
+		if h.setState(f, is); is == was || was.State == "" && is.State == spool.ProcessingPending {
+			continue
+		}
+		changes, h.leads = append(changes, change{f, is}), append(h.leads, f)
+		switch is.State {
+		case spool.ProcessingDone:
+			rt.processed, rt.lastFinished = rt.processed+1, now
+		case spool.ProcessingDiscarded:
+			rt.discarded, rt.lastFinished = rt.discarded+1, now
+		}
+	}
+	if h.distrust == "" {
+		h.recoveries = 0
+	}
+	return changes
+}
+
+// finish deletes or archives files. It continues while the uploader stops, as after a final receipt.
+func (qu *query) finish(finished []*retainedFile) {
+	h, q := qu.holder, qu.holder.from
+	for batch := range slices.Chunk(finished, maxFinishBatch) {
+		files := make([]*file, len(batch))
+		for i, f := range batch {
+			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile)}
+		}
+		q.removeDelivered(context.WithoutCancel(q.u.ctx), files)
+	}
+	if len(finished) > 0 && h.to != q {
+		q.failover.settleIfEmpty(h.to)
+	}
+}

@@ -1,0 +1,201 @@
+package delivery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// MaxRetained is the most files that a queue retains. A queue with that many sends no further files.
+const MaxRetained = 100_000
+
+// retention keeps the delivered files of a queue until their collectors report them as processed. It
+// retains files and forgets their receipts (this file), lists them by collector (holder.go), and asks for
+// their states (query.go). The queue's mutex guards it.
+type retention struct {
+	q       *queue
+	limit   int       // MaxRetained, except in tests
+	holders []*holder // never removed; empty until the queue retains its first file
+
+	forgottenAt          time.Time // when receipts were last forgotten
+	lastFinished         time.Time
+	processed, discarded uint64
+}
+
+// The causes for which a queue forgets receipts.
+const (
+	causeUnknown         = "the collector has no record of a delivered file"
+	causeNotAcknowledged = "the collector no longer acknowledges processed files"
+	causeUnlisted        = "the collector has left the table"
+)
+
+// retainLocked takes the files whose receipts ask for it out of t.delivered, and retains them. It runs in
+// the critical section that ends the request, so that an ordered queue retains its files in order.
+func (rt *retention) retainLocked(r *request, t *triage) {
+	var items []outbox.Item
+	for i, f := range r.Files {
+		if r.retains(i) {
+			items = append(items, f.item)
+		}
+	}
+	if len(items) == 0 {
+		return
+	}
+	t.delivered = nil
+	for i, f := range r.Files {
+		if r.results[i].Err == nil && !r.retains(i) {
+			t.delivered = append(t.delivered, f)
+		}
+	}
+	q := rt.q
+	q.loaded -= len(items)
+	h := rt.holderLocked(r.to)
+	h.target.node, h.target.link = r.node, r.link
+	h.add(q.dir.files.Retain(items), t.now)
+	signal(q.wake)
+}
+
+// holderLocked returns the holder for the collector of the queue to, creating it if needed.
+func (rt *retention) holderLocked(to *queue) *holder {
+	i := slices.IndexFunc(rt.holders, func(h *holder) bool { return h.to == to })
+	if i < 0 {
+		i, rt.holders = len(rt.holders), append(rt.holders, &holder{from: rt.q, to: to})
+	}
+	return rt.holders[i]
+}
+
+// countLocked returns the number of retained files.
+func (rt *retention) countLocked() (n int) {
+	for _, h := range rt.holders {
+		n += len(h.files)
+	}
+	return n
+}
+
+// roomLocked returns how many more files the queue may take on, if it has unsent files that it would retain too.
+func (rt *retention) roomLocked(unsent int) int {
+	if len(rt.holders) == 0 {
+		return rt.limit
+	}
+	return max(0, rt.limit-rt.countLocked()-unsent)
+}
+
+func (rt *retention) fullLocked() bool { return rt.roomLocked(0) == 0 }
+
+// lastKeyLocked returns the idempotency key of the newest retained file of an ordered queue, or "". A
+// replaced inbox rejects a request that names it, so new files cannot arrive before the lost ones.
+func (rt *retention) lastKeyLocked() string {
+	if len(rt.holders) == 0 || len(rt.holders[0].files) == 0 {
+		return ""
+	}
+	h := rt.holders[0] // an ordered queue has no stand-ins
+	return h.keyOf(h.files[len(h.files)-1])
+}
+
+// work forgets the receipts that are no longer valid, and starts the queries that are due. The caller must
+// hold turn.
+func (rt *retention) work() {
+	q := rt.q
+	q.mu.Lock()
+	holders := rt.holders
+	q.mu.Unlock()
+	for _, h := range holders {
+		target := h.to.queryTarget()
+		q.mu.Lock()
+		h.setTarget(target, time.Now())
+		h.startQuery(time.Now())
+		distrusted := h.distrust != ""
+		q.mu.Unlock()
+		if distrusted {
+			rt.recoverFrom(h)
+		}
+	}
+}
+
+// distrustAllLocked makes the loop forget all receipts.
+func (rt *retention) distrustAllLocked(cause string) {
+	for _, h := range rt.holders {
+		h.distrust = cause
+	}
+}
+
+// holdsOrderLocked reports whether an ordered queue must start no request, because its retained files have to go first.
+func (rt *retention) holdsOrderLocked() bool {
+	return len(rt.holders) > 0 && rt.holders[0].distrust != "" && rt.q.u.outbox.Ordered()
+}
+
+// recoverFrom forgets the receipts of a holder, so that its files are sent again. An ordered queue first
+// waits for its request, and then loads all its files again. The caller must hold turn.
+func (rt *retention) recoverFrom(h *holder) {
+	q, ordered := rt.q, rt.q.u.outbox.Ordered()
+	if ordered && !q.tryUnload() {
+		return // the end of the request wakes the loop
+	}
+	q.mu.Lock()
+	cause, name := h.distrust, h.name()
+	h.recoveries++
+	if ordered && h.recoveries > 1 { // a collector that keeps rejecting Relay-After must not cause a busy loop
+		q.loadAt = time.Now().Add(retry.Work.Delay(h.recoveries, nil))
+	}
+	repeated := h.recoveries > 1
+	files := rt.forgetLocked(h)
+	q.mu.Unlock()
+	q.dir.files.Release(files)
+	if len(files) > 0 && !repeated { // the queue's condition reports a repetition
+		q.u.cfg.Logger.Warn("sending retained files again", "queue", q.name, "holder", name, "files", len(files), "cause", cause)
+	}
+}
+
+// forgetAll forgets all receipts for an operator. The caller must hold turn, and must have unloaded the queue.
+func (rt *retention) forgetAll() {
+	var files []*outbox.RetainedFile
+	rt.q.mu.Lock()
+	for _, h := range rt.holders {
+		files = append(files, rt.forgetLocked(h)...)
+		h.recoveries = 0
+	}
+	rt.q.mu.Unlock()
+	rt.q.dir.files.Release(files)
+}
+
+// forgetLocked empties a holder. The caller must release the returned files.
+func (rt *retention) forgetLocked(h *holder) []*outbox.RetainedFile {
+	files := make([]*outbox.RetainedFile, len(h.files))
+	for i, f := range h.files {
+		files[i] = &f.RetainedFile
+	}
+	if h.clear(); len(files) > 0 {
+		rt.forgottenAt = time.Now()
+	}
+	return files
+}
+
+// doubtSinceLocked returns since when a released file is in doubt. All files that were released together
+// wait for failover_after together, although they are loaded in batches.
+func (rt *retention) doubtSinceLocked(now time.Time) time.Time {
+	if rt.forgottenAt.IsZero() { // another queue has released the file
+		return now
+	}
+	return rt.forgottenAt
+}
+
+// deadlineLocked returns when the next query is due. ok is false if no query is scheduled.
+func (rt *retention) deadlineLocked() (first time.Time, ok bool) {
+	for _, h := range rt.holders {
+		if h.mayQuery() && (!ok || h.queryAt.Before(first)) {
+			first, ok = h.queryAt, true
+		}
+	}
+	return first, ok
+}
+
+// endBackoffLocked makes the queries that have failed due at once.
+func (rt *retention) endBackoffLocked(now time.Time) {
+	for _, h := range rt.holders {
+		if h.failure != nil {
+			h.queryAt = now
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package delivery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const (
+	// reportedFailures is the number of consecutive failed queries, or of recoveries, from which a queue reports them.
+	reportedFailures = 2
+	// fullStuckAfter is how long a full queue may finish no file before it is stuck.
+	fullStuckAfter = 10 * time.Minute
+)
+
+// statusLocked describes the retained files. It does not set Unprotected.
+func (rt *retention) statusLocked() Retained {
+	s := Retained{LastFinished: rt.lastFinished, Processed: rt.processed, Discarded: rt.discarded}
+	for _, h := range rt.holders {
+		if len(h.files) == 0 {
+			continue
+		}
+		s.Files, s.Bytes, s.Failed, s.Behind = s.Files+len(h.files), s.Bytes+h.bytes, s.Failed+h.failed, s.Behind+h.behind
+		files := rt.q.dir.files
+		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
+			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
+		}
+		if h.failed > 0 && s.FailedName == "" {
+			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
+			s.FailedName, s.FailedReason = files.ItemOf(&f.RetainedFile).Name, f.state().Reason
+		}
+	}
+	return s
+}
+
+// fileStatusLocked returns the status of a file. ok is false if the file is not retained.
+func (rt *retention) fileStatusLocked(id spool.ID) (s FileStatus, ok bool) {
+	for _, h := range rt.holders {
+		if i, found := h.search(id); found {
+			f := h.files[i]
+			return FileStatus{
+				Condition: h.condition(), Claimed: rt.q.dir.files.ItemOf(&f.RetainedFile).Since,
+				Retained: true, Holder: h.to.name, Processing: f.state(),
+			}, true
+		}
+	}
+	return s, false
+}
+
+// withRetained returns the more important of c, which describes the sending of files, and the problems of the
+// retained files.
+func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
+	q := d.q
+	if c.Status == spool.StatusStuck || !q.pause.OK() {
+		return c
+	}
+	queries := healthy
+	for _, h := range q.retention.holders {
+		if hc := h.condition(); queries.OK() || hc.Status == spool.StatusStuck {
+			queries = hc
+		}
+	}
+	closed := q.u.period.Load().closed // no queries are sent
+	switch {
+	case queries.Status == spool.StatusStuck, c.OK() && !queries.OK() && !closed:
+		return queries
+	case q.retention.fullLocked() && !closed && queries.OK():
+		return d.full()
+	}
+	return c
+}
+
+// condition reports queries that keep failing, and a collector that keeps losing its files.
+func (h *holder) condition() spool.Condition {
+	var c spool.Condition
+	switch e := h.failure; {
+	case h.failures >= reportedFailures:
+		c = spool.Waiting(fmt.Sprintf("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
+			fmt.Sprintf("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name()))
+		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
+			c.Status, c.Remedy = spool.StatusStuck, "remove that cause; the files are kept until the collector responds"
+		}
+	case h.recoveries >= reportedFailures && !h.from.dir.files.Empty():
+		c = spool.Waiting(fmt.Sprintf("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
+			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
+	default:
+		return healthy
+	}
+	c.Code = spool.CodeRetained
+	return c
+}
+
+// full describes a queue that retains as many files as it may. It names the collector that holds most of them.
+func (d diagnosis) full() spool.Condition {
+	rt := &d.q.retention
+	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
+	c := spool.Waiting(fmt.Sprintf("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
+		fmt.Sprintf("start or repair the consumer of the inbox of %s; if that inbox is never emptied, remove `acknowledge: processed` from the collector and reload its node", h.name()))
+	if h.failed > 0 && (h.failed+h.behind > len(h.files)/2 || d.q.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed) {
+		c.Remedy = fmt.Sprintf("the consumer of %s has failed to process files; retry or remove the dead letters of its inbox with `bucket-relay dead retry` or `bucket-relay dead rm`", h.name())
+	}
+	if c.Code = spool.CodeRetained; time.Since(rt.lastFinished) >= fullStuckAfter {
+		c.Status = spool.StatusStuck
+	}
+	return c
+}

@@ -1,0 +1,161 @@
+package outbox
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A retained file has a receipt, and stays in its queue's directory until it is processed. Only memory
+// distinguishes it from a waiting file, so it is a waiting file again after a restart. It is not part of
+// the backlog, but no watermark passes it.
+
+// RetainedFile is the compact form of an [Item] that its owner has retained. It is immutable.
+type RetainedFile struct {
+	epoch, seq uint64
+	name       string
+	body       fileKey // of the name in shared/, if shared is set
+	size       int64
+	mtime      time.Time
+	ino, dev   uint64
+	since      time.Duration // Item.Since, relative to the opening of the outbox
+
+	shared, exclusive, fixed bool
+}
+
+// Size returns the size in bytes.
+func (f *RetainedFile) Size() int64 { return f.size }
+
+func (f *RetainedFile) key() fileKey { return keyOf(f.epoch, f.seq) }
+
+// Retain turns items that the caller owns into retained files. The caller owns those until it passes them
+// to Release, or passes their items to Finish. Retain never waits for the disk.
+func (q *Queue) Retain(items []Item) []RetainedFile {
+	files := make([]RetainedFile, len(items))
+	for i, it := range items {
+		files[i] = RetainedFile{
+			epoch: it.ID.Epoch, seq: it.ID.Seq, name: strings.Clone(it.Name), // the name may be part of a longer string
+			size: it.stat.Size, mtime: it.stat.MTime, ino: it.stat.Ino, dev: it.stat.Dev, since: it.Since.Sub(q.o.ids.opened),
+			shared: it.Shared(), exclusive: it.exclusive, fixed: it.Fixed,
+		}
+		if it.Shared() {
+			files[i].body, _ = parseFileKey(it.body) // bodyOf has checked the name
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, it := range items {
+		delete(q.dequeued, it.key())
+		q.retained.add(diskFile{fileKey: it.key(), shared: it.Shared()})
+	}
+	q.released.remove(items)
+	q.unsealed.countProgress(len(items))
+	return files
+}
+
+// IDOf returns the id of a retained file.
+func (q *Queue) IDOf(f *RetainedFile) spool.ID {
+	return spool.ID{Spool: q.o.id, Epoch: f.epoch, Seq: f.seq}
+}
+
+// Compare orders the files of the queue with these ids as Dequeue does, oldest first.
+func (q *Queue) Compare(a, b spool.ID) int {
+	return q.o.ids.compare(keyOf(a.Epoch, a.Seq), keyOf(b.Epoch, b.Seq))
+}
+
+// ItemOf returns the item of a retained file. The file stays retained. If Finish cannot remove the item, it
+// becomes an ordinary item of the caller. ItemOf never waits for the disk.
+func (q *Queue) ItemOf(f *RetainedFile) Item {
+	since := q.o.ids.opened.Add(f.since)
+	it := Item{
+		ID: q.IDOf(f), Name: f.name, Since: since, AgedFrom: since, Urgent: q.isUrgent(f.name),
+		Fixed: f.fixed, FromEarlierRun: f.epoch != q.o.ids.epoch, queue: q,
+	}.withStat(disk.Stat{Size: f.size, MTime: f.mtime, Ino: f.ino, Dev: f.dev})
+	if it.exclusive = f.exclusive; f.shared {
+		it.body = f.body.String()
+	}
+	return it
+}
+
+// Release makes retained files wait again, in their original positions. Their items have Released set
+// until they are retained again or leave the outbox. Release waits for a scan of the directory.
+func (q *Queue) Release(files []*RetainedFile) {
+	if len(files) == 0 {
+		return
+	}
+	entries := make([]queueEntry, len(files))
+	for i, f := range files {
+		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.shared, urgent: q.isUrgent(f.name)}
+	}
+	q.scanMu.Lock()
+	defer q.scanMu.Unlock()
+	if q.scan != nil { // it has skipped these files, and would load newer ones before them
+		q.abandonScan()
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.released.merge(q.retained.removeKeys(len(files), func(i int) fileKey { return files[i].key() }))
+	// Files that are added oldest first move no other entries.
+	entries = append(entries, q.loaded...)
+	slices.SortFunc(entries, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
+	q.loaded, q.urgent = nil, 0
+	for _, w := range entries {
+		q.addLocked(w)
+	}
+	q.signal()
+}
+
+// reclaim turns the retained files among items into dequeued items.
+func (q *Queue) reclaim(items []Item) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, f := range q.retained.remove(items) {
+		q.dequeued[f.fileKey] = f.shared
+	}
+}
+
+// noteReleasedLocked keeps the flag Released of an item that enters the queue, also if the item is evicted
+// from memory.
+func (q *Queue) noteReleasedLocked(it Item) {
+	if it.Released {
+		q.released.add(diskFile{fileKey: it.key(), shared: it.Shared()})
+	}
+}
+
+func (q *Queue) isReleased(k fileKey) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.released.contains(k)
+}
+
+// Delivered counts the files of a queue that have had a receipt in this run.
+type Delivered struct {
+	Retained int // not part of [Depth]
+	Shared   int // how many of Retained are or were also in other queues
+	Released int // part of [Depth]
+}
+
+// Delivered returns the number of retained and released files. It never waits for the disk.
+func (q *Queue) Delivered() Delivered {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.deliveredLocked()
+}
+
+func (q *Queue) deliveredLocked() Delivered {
+	return Delivered{Retained: len(q.retained.files), Shared: q.retained.shared, Released: len(q.released.files)}
+}
+
+// compare returns -1 if a has waited longer than b, 0 if they are the same file, and otherwise 1.
+func (s *idAllocator) compare(a, b fileKey) int {
+	switch {
+	case a == b:
+		return 0
+	case s.before(a, b):
+		return -1
+	}
+	return 1
+}
