@@ -365,6 +365,10 @@ func (l *fakeLink) Settle(_ context.Context, _ spool.SpoolID, marks []spool.Wate
 	return nil
 }
 
+func (*fakeLink) Ask(context.Context, string, []string) ([]spool.Processing, error) {
+	return nil, failWith(link.Refused, link.CodeNotAcknowledged)
+}
+
 func (l *fakeLink) Path() link.Path { return link.Path{Near: true} }
 
 func (l *fakeLink) Capabilities() link.Capabilities {

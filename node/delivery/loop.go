@@ -204,10 +204,10 @@ func (q *queue) startRequests() {
 }
 
 // wakePool wakes the cluster's pool if this queue may have capacity, or if the pool has urgent files,
-// which need none.
+// which need none. A full queue wakes it too, because a collector on this node may now be the only choice.
 func (q *queue) wakePool() {
 	q.mu.Lock()
-	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0
+	listed, mayHaveCapacity := q.collector.listed, !q.schedule.Health().OK() || q.capacityLocked() > 0 || q.retention.fullLocked()
 	inPooledMode := !routing.IsAll(q.collector.mode)
 	q.mu.Unlock()
 	if !listed || !mayHaveCapacity && !inPooledMode {

@@ -64,7 +64,10 @@ func (h *holder) startQuery(now time.Time) {
 
 // nextPause returns the time until the next round.
 func (h *holder) nextPause() time.Duration {
-	if h.target.link.Path().Near {
+	switch near, e := h.target.link.Path().Near, h.failure; {
+	case e != nil && e.Code == link.CodeUnreachable && (near || e.Cost == link.CostNone):
+		return h.backoff.Next(retry.Poll) // it may return with an empty inbox
+	case near:
 		return h.backoff.Next(retry.Await)
 	}
 	return h.backoff.Next(retry.AwaitMetered)

@@ -135,7 +135,9 @@ func (rt *retention) recoverFrom(h *holder) {
 	}
 	q.mu.Lock()
 	cause, name := h.distrust, h.name()
-	h.recoveries++
+	if h.recoveries++; cause == causeUnlisted {
+		h.recoveries = 0
+	}
 	if ordered && h.recoveries > 1 { // a collector that keeps rejecting Relay-After must not cause a busy loop
 		q.loadAt = time.Now().Add(retry.Work.Delay(h.recoveries, nil))
 	}

@@ -83,7 +83,7 @@ func (h *holder) condition() spool.Condition {
 		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
 			c.Status, c.Remedy = spool.StatusStuck, "remove that cause; the files are kept until the collector responds"
 		}
-	case h.recoveries >= reportedFailures && !h.from.dir.files.Empty():
+	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
 		c = spool.Waiting(fmt.Sprintf("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
 			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
 	default:

@@ -61,6 +61,10 @@ func (n *linkNet) Probe(context.Context) error { return nil }
 
 func (n *linkNet) Settle(context.Context, spool.SpoolID, []spool.Watermark) error { return nil }
 
+func (*linkNet) Ask(context.Context, string, []string) ([]spool.Processing, error) {
+	return nil, failWith(link.Refused, link.CodeNotAcknowledged)
+}
+
 func (n *linkNet) Capabilities() link.Capabilities {
 	n.mu.Lock()
 	defer n.mu.Unlock()
