@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -243,4 +244,10 @@ func (l *retainLink) Path() link.Path { return link.Path{Near: !l.b.distant} }
 
 func (*retainLink) Capabilities() link.Capabilities {
 	return link.Capabilities{Known: true, Batches: true}
+}
+
+// inBubble runs a test with a retainFixture under synctest, so that its links take no real time.
+func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testing.T, *retainFixture)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newRetainFixture(t, mode, collectors...)) })
 }

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -15,8 +14,7 @@ import (
 )
 
 func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.archive = t.TempDir()
 		wantArchived := func(want int) {
 			t.Helper()
@@ -63,8 +61,7 @@ func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 }
 
 func TestFinalReceiptCausesNoQuery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.change("a", func(in *fakeInbox) { in.final = true })
 		b.start()
 		b.deliver("f1")
@@ -77,8 +74,7 @@ func TestFinalReceiptCausesNoQuery(t *testing.T) {
 }
 
 func TestReplacedInboxIsRefilledWithFlaggedFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeAll, "a", "b")
+	inBubble(t, fsm.ModeAll, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
 		b.limits = outbox.Limits{Names: 2, Items: 1, Chunk: 2, Read: 100} // the flag must survive an eviction
 		b.start()
 		b.deliver("f1", "f2", "f3", "f4", "f5")
@@ -102,8 +98,7 @@ func TestReplacedInboxIsRefilledWithFlaggedFiles(t *testing.T) {
 }
 
 func TestUnreachableHolderCausesNoRepeat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a", "b")
+	inBubble(t, fsm.ModeOne, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
 		b.routesBeforeStart("a")
 		b.start()
 		b.deliver("f1")
@@ -133,8 +128,7 @@ func (b *retainFixture) routesBeforeStart(collectors ...string) {
 
 func TestFailingQueriesAreReportedAndRepeatNothing(t *testing.T) {
 	for code, want := range map[string]spool.Status{link.CodeQueryBlocked: spool.StatusStuck, link.CodeBadStates: spool.StatusWaiting} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newRetainFixture(t, fsm.ModeOne, "a")
+		inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			b.change("a", func(in *fakeInbox) { in.queryErr = failWith(link.Refused, code) })
 			b.start()
 			b.deliver("f1")
@@ -149,8 +143,7 @@ func TestFailingQueriesAreReportedAndRepeatNothing(t *testing.T) {
 }
 
 func TestCollectorThatStopsAcknowledgingRepeatsItsReceipts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.deliver("f1", "f2")
 		b.change("a", func(in *fakeInbox) { in.final = true })
@@ -162,8 +155,7 @@ func TestCollectorThatStopsAcknowledgingRepeatsItsReceipts(t *testing.T) {
 
 func TestCollectorThatKeepsLosingFilesCausesNoBusyLoop(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newRetainFixture(t, fsm.ModeOne, "a")
+		inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			b.ordered = ordered
 			b.change("a", func(in *fakeInbox) { in.forgetful = true })
 			b.start()
@@ -180,8 +172,7 @@ func TestCollectorThatKeepsLosingFilesCausesNoBusyLoop(t *testing.T) {
 
 func TestRetainedFilesOfARemovedCollectorGoToTheOthers(t *testing.T) {
 	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newRetainFixture(t, mode, "a", "b")
+		inBubble(t, mode, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
 			b.routesBeforeStart("a")
 			b.start()
 			b.deliver("f1", "f2")
@@ -214,8 +205,7 @@ func TestStandInIsDestroyedAfterItsReceipt(t *testing.T) {
 		"replaced after the collector has returned": {func(b *retainFixture) { b.replace("a"); b.advance(time.Minute); b.replace("b") }, "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b := newRetainFixture(t, fsm.ModeOne, "a", "b", "d")
+			inBubble(t, fsm.ModeOne, []string{"a", "b", "d"}, func(t *testing.T, b *retainFixture) {
 				b.routesBeforeStart("a")
 				b.change("a", func(in *fakeInbox) { in.loseReply = true })
 				b.start()
@@ -238,8 +228,7 @@ func TestStandInIsDestroyedAfterItsReceipt(t *testing.T) {
 }
 
 func TestRestartKeepsRetainedFilesAndDuplicatesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.deliver("f1", "f2")
 		for _, next := range []string{"f3", "f4"} {
@@ -258,8 +247,7 @@ func TestRestartKeepsRetainedFilesAndDuplicatesNothing(t *testing.T) {
 }
 
 func TestRetainedFileThatChangesIsSentAgainAsANewFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.deliver("f1")
 		if err := os.WriteFile(filepath.Join(b.dir, b.remaining()[0]), []byte("other"), 0o644); err != nil {
@@ -273,8 +261,7 @@ func TestRetainedFileThatChangesIsSentAgainAsANewFile(t *testing.T) {
 }
 
 func TestOrderedInboxGetsAnUnbrokenSequenceAfterItsReplacement(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.ordered = true
 		b.start()
 		b.deliver("f1", "f2", "f3", "f4")
@@ -294,8 +281,7 @@ func TestOrderedInboxGetsAnUnbrokenSequenceAfterItsReplacement(t *testing.T) {
 }
 
 func TestFullQueueStopsAndResumes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeAll, "a")
+	inBubble(t, fsm.ModeAll, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.setLimit(3)
 		b.deliver(numbered("f", 8)...)
@@ -323,8 +309,7 @@ func TestFullQueueStopsAndResumes(t *testing.T) {
 }
 
 func TestRetainedFilesDoNotFillAQueueInModeOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a", "b")
+	inBubble(t, fsm.ModeOne, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.setLimit(100)
 		b.change("b", func(in *fakeInbox) { in.consumes = true })
@@ -338,8 +323,7 @@ func TestRetainedFilesDoNotFillAQueueInModeOne(t *testing.T) {
 }
 
 func TestQueriesObeyPauses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newRetainFixture(t, fsm.ModeOne, "a")
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.deliver("f1")
 		paused := b.r
@@ -356,8 +340,7 @@ func TestQueriesObeyPauses(t *testing.T) {
 
 func TestMoveAndDropIncludeRetainedFiles(t *testing.T) {
 	for _, drop := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newRetainFixture(t, fsm.ModeOne, "a", "b")
+		inBubble(t, fsm.ModeOne, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
 			b.routesBeforeStart("a")
 			b.limits = outbox.Limits{Names: 1, Items: 1, Chunk: 2, Read: 100}
 			b.ordered = true
