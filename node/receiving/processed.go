@@ -7,10 +7,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 func (r *role) acknowledgesProcessed() bool { return r.cfg.Acknowledge == config.AcknowledgeProcessed }
+
+// eachJournal is the inbox.Journal of every inbox, because `bucket-relay each` may be its consumer.
+func eachJournal(dir disk.Dir, taken []inbox.Taken) ([]spool.Processing, error) {
+	files := make([]each.Tracked, len(taken))
+	for i, file := range taken {
+		files[i] = each.Tracked(file)
+	}
+	return each.States(dir, files)
+}
 
 // trackingInbox is the inbox of a collector with `acknowledge: processed`.
 type trackingInbox struct {
