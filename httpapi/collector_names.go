@@ -13,8 +13,9 @@ import (
 // CollectorNames translates between the ids of collectors and the names that operators read and type.
 // It is immutable, and the zero value knows no names.
 type CollectorNames struct {
-	byID map[string]namedCollector
-	self string // see For
+	byID   map[string]namedCollector
+	self   string // see For
+	atSite bool   // see ForSite
 }
 
 type namedCollector struct {
@@ -68,8 +69,8 @@ func (b *namesBuilder) add(cluster, id, nodeID string) {
 	b.byID[id] = c
 }
 
-// WithFormer adds collectors that have left the table while files still wait for them. nodes maps the names of
-// their queues to the names of their last nodes. Commands in messages keep the ids of these collectors.
+// WithFormer adds collectors that have left the table. nodes maps the names of their queues to the names of their
+// last nodes.
 func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 	if len(nodes) == 0 {
 		return n
@@ -80,8 +81,9 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 		count[QueueName(c.cluster, c.node)]++
 	}
 	for queue, node := range nodes {
-		cluster, _, _ := strings.Cut(queue, "@")
-		count[QueueName(cluster, node)]++
+		if cluster, id, _ := strings.Cut(queue, "@"); n.Node(id) == "" {
+			count[QueueName(cluster, node)]++
+		}
 	}
 	for queue, node := range nodes {
 		if cluster, id, _ := strings.Cut(queue, "@"); n.Node(id) == "" {
@@ -90,6 +92,25 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 	}
 	n.byID = byID
 	return n
+}
+
+// WithNamesOf is like WithFormer for the collectors that a member has named in its queues.
+func (n CollectorNames) WithNamesOf(queues []Queue) CollectorNames {
+	nodes := map[string]string{}
+	for _, q := range queues {
+		cluster, _, _ := strings.Cut(q.Queue, "@")
+		if node, named := strings.CutPrefix(q.CollectorName, cluster+" on "); named {
+			nodes[q.Queue], _, _ = strings.Cut(node, " (")
+		}
+	}
+	return n.WithFormer(nodes)
+}
+
+// ForSite is like For, but commands keep the ids of former collectors. Such a command changes a queue, so it runs
+// on the site, which knows no names.
+func (n CollectorNames) ForSite(site string) CollectorNames {
+	n.atSite = true
+	return n.For(site)
 }
 
 // For returns the names for the messages and spools of one node. If that node's collector cannot register
@@ -137,7 +158,7 @@ func (n CollectorNames) Node(id string) string { return n.byID[id].node }
 // is unambiguous, and otherwise the id.
 func (n CollectorNames) Argument(id string) string {
 	c, named := n.byID[id]
-	if _, isID := n.byID[c.node]; !named || c.hasTwin || c.isFormer || isID && c.node != id {
+	if _, isID := n.byID[c.node]; !named || c.hasTwin || c.isFormer && n.atSite || isID && c.node != id {
 		return id
 	}
 	return QueueName(c.cluster, c.node)

@@ -21,6 +21,7 @@
 //	<data_dir>/directories.json      mount points of the node's directories
 //	<data_dir>/pauses.json           paused queues
 //	<data_dir>/former-outboxes.json  former outboxes that still hold files
+//	<data_dir>/former-collectors.json  names of the collectors that have left the table
 //	<data_dir>/client.json           private key and certificate of a client node; secret
 //	<data_dir>/token                 token for local commands, if a network key is set; secret
 //	<data_dir>/history/              recent file events for trace

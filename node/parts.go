@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -144,10 +145,12 @@ func (n *Node) nodeNames() map[string]string {
 	return names
 }
 
-// collectorNames returns the names of the collectors in the node's table, and of former collectors with queued files.
+// collectorNames returns the names of the collectors in the node's table, and of those that have left it.
 func (n *Node) collectorNames() httpapi.CollectorNames {
 	table, _ := n.network.Table()
-	return httpapi.NewCollectorNames(table, n.nodeNames()).WithFormer(n.outboxes.FormerCollectors())
+	former := n.network.FormerCollectors()
+	maps.Copy(former, n.outboxes.FormerCollectors()) // a queue has the current name of a node that is still listed
+	return httpapi.NewCollectorNames(table, n.nodeNames()).WithFormer(former)
 }
 
 // recordTransfers passes the deliveries from and to other nodes to the list of sites.

@@ -158,8 +158,10 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 		}
 	}
 	names := n.collectorNames()
-	for i, text := range done.Left {
-		done.Left[i] = names.InText(text)
+	for _, lines := range [][]string{done.Left, done.Failed, done.Retried} {
+		for i, text := range lines {
+			lines[i] = names.InText(text)
+		}
 	}
 	return done
 }

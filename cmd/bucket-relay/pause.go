@@ -172,6 +172,23 @@ func pausedQueues(ctx context.Context, node *httpapi.Client) (names []string, er
 	return names, err
 }
 
+// withPausedCollectors adds the removed collectors whose pauses the node lists by name.
+func withPausedCollectors(ctx context.Context, c *call, known directory) directory {
+	if _, id, err := known.Resolve(c.args[1], known.queues); id != "" || err != nil || c.args[0] == httpapi.PauseOutbox {
+		return known // a registered collector takes precedence
+	}
+	status, _ := c.node.Status(ctx) // the command's own request reports a failure
+	var paused []httpapi.Queue
+	for _, p := range status.Pauses {
+		if cluster, _, named := strings.Cut(p.CollectorName, " on "); named {
+			queue := httpapi.QueueName(cluster, strings.TrimPrefix(p.Name, cluster+"@"))
+			paused, known.queues = append(paused, httpapi.Queue{Queue: queue, CollectorName: p.CollectorName}), append(known.queues, queue)
+		}
+	}
+	known.CollectorNames = known.WithNamesOf(paused)
+	return known
+}
+
 func newResume() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "resume outbox|queue|collector NAME",
@@ -182,7 +199,7 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstArgOnly(oneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}, func(ctx context.Context, c *call) error {
-		known := loadDirectory(ctx, c.node)
+		known := withPausedCollectors(ctx, c, loadDirectory(ctx, c.node))
 		name, err := pauseName(ctx, c, known, pausedQueues)
 		if err != nil {
 			return err

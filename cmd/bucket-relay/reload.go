@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,12 +59,17 @@ SIGHUP also reloads the configuration, but reports the result only in the log.`,
 	})
 }
 
-// nameSpools replaces the paths of outboxes and inboxes in lines by their names.
+// nameSpools replaces the paths of outboxes and inboxes in lines by their names. An inbox without a name keeps
+// its path, unless the operator has chosen its id.
 func nameSpools(lines []string, spools []httpapi.Spool) {
 	for _, s := range spools {
+		cluster := s.Name[:max(0, strings.LastIndex(s.Name, "-"))] // if the id is derived
+		if s.CollectorName == "" && s.Kind == httpapi.KindInbox && httpapi.IsDerivedID(cluster, s.Name) {
+			continue
+		}
 		for _, next := range []string{":", " was added"} { // so that /out does not match /out2
 			for i, line := range lines {
-				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, s.Name, next), 1)
+				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, cmp.Or(s.CollectorName, s.Name), next), 1)
 			}
 		}
 	}

@@ -23,3 +23,12 @@ func TestReloadPrintsWarnings(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestReloadNamesInboxesByClusterAndNode(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"POST /v1/reload": {`{"changed":["inbox /a was added","inbox /b was added","inbox /c: min_free"],"restart":[]}`},
+		"GET /v1/spools": {`{"spools":[{"kind":"inbox","path":"/a","name":"stock-0123456789ab","collector_name":"stock on hub"},
+			{"kind":"inbox","path":"/b","name":"news-0123456789ab"},{"kind":"inbox","path":"/c","name":"orders_1"}]}`},
+	})
+	f.runAt(t, "reload").check(t, 0, "changed: inbox stock on hub was added", "changed: inbox /b was added", "changed: inbox orders_1: min_free")
+}

@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -122,7 +124,7 @@ func restoreSnapshot(ctx context.Context, to *httpapi.Client, snap []byte, force
 }
 
 func newSnapshotInspect() *cobra.Command {
-	return localCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show the contents of a snapshot",
 		Long: `Verify a snapshot's checksum and show its contents: the network id, the index of
@@ -132,9 +134,11 @@ the snapshot is read from standard input. No running node is required.`,
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: anyFiles,
-	}, func(_ context.Context, c *call) error {
+	}
+	wide := wideFlag(cmd)
+	return localCommand(cmd, func(_ context.Context, c *call) error {
 		_, info, err := readSnapshot(c)
-		return show(c, info, err, printSnapshot)
+		return show(c, info, err, func(w io.Writer, info node.SnapshotInfo) { printSnapshot(w, info, *wide) })
 	})
 }
 
@@ -167,24 +171,25 @@ func contents(s node.SnapshotInfo) string {
 		console.Count(len(s.Nodes), "node", "nodes"), console.Count(len(s.Tokens), "token", "tokens"))
 }
 
-func printSnapshot(w io.Writer, s node.SnapshotInfo) {
+func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
 	fmt.Fprintln(w, contents(s))
-	names := map[string]string{}
 	nodes := console.NewTable("NODE", "HTTP", "NODE ID")
 	for _, n := range s.Nodes {
-		names[n.NodeID] = n.Name
 		nodes.Add(n.Name, n.HTTP, n.NodeID)
 	}
 	clusters := console.NewTable("CLUSTER", "MODE", "KEY", "FAILOVER")
 	collectors := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, c := range s.Clusters {
 		clusters.Add(c.Name, c.Mode, c.Key, c.FailoverAfter)
+		slices.SortFunc(c.Collectors, func(a, b node.SnapshotCollector) int {
+			return httpapi.CompareNames(cmp.Or(a.Name, a.ID), cmp.Or(b.Name, b.ID))
+		})
 		for _, m := range c.Collectors {
 			state := m.State
 			if m.External {
 				state += ", external"
 			}
-			collectors.Add(m.ID, c.Name, m.Address, nameOr(names, m.Node), state)
+			collectors.Add(withID(m.Name, m.ID, wide), c.Name, m.Address, cmp.Or(m.NodeName, m.Node), state)
 		}
 	}
 	tokens := console.NewTable("TOKEN", "SCOPES", "ENDS", "STATE")

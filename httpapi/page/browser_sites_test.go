@@ -109,3 +109,12 @@ func TestPageInvitesChangesAndRevokes(t *testing.T) {
 	wantChange(t, b, s, "revoke [shop-3]")
 	b.WantClean(addr)
 }
+
+func TestPageMarksLateSites(t *testing.T) {
+	b := pagetest.Open(t)
+	b.Visit(newLateShopsNetwork().serve(t, nil)+"#sites", 1400, 900)
+	wantSites(b, "shop-4,shop-2,shop-5")
+	b.Want("a late site", text(`#sites [data-name="shop-5"]`, `late\s+shop-5.*expected file missing: stock`))
+	b.Want("a silent site", text(`#sites [data-name="shop-2"]`, `silent\s+shop-2.*expected file missing: stock`))
+	b.Shot("shops-late")
+}

@@ -2,13 +2,14 @@ package page
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// expectProblems lists each expectation that has a problem once. All members evaluate it, and the leader's
-// result is the one that webhooks receive.
-func (s *survey) expectProblems() (all []Problem) {
+// expectations returns one result for each expectation. All members evaluate it, and the leader's result is the
+// one that webhooks receive.
+func (s *survey) expectations() (all []httpapi.Expectation) {
 	var results []httpapi.Expectation
 	for _, n := range s.nodes {
 		if n.Status.Role == httpapi.RoleLeader {
@@ -19,7 +20,28 @@ func (s *survey) expectProblems() (all []Problem) {
 	}
 	results = slices.DeleteFunc(results, func(e httpapi.Expectation) bool { return e.State == httpapi.ExpectPending })
 	for _, same := range groupBy(results, func(e httpapi.Expectation) string { return e.Name }) {
-		e := same[0]
+		all = append(all, same[0])
+	}
+	return all
+}
+
+// markLateSites marks the sites whose expected files are overdue, and sorts them before the sites that are ok.
+func (s *survey) markLateSites() {
+	missing := map[string][]string{} // names of expectations, by sender
+	for _, e := range s.expectations() {
+		for _, sender := range e.Missing {
+			missing[strings.ToLower(sender)] = append(missing[strings.ToLower(sender)], e.Name)
+		}
+	}
+	for i := range s.sites {
+		s.sites[i].Late = missing[strings.ToLower(s.sites[i].Name)]
+	}
+	slices.SortStableFunc(s.sites, siteOrders["status"])
+}
+
+// expectProblems lists each expectation that has a problem once.
+func (s *survey) expectProblems() (all []Problem) {
+	for _, e := range s.expectations() {
 		if e.Condition().OK() {
 			continue
 		}

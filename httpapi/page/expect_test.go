@@ -1,6 +1,7 @@
 package page
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -30,6 +31,35 @@ func TestMissingFilesAreOneProblemForAllMembers(t *testing.T) {
 	for _, n := range nodes.Rows {
 		if !n.OK() {
 			t.Errorf("member %s is %s", n.Name, n.Status)
+		}
+	}
+}
+
+// newLateShopsNetwork returns five shops, of which the silent shop-2 and the healthy shop-5 have missed a file.
+func newLateShopsNetwork() *fakeNetwork {
+	s := newShopsNetwork(5)
+	e := httpapi.Expectation{Name: "stock", State: httpapi.ExpectMissing, Missing: []string{"shop-2", "shop-5"}, Unknown: []string{"shop-1"}}
+	e.SetCondition(spool.Stuck("no file arrived", "check the export"))
+	s.nodes[0].Status.Expectations = []httpapi.Expectation{e}
+	return s
+}
+
+func TestSitesWithAMissingFileAreListedAsLate(t *testing.T) {
+	t.Parallel()
+	h := New(Config{Network: newLateShopsNetwork()})
+	for query, want := range map[string][]string{
+		"":                     {"shop-4 []", "shop-2 [stock]", "shop-5 [stock]", "shop-1 []", "shop-3 []"},
+		"filter=late":          {"shop-2 [stock]", "shop-5 [stock]"},
+		"by=status&group=late": {"shop-5 [stock]"},
+	} {
+		var list SiteList
+		var got []string
+		get(t, h, "/page/sites.json?"+query, &list)
+		for _, r := range list.Rows {
+			got = append(got, fmt.Sprint(r.Name, " ", r.Late))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", query, got, want)
 		}
 	}
 }

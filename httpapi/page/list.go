@@ -17,12 +17,13 @@ const pageRows = 50
 const (
 	statusDown    spool.Status = "down"    // a node does not respond, or a cluster has no reachable collector
 	statusSilent  spool.Status = "silent"  // a site has stopped reporting
+	statusLate    spool.Status = "late"    // an expected file of a site is overdue
 	statusUnknown spool.Status = "unknown" // the node cannot be queried
 )
 
 // rank returns the sort order of a status, with the worst first.
 func rank(status spool.Status) int {
-	order := []spool.Status{statusDown, spool.StatusStuck, statusSilent, spool.StatusWaiting, spool.StatusOK}
+	order := []spool.Status{statusDown, spool.StatusStuck, statusSilent, statusLate, spool.StatusWaiting, spool.StatusOK}
 	if i := slices.Index(order, status); i >= 0 {
 		return i
 	}

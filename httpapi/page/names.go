@@ -9,7 +9,16 @@ import (
 // collectorNames names the subjects of the page, such as "prices on shop-4".
 type collectorNames struct{ httpapi.CollectorNames }
 
-// ofCollector returns the id if the collector has left the table, or if its node has no name.
+// collectorNames names the collectors in the table, and the removed collectors that the nodes have queues for.
+func (s *survey) collectorNames() collectorNames {
+	var queues []httpapi.Queue
+	for _, n := range s.nodes {
+		queues = append(queues, n.Queues...)
+	}
+	return collectorNames{s.clusters.CollectorNames(s.nodeNames()).WithNamesOf(queues)}
+}
+
+// ofCollector returns the id if the collector's name is unknown.
 func (n collectorNames) ofCollector(id string) string { return cmp.Or(n.Name(id), id) }
 
 // ofQueue names the destination of a queue or pool.

@@ -45,6 +45,8 @@ type SiteRow struct {
 	// RightsState and RightsNote are set if the site does not follow the centre, or needs a step before it can.
 	RightsState string `json:"rights_state,omitempty"`
 	RightsNote  string `json:"rights_note,omitempty"`
+	// Late has the names of the expectations whose file is overdue from the site.
+	Late []string `json:"late,omitempty"`
 	spool.Condition
 
 	lockedOut string // why the network rejects the site's token; empty if it is valid
@@ -54,7 +56,16 @@ type SiteRow struct {
 
 func (r SiteRow) matches(f filter) bool {
 	return f.matches(r.Name, r.Version, string(r.Status), r.Address, r.RightsState) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
-		r.Revoked && f.matches("revoked")
+		r.Revoked && f.matches("revoked") || len(r.Late) > 0 && f.matches(string(statusLate))
+}
+
+// listedStatus returns the status in the list of sites. The condition omits late files, which are one problem for
+// all sites and no fault of the relay.
+func (r SiteRow) listedStatus() spool.Status {
+	if len(r.Late) > 0 && worseFirst(statusLate, r.Status) < 0 {
+		return statusLate
+	}
+	return r.Status
 }
 
 // SiteList is the response to GET /page/sites.json.
@@ -146,7 +157,7 @@ func (s *survey) lockedOutSites() map[string]string {
 // siteOrders has the orders of the list of sites. Each but the name starts with the sites that are most
 // likely to need attention.
 var siteOrders = map[string]func(a, b SiteRow) int{
-	"status":  func(a, b SiteRow) int { return worseFirst(a.Status, b.Status) },
+	"status":  func(a, b SiteRow) int { return worseFirst(a.listedStatus(), b.listedStatus()) },
 	"name":    func(a, b SiteRow) int { return httpapi.CompareNames(a.Name, b.Name) },
 	"contact": func(a, b SiteRow) int { return a.LastContact.Compare(b.LastContact) },
 	"version": func(a, b SiteRow) int { return httpapi.CompareNames(a.Version, b.Version) },
@@ -185,7 +196,7 @@ func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
 		case "version":
 			return cmp.Or(r.Version, "unknown")
 		case "status":
-			return string(r.Status)
+			return string(r.listedStatus())
 		}
 		return familyOf(r.Name)
 	}
@@ -194,7 +205,7 @@ func newSiteList(rows []SiteRow, by, group string, from int) SiteList {
 		g := SiteGroup{Name: key(members[0]), Sites: len(members), Statuses: map[spool.Status]int{}}
 		for _, r := range members {
 			g.Files += r.Files
-			g.Statuses[r.Status]++
+			g.Statuses[r.listedStatus()]++
 		}
 		groups = append(groups, g)
 	}

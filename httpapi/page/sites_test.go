@@ -133,3 +133,11 @@ func TestTokenThatRenewsItselfIsNoProblem(t *testing.T) {
 		t.Errorf("a token with a fixed end: %+v", problems)
 	}
 }
+
+func TestRemovedCollectorHasTheNameFromItsQueue(t *testing.T) {
+	t.Parallel()
+	s := survey{nodes: []NodeReport{{Queues: []httpapi.Queue{{Queue: "prices@gone", CollectorName: "prices on shop-2"}, {Queue: "prices@unknown"}}}}}
+	if names := s.collectorNames(); names.ofCollector("gone") != "prices on shop-2" || names.ofCollector("unknown") != "unknown" {
+		t.Errorf("got %q and %q", names.ofCollector("gone"), names.ofCollector("unknown"))
+	}
+}

@@ -120,7 +120,8 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 			s.lastSeen[n.id()] = seen
 		}
 	}
-	s.names = collectorNames{table.CollectorNames(s.nodeNames())}
+	s.names = s.collectorNames()
+	s.markLateSites()
 	s.queues = s.queueRows()
 	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())

@@ -20,6 +20,10 @@ const MaxPolls = 3072
 // briefly behind. Otherwise the table was rolled back, and the caller must find out.
 const maxCatchUp = 2 * time.Second
 
+// restPerPoll is how long a site's poll ignores the table after a change outside its view, for each waiting poll.
+// All polls together then examine at most 2,000 tables a second, however fast the table changes.
+const restPerPoll = 500 * time.Microsecond
+
 // poll is one request for a view of the table.
 type poll struct {
 	server *Server
@@ -115,16 +119,27 @@ func (p *poll) waitWhile(wait time.Duration, keepWaiting func() bool) error {
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
+	var rested <-chan time.Time // nil unless the poll rests
 	for keepWaiting() {
+		changed := p.current.of.changed
+		if rested != nil {
+			changed = nil
+		}
 		select {
 		case <-p.r.Context().Done():
 			return nil
 		case <-timeout.C:
 			return p.refresh(snapshotLifetime)
-		case <-p.current.of.changed:
+		case <-rested:
+			rested = nil
+			continue
+		case <-changed:
 		}
 		if err := p.refresh(snapshotLifetime); err != nil {
 			return err
+		}
+		if p.site != "" && p.isUnchanged() && !p.isBehind() {
+			rested = time.After(time.Duration(p.server.Waiting()) * restPerPoll)
 		}
 	}
 	return nil

@@ -45,6 +45,10 @@ const (
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}
 	FormersFile = "former-outboxes.json"
+	// FormerCollectorsFile is a member's Index of the collectors that have left the table:
+	//
+	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
+	FormerCollectorsFile = "former-collectors.json"
 	// PausesFile is the Index of pauses set by operators, by kind and name:
 	//
 	//	{"version":1,"pauses":{"outbox gateway":{"kind":"outbox","name":"gateway","by":"ops","since":"…"}}}

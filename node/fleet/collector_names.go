@@ -17,9 +17,9 @@ func (t *Tracker) withCollectorNames(sites []httpapi.Site, table fsm.Table) []ht
 	for _, one := range t.cfg.Gossip.Members() {
 		nodes[one.NodeID] = one.Name
 	}
-	names := httpapi.NewCollectorNames(table, nodes)
+	names := httpapi.NewCollectorNames(table, nodes).WithFormer(t.cfg.Former())
 	for i := range sites {
-		s, names := &sites[i], names.For(sites[i].Name)
+		s, names := &sites[i], names.ForSite(sites[i].Name)
 		s.Reason, s.Remedy = names.InText(s.Reason), names.InText(s.Remedy)
 		names.InSpools(s.Spools)
 	}

@@ -25,6 +25,8 @@ type TrackerConfig struct {
 	Table  func() (fsm.Table, <-chan struct{})
 	// Absent returns the last heartbeat of each absent collector.
 	Absent func() map[fsm.CollectorID]time.Time
+	// Former returns the names of the last nodes of the collectors that have left the table, by queue name.
+	Former func() map[string]string
 	// Share sends records to the member whose admin API is at addr.
 	Share  func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
 	Logger *slog.Logger

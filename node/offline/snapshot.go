@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // SnapshotInfo describes the content of a snapshot, for offline inspection.
@@ -29,10 +30,13 @@ type SnapshotCluster struct {
 // SnapshotCollector is one collector of a snapshot. A collector is external if no member runs it,
 // because it belongs to a client node or to bucket-relay for Node.js.
 type SnapshotCollector struct {
-	ID       string     `json:"id"`
-	Node     string     `json:"node,omitempty"` // id of the node that runs it
-	Address  string     `json:"address"`        // host:port
-	State    string     `json:"state"`          // active or draining
+	ID   string `json:"id"`
+	Node string `json:"node,omitempty"` // id of the node that runs it
+	// Name, such as "prices on shop-4", and NodeName are set for the collectors of members and invited sites.
+	Name     string     `json:"name,omitempty"`
+	NodeName string     `json:"node_name,omitempty"`
+	Address  string     `json:"address"` // host:port
+	State    string     `json:"state"`   // active or draining
 	External bool       `json:"external,omitempty"`
 	LastBeat *time.Time `json:"last_heartbeat,omitempty"` // last heartbeat of an external collector
 }
@@ -60,8 +64,9 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 		return SnapshotInfo{}, fmt.Errorf("read snapshot: %w", err)
 	}
 	info := SnapshotInfo{NetworkID: view.NetworkID, Index: view.Applied, Clusters: []SnapshotCluster{}, Nodes: []SnapshotNode{}, Tokens: []SnapshotToken{}}
+	names := collectorNames(view)
 	for _, name := range view.Table.Names() {
-		info.Clusters = append(info.Clusters, snapshotCluster(view.Table.Clusters[name], beats))
+		info.Clusters = append(info.Clusters, snapshotCluster(view.Table.Clusters[name], beats, names))
 	}
 	for _, n := range view.Nodes {
 		info.Nodes = append(info.Nodes, SnapshotNode{n.ID, n.Name, n.HTTP})
@@ -73,7 +78,23 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	return info, nil
 }
 
-func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat) SnapshotCluster {
+// collectorNames names the collectors of a snapshot, which has a site's name only in the grant of its token.
+func collectorNames(view fsm.View) httpapi.CollectorNames {
+	nodes := map[string]string{}
+	for _, cluster := range view.Table.Clusters {
+		for _, c := range cluster.Collectors {
+			if grant, found := view.Table.Grant(c.Token); found {
+				nodes[c.Node] = grant.Site
+			}
+		}
+	}
+	for _, n := range view.Nodes {
+		nodes[n.ID] = n.Name
+	}
+	return httpapi.NewCollectorNames(view.Table, nodes)
+}
+
+func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat, names httpapi.CollectorNames) SnapshotCluster {
 	out := SnapshotCluster{Name: string(c.Name), Mode: string(c.Mode), Collectors: []SnapshotCollector{}}
 	if c.Key != nil {
 		out.Key = c.Key.String()
@@ -84,6 +105,7 @@ func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat) Snapshot
 	for _, m := range c.Collectors {
 		one := SnapshotCollector{
 			ID: string(m.ID), Node: m.Node, Address: m.HostPort(), State: string(m.State), External: m.External,
+			Name: names.Name(string(m.ID)), NodeName: names.Node(string(m.ID)),
 		}
 		if beat, ok := beats[m.ID]; ok {
 			one.LastBeat = &beat.Last

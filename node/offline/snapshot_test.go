@@ -82,7 +82,7 @@ func TestInspectSnapshotListsItsContent(t *testing.T) {
 		NetworkID: "net-1", Index: 9,
 		Clusters: []SnapshotCluster{
 			{Name: "images", Mode: "key", Key: "^(.)", FailoverAfter: "1m0s", Collectors: []SnapshotCollector{
-				{ID: "i1", Node: "id-1", Address: "10.0.0.1:10100", State: "draining"},
+				{ID: "i1", Node: "id-1", Name: "images on n1", NodeName: "n1", Address: "10.0.0.1:10100", State: "draining"},
 			}},
 			{Name: "logs", Mode: "all", FailoverAfter: "30s", Collectors: []SnapshotCollector{
 				{ID: "l1", Address: "10.0.0.9:9000", State: "active", External: true, LastBeat: &beat},

@@ -23,7 +23,20 @@ func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 		t.Errorf("after the removal: got %q", got)
 	}
 	q.NodeName, q.Ordered = "shop", true
-	if got := formerDeviceRemedy(q) + formerCollectorRemedy(table, q); got != "" {
-		t.Errorf("an ordered queue of a device that has its name: got %q", got)
+	if got := formerDeviceRemedy(q); got != "" {
+		t.Errorf("a device that has its name: got %q", got)
+	}
+	if got := formerCollectorRemedy(table, q); !strings.Contains(got, "--to prices@b`") || !strings.Contains(got, "after any later files") {
+		t.Errorf("an ordered queue: got %q", got)
+	}
+}
+
+func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
+	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Scopes: []string{"send:sales"}}}}
+	for name, want := range map[string]bool{"shop": true, "other": false, "": false} {
+		got := formerCollectorRemedy(table, delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: name})
+		if strings.Contains(got, "sites set shop --collect prices`") != want {
+			t.Errorf("node %q: got %q", name, got)
+		}
 	}
 }

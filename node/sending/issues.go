@@ -127,6 +127,8 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		return fault
 	}
 	if q.State == delivery.StateGone {
+		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
+		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
 		c.Remedy = cmp.Or(formerCollectorRemedy(loopback.Table(), q), c.Remedy)
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(formerDeviceRemedy(q), tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
@@ -145,19 +147,29 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 // formerCollectorRemedy returns the remedy for a site's collector that has left the table, because its right was
 // withdrawn or its device was replaced. It returns "" in other cases.
 func formerCollectorRemedy(table fsm.Table, q delivery.QueueStatus) string {
-	grant, found := table.Grant(q.Token)
-	if found && !slices.Contains(table.Revoked, q.Token) && !grant.Allows("collect:"+string(q.Cluster)) {
+	last, _ := table.Grant(q.Token)
+	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
+	i := slices.IndexFunc(table.Grants, func(g fsm.Grant) bool {
+		return site != "" && strings.EqualFold(g.Site, site) && !slices.Contains(table.Revoked, g.Token)
+	})
+	if i < 0 {
+		return ""
+	}
+	grant := table.Grants[i]
+	if !grant.Allows("collect:" + string(q.Cluster)) {
 		return fmt.Sprintf("the site's right was withdrawn; deliver the files with `bucket-relay sites set %s --collect %s`, "+
 			"or delete them with `bucket-relay queue drop %s`", grant.Site, q.Cluster, q.Name)
 	}
-	if !found || q.Ordered { // the next device may have later files already
-		return ""
-	}
 	for _, c := range table.Clusters[q.Cluster].Collectors {
-		if next, _ := table.Grant(c.Token); c.Token != q.Token && strings.EqualFold(next.Site, grant.Site) && !slices.Contains(table.Revoked, c.Token) {
-			return fmt.Sprintf("the site has a new device; move the files to it with `bucket-relay queue move %s --to %s`",
-				q.Name, httpapi.QueueName(string(q.Cluster), string(c.ID)))
+		if c.Token != grant.Token || c.Token == q.Token {
+			continue
 		}
+		remedy := fmt.Sprintf("the site has a new device; move the files to it with `bucket-relay queue move %s --to %s`",
+			q.Name, httpapi.QueueName(string(q.Cluster), string(c.ID)))
+		if q.Ordered {
+			remedy += "; they keep their order, but arrive after any later files that the new device already has"
+		}
+		return remedy
 	}
 	return ""
 }

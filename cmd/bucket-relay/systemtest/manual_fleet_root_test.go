@@ -3,8 +3,6 @@
 package systemtest
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -29,8 +27,10 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	var tills sync.WaitGroup
 	t.Cleanup(tills.Wait)
 	startTill := func(name string) { tills.Go(func() { hosts[name].reportStock(t) }) }
-	var trialEnd time.Time
+	storedToken := func() string { return mustRead(t, filepath.Join(hosts["shop-3"].dataDir(), config.RenewedTokenFile)) }
+	var trialToken string
 	after := map[string]func(){
+		"Set up the centre": hosts["hub"].sendOnlyRenamedFiles,
 		"A price list for all": func() {
 			for _, shop := range shops {
 				hosts[shop].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.45\n")
@@ -43,14 +43,13 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			}
 			startTill("shop-1")
 			startTill("shop-3")
-			trialEnd = hosts["hub"].tokenExpiry("shop-3")
+			trialToken = storedToken()
 		},
 		"A missing file": func() { startTill("shop-2") },
 		"A renewal": func() {
-			nodetest.Within(t, waitLimit, "shop-3 to use a later token", func() (bool, string) {
-				expires := hosts["hub"].tokenExpiry("shop-3")
-				return expires.After(trialEnd.AddDate(0, 1, 0)), expires.String()
-			})
+			if storedToken() == trialToken {
+				t.Error("shop-3 has not stored a new token")
+			}
 		},
 		"A theft": func() { hosts["shop-2"].edit("/srv/relay/out/sales/forged.csv", "forged") },
 		"A replacement": func() {
@@ -144,19 +143,14 @@ func (h *taskHost) awaitOnly(dir, name, content string) {
 	})
 }
 
-// tokenExpiry returns when the token expires that a site last presented.
-func (h *taskHost) tokenExpiry(site string) time.Time {
+// sendOnlyRenamedFiles keeps a file that is written in place in the host's outbox. The test repeats each trace
+// until it succeeds, and would not notice otherwise that a reader's trace says "not ready".
+func (h *taskHost) sendOnlyRenamedFiles() {
 	h.w.t.Helper()
-	var list httpapi.SiteList
-	out, err := h.command("bucket-relay sites --json").Output()
-	if err := errors.Join(err, json.Unmarshal(out, &list)); err != nil {
-		h.w.t.Fatalf("sites: %v\n%s", err, out)
+	before, after, found := strings.Cut(mustRead(h.w.t, h.config), "    nexthop:")
+	if !found {
+		h.w.t.Fatalf("%s has no outbox", h.name)
 	}
-	for _, s := range list.Sites {
-		if s.Name == site && s.TokenExpires != nil {
-			return *s.TokenExpires
-		}
-	}
-	h.w.t.Fatalf("%s is not listed:\n%s", site, out)
-	return time.Time{}
+	h.w.writeFile(h.config, before+"    settle: 1h\n    nexthop:"+after)
+	h.mustRun("bucket-relay reload")
 }

@@ -10,7 +10,7 @@ import { spoolList } from './rows.js';
 import { changeSite, inboxNames, inviteSite, revokeSite } from './site_actions.js';
 import { state } from './state.js';
 
-const STATUSES = ['stuck', 'silent', 'waiting', 'ok'];
+const STATUSES = ['stuck', 'silent', 'late', 'waiting', 'ok'];
 const FEW_SITES = 10; // a list of this length needs no groups
 
 // The columns, with the parameter sort of page/sites.json.
@@ -23,10 +23,12 @@ export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
   const all = cells(s, [clusters('sends', s.sends, s.last_sent), clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
+    s.late && el('span', { className: 'line warn' }, `expected file missing: ${s.late.join(', ')}`),
     s.rights_note && el('span', { className: 'line warn', title: s.rights_note }, `rights: ${s.rights_state}`)],
     s.last_contact ? [el('i', {}, 'seen '), when(s.last_contact)] : 'never seen', s.version,
     join(backlog(s.files, s.oldest_s), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter')),
     tokenCell(s));
+  if (s.late && ['ok', 'waiting'].includes(s.status)) all[0].replaceChildren(badge('late'));
   if (s.revoked) all[0].replaceChildren(badge('stuck', 'revoked'));
   return all;
 }

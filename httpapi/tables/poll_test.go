@@ -1,0 +1,88 @@
+package tables
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+)
+
+// idleSites has sites that each collect for the cluster shops and wait in a poll.
+type idleSites struct {
+	*fakeNetwork
+	views atomic.Int64 // computed since the polls began to wait
+	ended sync.Map     // the time at which each poll ended, by site
+}
+
+func startIdleSites(t *testing.T, count int) *idleSites {
+	s := &idleSites{fakeNetwork: newFakeNetwork(count)}
+	h := admin.New(admin.Config{
+		Authorize: func(_ *http.Request, right httpapi.Right, of string) error {
+			if right == httpapi.RightFollow && of == httpapi.EveryCluster {
+				s.views.Add(1)
+			}
+			if right == httpapi.RightDeliver || of == httpapi.EveryCluster {
+				return httpapi.ErrForbidden
+			}
+			return nil
+		},
+		Identify: func(*http.Request) httpapi.Caller { return httpapi.Caller{Clusters: []string{"shops"}} },
+	}, s.server().Handlers())
+	watch := func(query string) http.Header {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/v1/watch?"+query, nil))
+		return w.Header()
+	}
+	for i := range count {
+		site := fmt.Sprint("s", i)
+		tag := watch("site=" + site).Get(httpapi.HeaderTag)
+		go func() {
+			watch("wait=1m&site=" + site + "&tag=" + tag)
+			s.ended.Store(site, time.Now())
+		}()
+	}
+	synctest.Wait()
+	s.views.Store(0)
+	return s
+}
+
+// delayOf changes the collector of a site, and returns how long the site's poll took to end.
+func (s *idleSites) delayOf(t *testing.T, site string) time.Duration {
+	t.Helper()
+	began := time.Now()
+	s.put("shops", site, 1)
+	<-time.After(time.Second)
+	ended, ok := s.ended.Load(site)
+	if !ok {
+		t.Fatalf("the poll of %s has not ended", site)
+	}
+	return ended.(time.Time).Sub(began)
+}
+
+func TestBurstOfChangesIsCoalescedAndASingleChangeIsNot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const sites, changes, rest = 100, 200, 100 * restPerPoll
+		s := startIdleSites(t, sites)
+		for i := range changes {
+			s.put("shops", fmt.Sprint("new", i), 1)
+			<-time.After(rest / 20)
+		}
+		if got, limit := s.views.Load(), int64(sites*(changes/20+1)); got < sites || got > limit {
+			t.Errorf("the polls computed %d views, want %d to %d", got, sites, limit)
+		}
+		if got := s.delayOf(t, "s0"); got > rest {
+			t.Errorf("the last change of a burst took %v, want at most %v", got, rest)
+		}
+		if got := s.delayOf(t, "s1"); got != 0 {
+			t.Errorf("a single change took %v", got)
+		}
+	})
+}

@@ -1,0 +1,143 @@
+package network
+
+import (
+	"cmp"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// maxFormerCollectors bounds the records of former collectors. Beyond it, the oldest go by their ids again.
+const maxFormerCollectors = 4096
+
+// FormerCollector is a member's record of a collector that has left the table. Queues, dead letters, pauses and
+// the history may still refer to that collector.
+type FormerCollector struct {
+	Cluster  string `json:"cluster"`
+	NodeName string `json:"node_name"`
+	Token    string `json:"token,omitempty"` // id of the token that registered it; only raft members know it
+	LeftMS   int64  `json:"left_ms"`
+}
+
+// formerCollectors has the records by collector id.
+type formerCollectors struct {
+	*datadir.Index[FormerCollector]
+}
+
+// openFormerCollectors discards an unreadable file with a warning, because only messages depend on it.
+func openFormerCollectors(dir string, backlog *datadir.Backlog, log *slog.Logger) (formerCollectors, error) {
+	path := filepath.Join(dir, datadir.FormerCollectorsFile)
+	index, err := datadir.OpenDeferredIndex[FormerCollector](path, "collectors", backlog)
+	if err != nil && os.Remove(path) == nil {
+		log.Warn("cannot read the names of removed collectors; messages show their ids", "err", err)
+		index, err = datadir.OpenDeferredIndex[FormerCollector](path, "collectors", backlog)
+	}
+	return formerCollectors{index}, err
+}
+
+// update records the collectors that only the previous table has, and forgets those that have returned.
+// nodeNames returns the names of nodes by id. It is expensive, and called only if a collector has left.
+func (f formerCollectors) update(previous, table fsm.Table, nodeNames func() map[string]string) error {
+	gone, hasReturned := collectorsOnlyIn(previous, table), false
+	for _, c := range collectorsOnlyIn(table, previous) {
+		hasReturned = hasReturned || f.Get(string(c.ID)).NodeName != ""
+	}
+	if len(gone) == 0 && !hasReturned {
+		return nil
+	}
+	names, now := nodeNames(), time.Now().UnixMilli()
+	return f.Change(func(all map[string]FormerCollector) {
+		for _, c := range gone {
+			grant, _ := previous.Grant(c.Token)
+			if name := cmp.Or(names[c.Node], grant.Site); name != "" && name != c.Node {
+				all[string(c.ID)] = FormerCollector{Cluster: string(c.Cluster), NodeName: name, Token: c.Token, LeftMS: now}
+			}
+		}
+		for _, cluster := range table.Clusters {
+			for _, c := range cluster.Collectors {
+				delete(all, string(c.ID))
+			}
+		}
+		oldestFirst := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return cmp.Compare(all[a].LeftMS, all[b].LeftMS) })
+		for _, id := range oldestFirst[:max(0, len(all)-maxFormerCollectors)] {
+			delete(all, id)
+		}
+	})
+}
+
+// collectorsOnlyIn returns the collectors of a that b does not list in the same cluster.
+func collectorsOnlyIn(a, b fsm.Table) (only []fsm.Collector) {
+	for name, cluster := range a.Clusters {
+		other := b.Clusters[name]
+		for _, c := range cluster.Collectors {
+			if _, listed := other.Collector(c.ID); !listed {
+				only = append(only, c)
+			}
+		}
+	}
+	return only
+}
+
+// nodeNames returns the names of the collectors' last nodes by queue name, for [httpapi.CollectorNames.WithFormer].
+func (f formerCollectors) nodeNames() map[string]string {
+	names := map[string]string{}
+	for id, c := range f.All() {
+		names[httpapi.QueueName(c.Cluster, id)] = c.NodeName
+	}
+	return names
+}
+
+// formerLoop records the collectors that leave the table. previous is the saved table, so that the loop also
+// notices those that have left while this node was down.
+func (m *member) formerLoop(previous fsm.Table) {
+	members := map[string]string{} // only grows, because a member leaves together with its collectors
+	for {
+		table, changed := m.tables.get()
+		for _, one := range m.pool.Members() {
+			members[one.NodeID] = one.Name
+		}
+		for _, one := range m.peer.FSM().View().Nodes { // gossip may not know a stopped member
+			members[one.ID] = one.Name
+		}
+		err := m.former.update(previous, table, func() map[string]string {
+			names := maps.Clone(members)
+			for _, s := range m.sites.List() {
+				names[s.NodeID] = s.Name
+			}
+			return names
+		})
+		if err != nil {
+			m.log.Warn("cannot save the names of removed collectors; messages may show their ids", "err", err)
+		}
+		previous = table
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// FormerCollectors returns the name of the last node of each collector that has left the table, by queue name.
+// Only a member has these records. The caller owns the map.
+func (n *Network) FormerCollectors() map[string]string {
+	if m, _ := n.parts(); m != nil {
+		return m.former.nodeNames()
+	}
+	return map[string]string{}
+}
+
+// Former returns the record of a collector that has left the table, or the zero value.
+func (l LoopbackCheck) Former(id fsm.CollectorID) FormerCollector {
+	if m, _ := l.network.parts(); m != nil {
+		return m.former.Get(string(id))
+	}
+	return FormerCollector{}
+}
