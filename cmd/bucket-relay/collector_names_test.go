@@ -18,3 +18,10 @@ func TestDeadLettersNameTheirCollectorOrInbox(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestErrorOfANodeNamesTheQueue(t *testing.T) {
+	err := withLabel(&httpapi.Problem{Detail: "queue prices@p-1 has no file to skip"}, "prices@p-1", "prices on shop-4")
+	if !strings.HasSuffix(err.Error(), ": queue prices on shop-4 has no file to skip") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -198,7 +198,7 @@ output reports this, and the JSON output has the field handed_over_to.
 		if err != nil {
 			return err
 		}
-		successor, err := removeCollector(ctx, c, id)
+		successor, err := removeCollector(ctx, c, id, known.label(id))
 		switch {
 		case err != nil:
 			return withCollectorHint(err)
@@ -214,7 +214,7 @@ output reports this, and the JSON output has the field handed_over_to.
 
 // removeCollector removes a collector from the table. If another node was waiting to register the
 // same collector id and now has it, removeCollector returns the id of that node.
-func removeCollector(ctx context.Context, c *call, id string) (successor string, err error) {
+func removeCollector(ctx context.Context, c *call, id, label string) (successor string, err error) {
 	before, err := c.node.Clusters(ctx, 0, 0)
 	if err != nil {
 		return "", err
@@ -225,7 +225,7 @@ func removeCollector(ctx context.Context, c *call, id string) (successor string,
 	}
 	after, err := c.node.ClustersConsistent(ctx)
 	if err != nil {
-		fmt.Fprintf(c.stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", id, err)
+		fmt.Fprintf(c.stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", label, err)
 		return "", nil
 	}
 	if _, now := findCollector(after, id); now != owner {

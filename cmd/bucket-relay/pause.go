@@ -205,7 +205,7 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 			return err
 		}
 		if err := c.node.Resume(ctx, c.args[0], name); err != nil {
-			return err
+			return withLabel(err, name, pauseLabel(known, c.args[0], name))
 		}
 		return c.doneWith("resumed", name, pauseLabel(known, c.args[0], name), c.args[0]+" %s resumed")
 	})

@@ -45,7 +45,7 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 			skip.Name = c.args[1]
 		}
 		skipped, err := c.node.SkipInQueue(ctx, skip)
-		return show(c, skipped, err, func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, *dryRun) })
+		return show(c, skipped, withLabel(err, queue.Queue, queue.Label()), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, *dryRun) })
 	})
 }
 

@@ -110,7 +110,7 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 			continue
 		}
 		if err := network.DeleteCollector(ctx, string(c.Cluster), id); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
-			return fmt.Errorf("remove collector %s: %w", id, err)
+			return fmt.Errorf("remove collector %s: %w", httpapi.CollectorName(string(c.Cluster), site.Name), err)
 		}
 	}
 	if len(site.Collectors) > 0 {
