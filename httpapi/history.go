@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -38,6 +39,37 @@ type Delivery struct {
 	// CollectorName is the cluster and the receiver, such as `prices on shop-4`. It is omitted if only the id
 	// identifies the collector, and in a page.
 	CollectorName string `json:"collector_name,omitempty"`
+
+	// Retained reports that the collector has asked the sender to keep the file until it is processed. The
+	// following fields are set only with it.
+	Retained bool `json:"retained,omitempty"`
+	// Repeated reports that the sender has asked for the receipt of a file that was published earlier.
+	Repeated bool `json:"repeated,omitempty"`
+	// Outcome is pending, processed, failed, discarded, redelivered or unknown. Only the sender records it, so it
+	// is omitted if the list lacks the sender's record.
+	Outcome string `json:"outcome,omitempty"`
+	// OutcomeTime is when the sender learned the outcome, by its clock. It is omitted for pending and unknown.
+	OutcomeTime *time.Time `json:"outcome_time,omitempty"`
+	// OutcomeReason classifies a failure, such as "exit code 65". It never has a command's output.
+	OutcomeReason string `json:"outcome_reason,omitempty"`
+}
+
+// The values of Delivery.Outcome.
+const (
+	OutcomePending     = "pending"     // the file is not yet processed, as far as its sender knows
+	OutcomeProcessed   = "processed"   // the consumer has finished with it
+	OutcomeFailed      = "failed"      // it became a dead letter in the inbox
+	OutcomeDiscarded   = "discarded"   // an operator has removed that dead letter
+	OutcomeRedelivered = "redelivered" // the inbox was lost, and the file has a later delivery
+	OutcomeUnknown     = "unknown"     // the sender stopped retaining it, or its history has no answer
+)
+
+// AnyOutcome in [HistoryFilter.Outcome] selects the deliveries of all retained files.
+const AnyOutcome = "any"
+
+// OutcomeFilters returns the valid values of [HistoryFilter.Outcome].
+func OutcomeFilters() []string {
+	return []string{OutcomePending, OutcomeProcessed, OutcomeFailed, OutcomeDiscarded, OutcomeRedelivered, OutcomeUnknown, AnyOutcome}
 }
 
 // HistoryNode says how well one node's history covers a request.
@@ -88,6 +120,9 @@ type HistoryFilter struct {
 	// To selects the receiver: a pattern for the name of a node, a node id, a collector id, or one of these
 	// after CLUSTER@. Only the sites in Sites are then queried. Version 0.4.0 and older reject it.
 	To string
+	// Outcome selects the deliveries with this [Delivery.Outcome], or is [AnyOutcome]. Sites are then queried as
+	// senders, whether or not they collect. Version 0.4.0 and older reject it.
+	Outcome string
 	// Sites has the names or node ids of sites that must be queried, or [AllSites]. It does not apply to a page.
 	Sites []string
 }
@@ -114,6 +149,9 @@ func (f HistoryFilter) Check() error {
 			return fmt.Errorf("to %.100q: want the name of a node, a pattern such as 'shop-*', or CLUSTER@NODE", f.To)
 		}
 	}
+	if f.Outcome != "" && !slices.Contains(OutcomeFilters(), f.Outcome) {
+		return fmt.Errorf("outcome %.40q: want one of %s", f.Outcome, strings.Join(OutcomeFilters(), ", "))
+	}
 	if len(f.Sites) > maxHistorySites || slices.Contains(f.Sites, "") {
 		return fmt.Errorf("site: want at most %d names, none of them empty", maxHistorySites)
 	}
@@ -131,6 +169,9 @@ func (f HistoryFilter) values() url.Values {
 	q := url.Values{"match": {f.Match}, "cluster": {f.Cluster}}
 	if f.To != "" {
 		q.Set("to", f.To)
+	}
+	if f.Outcome != "" {
+		q.Set("outcome", f.Outcome)
 	}
 	for key, at := range map[string]time.Time{"since": f.Since, "until": f.Until} {
 		if !at.IsZero() {

@@ -78,10 +78,10 @@ func NewHistoryCSV(w io.Writer) *HistoryCSV {
 
 // NewHistoryExcel returns a HistoryCSV that writes to w for a spreadsheet. Excel reads a file as UTF-8 only
 // if it starts with a byte order mark, and it recognizes a time only without the letters T and Z. This form
-// also has the columns that say how reliable the sender is, and the receiving node.
+// also has the columns that say how reliable the sender is, the receiving node, and the outcome.
 func NewHistoryExcel(w io.Writer) *HistoryCSV {
 	h := &HistoryCSV{w: w, excel: true}
-	h.buf.WriteString("\ufefftime_utc" + strings.TrimPrefix(historyColumns, "time") + ",sender_verified,token,claimed_hops,receiver\r\n")
+	h.buf.WriteString("\ufefftime_utc" + strings.TrimPrefix(historyColumns, "time") + ",sender_verified,token,claimed_hops,receiver,outcome,outcome_time_utc,outcome_reason\r\n")
 	h.csv = csv.NewWriter(&h.buf)
 	h.csv.UseCRLF = true
 	return h
@@ -96,6 +96,11 @@ func (h *HistoryCSV) Add(d Delivery) error {
 	if h.excel {
 		row[0] = d.Time.UTC().Format(time.DateTime) // with a fraction, Excel would show only minutes and seconds
 		row = append(row, strconv.FormatBool(d.SenderVerified), textCell(d.Token), textCell(strings.Join(d.ClaimedHops, " ")), textCell(d.Receiver))
+		learned := ""
+		if d.OutcomeTime != nil {
+			learned = d.OutcomeTime.UTC().Format(time.DateTime)
+		}
+		row = append(row, textCell(d.Outcome), learned, textCell(d.OutcomeReason))
 	}
 	if err := h.csv.WriteAll([][]string{row}); err != nil {
 		return err

@@ -11,6 +11,7 @@ func TestHistoryForScriptsAndForExcel(t *testing.T) {
 	d := Delivery{
 		Time: time.Date(2026, 7, 1, 12, 0, 0, 1000, time.UTC), Name: "Größe, 東京.csv", Size: 5, Sender: "shop", SenderVerified: true, Token: "12345e10",
 		ClaimedHops: []string{"a", "b"}, Cluster: "c", Collector: "c1", RecordedBy: "n1",
+		Retained: true, Outcome: OutcomeFailed, OutcomeTime: new(time.Date(2026, 7, 1, 12, 0, 3, 0, time.UTC)), OutcomeReason: "exit code 65",
 	}
 	var script, excel strings.Builder
 	for _, w := range []HistoryWriter{NewHistoryCSV(&script), NewHistoryExcel(&excel)} {
@@ -22,7 +23,7 @@ func TestHistoryForScriptsAndForExcel(t *testing.T) {
 	if want := "time" + columns + "\n2026-07-01T12:00:00.000001Z" + cells + "\n"; script.String() != want {
 		t.Errorf("got %q, want the bytes of version 0.4.0: %q", script.String(), want)
 	}
-	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops,receiver\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b,\r\n"; excel.String() != want {
+	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops,receiver,outcome,outcome_time_utc,outcome_reason\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b,,failed,2026-07-01 12:00:03,exit code 65\r\n"; excel.String() != want {
 		t.Errorf("got %q, want %q", excel.String(), want)
 	}
 }

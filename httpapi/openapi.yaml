@@ -135,6 +135,7 @@ paths:
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
         - { name: to, in: query, schema: { type: string }, description: 'Only deliveries to this node. The value is a name, a pattern such as shop-*, a node id, a collector id or CLUSTER@NODE' }
+        - { name: outcome, in: query, schema: { type: string, enum: [pending, processed, failed, discarded, redelivered, unknown, any] }, description: Only deliveries of retained files with this outcome }
         - { name: site, in: query, schema: { type: string }, description: 'Also query these sites: up to 100 names or node ids, separated by commas. * stands for all sites with a collector. Without it, sites are queried only if at most 10 collect' }
         - { name: format, in: query, schema: { type: string, enum: [json, csv, excel], default: json }, description: 'The format of the response. `excel` is CSV with a byte order mark and further columns' }
       responses:
@@ -156,6 +157,7 @@ paths:
         - { name: match, in: query, schema: { type: string }, description: 'A pattern for the file name, such as *.csv' }
         - { name: cluster, in: query, schema: { type: string }, description: Only deliveries to this cluster }
         - { name: to, in: query, schema: { type: string }, description: 'Only deliveries to this node. The value is a name, a pattern such as shop-*, a node id, a collector id or CLUSTER@NODE' }
+        - { name: outcome, in: query, schema: { type: string, enum: [pending, processed, failed, discarded, redelivered, unknown, any] }, description: Only deliveries of retained files with this outcome }
         - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 2000, default: 2000 }, description: Maximum number of results }
       responses:
@@ -1331,6 +1333,11 @@ components:
         receiver: { type: string, description: 'The name of the collector''s node. It is omitted if the name is unknown.' }
         receiver_id: { type: string, description: 'the id of that node, if it is known' }
         collector_name: { type: string, description: 'The cluster and the receiver, such as `prices on shop-4`. It is omitted if only the id identifies the collector, and in a page.' }
+        retained: { type: boolean, description: 'Reports that the collector has asked the sender to keep the file until it is processed. The following fields are set only with it.' }
+        repeated: { type: boolean, description: 'Reports that the sender has asked for the receipt of a file that was published earlier.' }
+        outcome: { type: string, description: 'Pending, processed, failed, discarded, redelivered or unknown. Only the sender records it, so it is omitted if the list lacks the sender''s record.' }
+        outcome_time: { type: string, format: date-time, description: 'When the sender learned the outcome, by its clock. It is omitted for pending and unknown.' }
+        outcome_reason: { type: string, description: 'Classifies a failure, such as "exit code 65". It never has a command''s output.' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1703,13 +1710,14 @@ components:
       properties:
         reachable: { type: boolean, description: 'the member has connected to the collector' }
     Recipient:
-      description: 'A collector that lacks a file.'
+      description: 'A collector that lacks a file, or whose consumer has not processed it.'
       type: object
       required: [queue, step]
       properties:
         queue: { type: string }
         name: { type: string, description: 'The collector''s node. It is the collector''s name if the file goes to several clusters or twice to that node, and the queue if the node''s name is unknown.' }
-        step: { type: string, description: 'waiting, set-aside, removed or vanished' }
+        step: { type: string, description: 'Waiting, set-aside, removed or vanished in Missing, and retained, failed or discarded in Unprocessed.' }
+        reason: { type: string, description: 'why the file has failed, such as "exit code 65"' }
         silent_since: { type: string, format: date-time, description: 'The last contact of a silent site.' }
     Refusal:
       description: 'Describes a node that was not admitted to the network.'
@@ -2123,7 +2131,7 @@ components:
         at: { type: string, format: date-time, description: 'The time of the event, by the node''s clock. If `now` is set, it is when the current state began, if known.' }
         now: { type: boolean, description: 'this step is the file''s current location' }
         node: { type: string, description: 'name of the reporting node' }
-        step: { type: string, description: 'One of fetched, taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken, unread and tried.' }
+        step: { type: string, description: 'One of fetched, taken, delivered, received, moved, set-aside, retried, removed, vanished, waiting, not-taken, unread, tried, retained, processed, failed and discarded.' }
         name: { type: string }
         published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
         id: { type: string }
@@ -2140,6 +2148,8 @@ components:
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
+        retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }
+        outcome: { type: string, description: 'Pending or failed for the step retained. Reason then classifies the failure.' }
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
@@ -2264,6 +2274,8 @@ components:
         earlier: { type: boolean, description: 'the trace also has earlier files with that name' }
         delivered: { type: integer, description: 'collectors that have acknowledged the file' }
         missing: { type: array, items: { $ref: '#/components/schemas/Recipient' }, description: 'Lists the other collectors, sorted by name.' }
+        processed: { type: integer, description: 'Counts the collectors in `delivered` whose consumers are known to have finished with the file.' }
+        unprocessed: { type: array, items: { $ref: '#/components/schemas/Recipient' }, description: 'Lists the other collectors in `delivered` that have `acknowledge: processed`, sorted by name.' }
         partial: { type: boolean, description: 'Reports that collectors may be uncounted, because the sender''s history does not cover the whole time since `taken` or the search did not finish.' }
     TracedNode:
       description: 'Describes a node that a trace queried or failed to query.'

@@ -24,6 +24,13 @@ const (
 	StepNotTaken  = "not-taken"
 	StepUnread    = "unread" // it is in an inbox, and no consumer has taken it
 	StepTried     = "tried"  // by `bucket-relay each`, which took it from an inbox
+
+	// The following steps come from the sender of a file whose collector has `acknowledge: processed`. Their
+	// times say when the sender learned the outcome.
+	StepRetained  = "retained"  // it is delivered, and its outbox keeps it until it is processed
+	StepProcessed = "processed" // the consumer has finished with it
+	StepFailed    = "failed"    // it became a dead letter in the inbox
+	StepDiscarded = "discarded" // an operator removed that dead letter
 )
 
 // Step is one event in a file's history or, if Now is set, the file's current location.
@@ -34,7 +41,7 @@ type Step struct {
 	Now  bool       `json:"now,omitempty"` // this step is the file's current location
 	Node string     `json:"node"`          // name of the reporting node
 	// Step is one of fetched, taken, delivered, received, moved, set-aside, retried, removed, vanished,
-	// waiting, not-taken, unread and tried.
+	// waiting, not-taken, unread, tried, retained, processed, failed and discarded.
 	Step string `json:"step"`
 
 	Name        string `json:"name"`
@@ -59,6 +66,11 @@ type Step struct {
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
 	// Repeated reports that the collector had already published a delivered file.
 	Repeated bool `json:"repeated,omitempty"`
+	// Retained reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports
+	// an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.
+	Retained bool `json:"retained,omitempty"`
+	// Outcome is pending or failed for the step retained. Reason then classifies the failure.
+	Outcome string `json:"outcome,omitempty"`
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 

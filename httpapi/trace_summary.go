@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -17,18 +18,24 @@ type TraceSummary struct {
 	Delivered int       `json:"delivered"`         // collectors that have acknowledged the file
 	// Missing lists the other collectors, sorted by name.
 	Missing []Recipient `json:"missing,omitempty"`
+	// Processed counts the collectors in Delivered whose consumers are known to have finished with the file.
+	Processed int `json:"processed,omitempty"`
+	// Unprocessed lists the other collectors in Delivered that have `acknowledge: processed`, sorted by name.
+	Unprocessed []Recipient `json:"unprocessed,omitempty"`
 	// Partial reports that collectors may be uncounted, because the sender's history does not cover the
 	// whole time since Taken or the search did not finish.
 	Partial bool `json:"partial,omitempty"`
 }
 
-// Recipient is a collector that lacks a file.
+// Recipient is a collector that lacks a file, or whose consumer has not processed it.
 type Recipient struct {
 	Queue string `json:"queue"`
 	// Name is the collector's node. It is the collector's name if the file goes to several clusters or twice
 	// to that node, and the queue if the node's name is unknown.
 	Name string `json:"name,omitempty"`
-	Step string `json:"step"` // waiting, set-aside, removed or vanished
+	// Step is waiting, set-aside, removed or vanished in Missing, and retained, failed or discarded in Unprocessed.
+	Step   string `json:"step"`
+	Reason string `json:"reason,omitempty"` // why the file has failed, such as "exit code 65"
 	// SilentSince is the last contact of a silent site.
 	SilentSince *time.Time `json:"silent_since,omitempty"`
 }
@@ -40,11 +47,15 @@ func (s TraceSummary) Total() int { return s.Delivered + len(s.Missing) }
 // Each of its lists names at most limit collectors.
 func (s TraceSummary) Text(now time.Time, limit int) string {
 	text := fmt.Sprintf("delivered to %d of %d", s.Delivered, s.Total())
+	if s.Processed > 0 {
+		text += fmt.Sprintf("; processed at %d", s.Processed)
+	}
 	for _, group := range [][2]string{
 		{StepWaiting, "waiting for"}, {StepSetAside, "a dead letter for"}, {StepRemoved, "dropped for"}, {StepVanished, "lost for"},
+		{StepFailed, "failed at"}, {StepDiscarded, "discarded at"}, {StepRetained, "not yet processed at"},
 	} {
 		var names []string
-		for _, r := range s.Missing {
+		for _, r := range slices.Concat(s.Missing, s.Unprocessed) {
 			if r.Step == group[0] {
 				names = append(names, r.text(now))
 			}
@@ -66,6 +77,9 @@ func (s TraceSummary) Text(now time.Time, limit int) string {
 
 func (r Recipient) text(now time.Time) string {
 	name := cmp.Or(r.Name, r.Queue)
+	if r.Reason != "" {
+		return name + " (" + r.Reason + ")"
+	}
 	if r.SilentSince == nil {
 		return name
 	}

@@ -30,6 +30,10 @@ A collector is named by its cluster and the receiving node. --to selects that
 node by name or pattern, or a collector as CLUSTER@NODE or by id. Sites are then
 queried only with --site or --all-sites.
 
+If the collector has 'acknowledge: processed', the outcome follows the name. Its
+time is when the sender learned it. Only the sender records the outcome, so
+--outcome queries all sites, or with more than 10 those in --site or --all-sites.
+
 ` + timeHelp + `
 
 The settings history_size and history_keep limit each node's history. The
@@ -48,6 +52,7 @@ apostrophe. Use --json for the exact names.`,
 		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
   bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
   bucket-relay history --to shop-4 --since 7d
+  bucket-relay history --outcome failed --since 24h
   bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
 	}
 	var f httpapi.HistoryFilter
@@ -55,6 +60,8 @@ apostrophe. Use --json for the exact names.`,
 	cmd.Flags().StringVar(&f.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select deliveries to this cluster")
 	cmd.Flags().StringVar(&f.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
+	cmd.Flags().StringVar(&f.Outcome, "outcome", "", "select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
+	completeFlag(cmd, "outcome", cobra.FixedCompletions(httpapi.OutcomeFilters(), cobra.ShellCompDirectiveNoFileComp))
 	wide := wideFlag(cmd)
 	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
 	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
@@ -71,6 +78,9 @@ apostrophe. Use --json for the exact names.`,
 		}
 		if cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much
 			return usageError{errors.New("--to is empty")}
+		}
+		if cmd.Flags().Changed("outcome") && f.Outcome == "" {
+			return usageError{errors.New("--outcome is empty")}
 		}
 		if *allSites {
 			f.Sites = append(f.Sites, httpapi.AllSites)
@@ -91,16 +101,20 @@ apostrophe. Use --json for the exact names.`,
 		case *asCSV:
 			out = httpapi.NewHistoryCSV(c.stdout)
 		}
-		isEmpty := true
+		isEmpty, withoutOutcome := true, 0
 		nodes, err := c.node.History(ctx, f, func(d httpapi.Delivery) error {
-			isEmpty = false
+			if isEmpty = false; d.Retained && d.Outcome == "" {
+				withoutOutcome++
+			}
 			return out.Add(d)
 		})
 		if errors.Is(err, httpapi.ErrNotFound) {
 			return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
 		}
-		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, `unknown parameter "to"`) {
-			return errors.New("the node runs an older version that has no filter --to; use --addr to query a newer node")
+		for _, filter := range []string{"to", "outcome"} {
+			if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown parameter "+strconv.Quote(filter)) {
+				return fmt.Errorf("the node runs an older version that has no filter --%s; use --addr to query a newer node", filter)
+			}
 		}
 		if err != nil {
 			return err
@@ -111,6 +125,10 @@ apostrophe. Use --json for the exact names.`,
 		}
 		if isEmpty && f.To != "" {
 			warnOfUnknownReceiver(ctx, c, f.To)
+		}
+		if withoutOutcome > 0 {
+			fmt.Fprintf(c.stderr, "%s no outcome, which only the sender records; to query the sites that send, add --outcome any\n",
+				console.Count(withoutOutcome, "delivery shows", "deliveries show"))
 		}
 		printHistoryGaps(c.stderr, f, nodes)
 		return failUnless(!*strict || httpapi.CountGaps(nodes) == 0, err)
@@ -192,6 +210,9 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 	if d.PublishedAs != "" {
 		name += " (as " + console.Printable(d.PublishedAs) + ")"
 	}
+	if d.Outcome != "" {
+		name += " (" + console.Printable(describeOutcome(d)) + ")"
+	}
 	if d.PossibleDuplicate {
 		name += " (possible duplicate)"
 	}
@@ -202,6 +223,27 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 		name += " (unverified route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
 	}
 	return t.row(d.Time.UTC().Format(stepTime), sender, collector, strconv.FormatInt(d.Size, 10), console.Printable(cmp.Or(d.SHA256, "-")), name)
+}
+
+// describeOutcome describes the outcome of a retained file. A time has a date only if that differs from the delivery's.
+func describeOutcome(d httpapi.Delivery) string {
+	at, where := "", cmp.Or(d.CollectorName, d.Cluster) // a site knows no names of other nodes
+	if d.OutcomeTime != nil {
+		at = " " + strings.TrimPrefix(d.OutcomeTime.UTC().Format(time.DateTime), d.Time.UTC().Format(time.DateOnly)+" ")
+	}
+	switch d.Outcome {
+	case httpapi.OutcomePending:
+		return "delivered, not yet processed"
+	case httpapi.OutcomeFailed:
+		return "failed at " + where + because(d.OutcomeReason)
+	case httpapi.OutcomeDiscarded:
+		return "discarded at " + where + "," + at
+	case httpapi.OutcomeRedelivered:
+		return "inbox lost, delivered again" + at
+	case httpapi.OutcomeUnknown:
+		return "outcome unknown"
+	}
+	return d.Outcome + at
 }
 
 func (t *historyTable) row(at, sender, collector, size, sum, name string) error {

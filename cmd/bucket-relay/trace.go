@@ -34,12 +34,16 @@ each node's history, whose size is limited by the setting history_size, so old
 files may be missing. If the file is not found, the command shows how far back
 each node's history reaches. It also lists the nodes that did not respond.
 
+If the collector has 'acknowledge: processed', the sender also reports whether
+the file was processed, has failed or was discarded. The time of that step is
+when the sender learned it. A site shows these steps even while it is offline.
+
 A large history is searched in parts, newest first, until the file is found. If
 older parts remain, the first line says how to continue with --before.
 
 For a file with several collectors, the first line says how many have it and
-which lack it. If it goes to several sites, they are not queried. With more than
-10 collectors, the table has only the first collectors that lack the file.
+which lack it or have not processed it. If it goes to several sites, they are not
+queried. With more than 10 collectors, the table has only the first of those.
 --wide prints all names and steps, and the ids of the collectors.
 
 A site with a tunnel is queried only if an event names it. Use --site for a file
@@ -48,8 +52,8 @@ on standard error, has the last reports of up to 10 sites that the trace
 involves, worst first. 'bucket-relay sites --help' explains its columns.
 
 As with grep, the exit code is 0 if the file was found, 1 if it was not found,
-and 2 if the search failed. To see where a file would be sent, use
-'bucket-relay route'.`,
+and 2 if the search failed. A file that has failed counts as found. To see where
+a file would be sent, use 'bucket-relay route'.`,
 		Example: `  bucket-relay trace order-17.json
   bucket-relay trace 'order-17*'
   bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
@@ -222,6 +226,8 @@ func describeStep(s httpapi.Step, wide bool) string {
 		return "was delivered to " + recipient + peer + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
+	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
+		return describeOutcomeStep(s, queue)
 	case httpapi.StepMoved:
 		return fmt.Sprintf("was moved from queue %s to %s%s", queue, withID(s.ToName, s.To, wide), because(s.Reason))
 	case httpapi.StepSetAside:
@@ -242,6 +248,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepVanished:
 		return fmt.Sprintf("disappeared from queue %s for an unknown reason", queue)
 	case httpapi.StepWaiting:
+		if s.Retained {
+			return fmt.Sprintf("is retained in outbox %s, and will be sent again to check that %s still has it%s%s%s", s.Spool, queue, because(s.Reason), attemptsText(s), nextRetryText(s))
+		}
 		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
 	case httpapi.StepNotTaken:
 		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
@@ -251,6 +260,21 @@ func describeStep(s httpapi.Step, wide bool) string {
 		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
 	}
 	return s.Step + because(s.Reason) // a step from a newer version
+}
+
+// describeOutcomeStep describes what a sender knows about the processing of a file at a collector.
+func describeOutcomeStep(s httpapi.Step, collector string) string {
+	switch {
+	case s.Step == httpapi.StepProcessed:
+		return "was processed at " + collector
+	case s.Step == httpapi.StepFailed:
+		return "failed at " + collector + because(s.Reason)
+	case s.Step == httpapi.StepDiscarded:
+		return "was discarded at " + collector + " by an operator"
+	case s.Outcome == httpapi.OutcomeFailed:
+		return "is a dead letter at " + collector + because(s.Reason) + "; outbox " + s.Spool + " retains it"
+	}
+	return "is delivered, not yet processed at " + collector + "; outbox " + s.Spool + " retains it"
 }
 
 func duplicateNote(s httpapi.Step) string {

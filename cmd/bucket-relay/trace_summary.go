@@ -21,7 +21,7 @@ const (
 func printSummary(w io.Writer, s httpapi.TraceSummary, wide bool) {
 	limit := maxNamedRecipients
 	if wide {
-		limit = len(s.Missing)
+		limit = s.Total()
 	}
 	fmt.Fprintln(w, console.Printable(s.Text(time.Now(), limit)))
 	if s.Earlier {
@@ -31,14 +31,19 @@ func printSummary(w io.Writer, s httpapi.TraceSummary, wide bool) {
 }
 
 // mainSteps returns the steps to print for a file with many collectors. They describe only the latest file,
-// the first few collectors that lack it, and the site that the operator has named.
+// the first few collectors that lack it or have not processed it, and the site that the operator has named.
 func mainSteps(found httpapi.Trace, site string) []httpapi.Step {
 	s := found.Summary
 	if s == nil || s.Total() <= maxListedRecipients {
 		return found.Steps
 	}
 	listed := map[string]bool{"": true}
-	for _, r := range s.Missing[:min(len(s.Missing), maxListedRecipients)] {
+	isPending := func(r httpapi.Recipient) bool { return r.Step == httpapi.StepRetained }
+	urgentFirst := slices.Concat(s.Missing, slices.DeleteFunc(slices.Clone(s.Unprocessed), isPending), s.Unprocessed)
+	for _, r := range urgentFirst {
+		if len(listed) > maxListedRecipients {
+			break
+		}
 		listed[r.Queue] = true
 	}
 	for _, step := range found.Steps {

@@ -101,6 +101,9 @@ func (t *tally) add(d httpapi.Delivery) {
 	} else if !t.matches(sender) {
 		return
 	}
+	if d.Repeated { // a restarted sender has asked for the receipt of a file that may have arrived days ago
+		d.Time = pickedUp(d)
+	}
 	a := t.arrived[sender]
 	a.latest = later(a.latest, d.Time)
 	switch taken := pickedUp(d); {

@@ -2,8 +2,9 @@
 //
 // A [Log] has one writer goroutine. [Log.Record] waits briefly for it, so that an event survives a kill
 // of the process, and [Log.Add] does not wait. [Log.Find] returns the events of one file, and
-// [Log.Deliveries] lists a period with its gaps. [Log.Reconcile] compares the history with an inbox's
-// ledger after a restart. The history does not track which files are currently waiting; the queues do.
+// [Log.Deliveries] lists a period with its gaps. [Log.Outcomes] finds what became of the files that a
+// sender has retained. [Log.Reconcile] compares the history with an inbox's ledger after a restart. The
+// history does not track which files are currently waiting; the queues do.
 //
 // The history is stored in the data directory:
 //
@@ -23,6 +24,9 @@
 //
 // Within a segment, no event is more than a minute older than an event before it. The first and the
 // last event therefore show which period a segment covers.
+//
+// A retained file can have several "delivered" events, because its sender asks for the receipt again after
+// a restart and sends the file again to a replaced inbox. Its outcome is a later event with the same id and queue.
 //
 // A gap is a line of kind "missed" with the period in "at" and "until", followed by a line of kind
 // "resumed". Unreadable lines, and segments that are missing or too short, are gaps too.

@@ -57,7 +57,8 @@ type Event struct {
 	Hops string `json:"hops,omitempty"`
 	// Repeated reports that the collector had already published a delivered file, at some time after Taken.
 	Repeated bool `json:"repeated,omitempty"`
-	// Retained reports that the outbox keeps a delivered file until it is processed.
+	// Retained reports that the outbox keeps a delivered file until it is processed. For a received file, it
+	// reports that the inbox has asked an outbox to do so.
 	Retained bool `json:"retained,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
 	Until time.Time `json:"until,omitzero"`

@@ -12,6 +12,10 @@
 // exchange pages and not streams. A merge may leave one node's records unread for a long time, which
 // would block a stream, and each page has an ordinary timeout.
 //
+// Only the sender of a retained file records its outcome. The sender adds the outcome to its record of the
+// delivery, and the merge copies it to the collector's record. A history that selects an outcome therefore
+// queries sites as senders.
+//
 // The trace of a file with several collectors has a summary from its sender. If that file goes to several
 // sites, none of them is queried. Neither is a site for a history that selects a receiver. Histories store
 // ids, so the names of collectors and receivers are added when a query is answered.

@@ -2,12 +2,10 @@ package query
 
 import (
 	"container/heap"
-	"crypto/sha256"
 	"fmt"
 	"iter"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // deliverySource returns the next record of a node, oldest first. ok is false at the end.
@@ -44,20 +42,20 @@ func addGap(node *httpapi.HistoryNode, gap string) {
 	node.Gap += gap
 }
 
-// mergeByTime yields the records of all sources by time, and leaves out the second record of a delivery. It
-// holds one record per source. A source is not called again after its end.
+// mergeByTime yields the records of all sources by time, and leaves out the second record of a delivery. A
+// source is not called again after its end.
 func mergeByTime(sources []deliverySource) iter.Seq[httpapi.Delivery] {
 	return func(yield func(httpapi.Delivery) bool) {
 		var next heads
-		for _, source := range sources {
+		for i, source := range sources {
 			if d, ok := source(); ok {
-				heap.Push(&next, &head{d, source})
+				heap.Push(&next, &head{d, source, i})
 			}
 		}
-		var seen recentSet
+		var pairs pairing
 		for len(next) > 0 {
 			first := next[0]
-			if seen.add(first.Delivery) && !yield(first.Delivery) {
+			if pairs.add(first.Delivery, first.index); !pairs.release(maxHeld, yield) {
 				return
 			}
 			var ok bool
@@ -67,6 +65,7 @@ func mergeByTime(sources []deliverySource) iter.Seq[httpapi.Delivery] {
 				heap.Pop(&next)
 			}
 		}
+		pairs.release(0, yield)
 	}
 }
 
@@ -74,6 +73,7 @@ func mergeByTime(sources []deliverySource) iter.Seq[httpapi.Delivery] {
 type head struct {
 	httpapi.Delivery
 	source deliverySource
+	index  int // of the source
 }
 
 // heads implements heap.Interface, with the oldest record first.
@@ -88,30 +88,4 @@ func (h *heads) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last
-}
-
-// recentDeliveries is how many deliveries a recentSet remembers at least. Clock skew or a lost receipt
-// separates the two records of a delivery. If more deliveries lie between them, both are listed.
-const recentDeliveries = 200_000
-
-// recentSet remembers the latest deliveries in two generations.
-type recentSet struct{ current, previous map[[12]byte]struct{} }
-
-// add reports whether a delivery is new. An id that no outbox has issued is always new, because such a
-// sender has no history and may use an idempotency key again.
-func (s *recentSet) add(d httpapi.Delivery) bool {
-	if _, err := spool.ParseID(d.ID); err != nil {
-		return true
-	}
-	sum := sha256.Sum256([]byte(d.ID + " " + d.Collector))
-	key := [12]byte(sum[:])
-	_, inCurrent := s.current[key]
-	if _, inPrevious := s.previous[key]; inCurrent || inPrevious {
-		return false
-	}
-	if s.current == nil || len(s.current) >= recentDeliveries {
-		s.previous, s.current = s.current, map[[12]byte]struct{}{}
-	}
-	s.current[key] = struct{}{}
-	return true
 }

@@ -62,10 +62,36 @@ func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after 
 		addGap(&out.Node, g.String())
 		out.Node.Gaps = append(out.Node.Gaps, httpapi.HistoryGap{From: bound(g.From), Until: bound(g.Until), Cause: g.Cause})
 	}
-	for _, e := range page.Events {
-		out.Deliveries = append(out.Deliveries, r.deliveryOf(e, names))
+	outcomes := r.History.Outcomes(ctx, page.Events)
+	for i, e := range page.Events {
+		d := r.deliveryOf(e, names)
+		if e.Kind == history.Delivered && e.Retained {
+			setOutcome(&d, e, outcomes[i])
+			if outcomes[i].Kind == "" && f.Outcome != "" && !strings.Contains(out.Node.Gap, outcomeGap) {
+				addGap(&out.Node, outcomeGap)
+			}
+		}
+		if f.Outcome == "" || d.Outcome == f.Outcome || d.Outcome != "" && f.Outcome == httpapi.AnyOutcome {
+			out.Deliveries = append(out.Deliveries, d)
+		}
 	}
 	return out, nil
+}
+
+const outcomeGap = "could not search its history for some outcomes; --outcome unknown lists these deliveries"
+
+// setOutcome adds the result of [history.Log.Outcomes] to a delivery.
+func setOutcome(d *httpapi.Delivery, delivered, latest history.Event) {
+	switch {
+	case latest.Kind == history.Processed || latest.Kind == history.Failed || latest.Kind == history.Discarded:
+		d.Outcome, d.OutcomeTime, d.OutcomeReason = string(latest.Kind), bound(latest.At), latest.Reason
+	case latest.Kind == history.Delivered && latest.At.Equal(delivered.At):
+		d.Outcome = httpapi.OutcomePending
+	case latest.Kind == history.Delivered && !latest.Repeated:
+		d.Outcome, d.OutcomeTime = httpapi.OutcomeRedelivered, bound(latest.At)
+	default:
+		d.Outcome = httpapi.OutcomeUnknown
+	}
 }
 
 // bound returns a time in UTC, or nil if it is zero.
@@ -91,7 +117,7 @@ func coverageGap(requested, begins time.Time) string {
 func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
 	d := httpapi.Delivery{
 		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
-		PossibleDuplicate: e.PossibleDuplicate,
+		PossibleDuplicate: e.PossibleDuplicate, Retained: e.Retained, Repeated: e.Retained && e.Repeated,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	if d.ReceiverID = e.Peer; names[e.Peer] != e.Peer {

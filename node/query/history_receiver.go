@@ -57,10 +57,15 @@ func collectorNameOf(d httpapi.Delivery, collectors httpapi.CollectorNames) stri
 }
 
 // historyPage fetches a page from another node. An older node rejects the filter To, so it is asked for all
-// records, which the merge filters.
+// records, which the merge filters. It also rejects the filter Outcome, and has no record that matches it.
 func historyPage(ctx context.Context, c *httpapi.Client, f *httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
 	page, err := c.HistoryPage(ctx, *f, after, limit)
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusBadRequest && f.To != "" {
+	switch p, ok := errors.AsType[*httpapi.Problem](err); {
+	case !ok || p.Status != http.StatusBadRequest:
+	case f.Outcome != "" && strings.Contains(p.Detail, "unknown parameter"):
+		page, err = c.HistoryPage(ctx, httpapi.HistoryFilter{}, "", 1)
+		return httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: page.Node.Name, NodeID: page.Node.NodeID}}, err
+	case f.To != "":
 		f.To = ""
 		return c.HistoryPage(ctx, *f, after, limit)
 	}

@@ -25,6 +25,10 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 		}
 	}
 	named, omitted := h.namedSites(collecting, f.Sites)
+	if f.Outcome != "" {
+		sending, skipped := h.sendingSites(named, f)
+		return slices.Concat(queried, sending, named), append(omitted, skipped...)
+	}
 	if len(collecting) > maxUnnamedSites && f.Cluster != "" {
 		collecting = h.collectorsOf(f.Cluster, collecting)
 	}
@@ -45,13 +49,34 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 	return append(queried, named...), omitted
 }
 
+// sendingSites selects the sites other than the named ones for a history of outcomes, which only senders record.
+func (h *History) sendingSites(named []network.Other, f httpapi.HistoryFilter) (queried []network.Other, omitted []httpapi.HistoryNode) {
+	for _, site := range h.overview.Sites() {
+		if !site.Revoked && !hasNode(named, site.NodeID) {
+			queried = append(queried, siteAsNode(site))
+		}
+	}
+	if len(queried)+len(named) <= maxUnnamedSites || slices.Contains(f.Sites, httpapi.AllSites) {
+		return queried, nil
+	}
+	why := fmt.Sprintf("was not queried, because the network has more than %d sites; use --site or --all-sites", maxUnnamedSites)
+	for _, site := range queried {
+		omitted = append(omitted, httpapi.HistoryNode{Name: site.Name, NodeID: site.NodeID, Skipped: true, Gap: why})
+	}
+	return nil, omitted
+}
+
+func siteAsNode(site httpapi.Site) network.Other {
+	return network.Other{Name: site.Name, NodeID: site.NodeID, IsSite: true, Why: "the site cannot be queried from here; run the command on its host"}
+}
+
 // namedSites returns each site that has one of the names or node ids, and an entry with a gap for each
 // unknown name. A collecting site may be missing from the list of sites.
 func (h *History) namedSites(collecting []network.Other, names []string) (named []network.Other, unknown []httpapi.HistoryNode) {
 	sites := h.overview.Sites()
 	for _, name := range names {
 		site, listed := findSite(sites, name)
-		other := network.Other{Name: site.Name, NodeID: site.NodeID, IsSite: true, Why: "the site cannot be queried from here; run the command on its host"}
+		other := siteAsNode(site)
 		if i := slices.IndexFunc(collecting, func(o network.Other) bool { return o.NodeID == name }); i >= 0 {
 			other, listed = collecting[i], true
 		}

@@ -26,13 +26,13 @@ func historyQuery(r *admin.Request, others ...string) (f httpapi.HistoryFilter, 
 	if q, err = r.Query(); err != nil {
 		return f, nil, err
 	}
-	known := append([]string{"since", "until", "match", "cluster", "to"}, others...)
+	known := append([]string{"since", "until", "match", "cluster", "to", "outcome"}, others...)
 	for _, key := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains(known, key) {
 			return f, nil, admin.BadQuery("unknown parameter %.40q: this request takes only %s", key, strings.Join(known, ", "))
 		}
 	}
-	f.Match, f.Cluster, f.To = q.Get("match"), q.Get("cluster"), q.Get("to")
+	f.Match, f.Cluster, f.To, f.Outcome = q.Get("match"), q.Get("cluster"), q.Get("to"), q.Get("outcome")
 	if q.Has("site") {
 		f.Sites = strings.Split(q.Get("site"), ",")
 	}

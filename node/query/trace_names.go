@@ -27,7 +27,7 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 		s := &t.Steps[i]
 		s.CollectorName, s.ToName = cmp.Or(names.OfQueue(s.Queue), s.CollectorName), cmp.Or(names.OfQueue(s.To), s.ToName)
 		// The peer of a delivery is right even if the collector has since been removed or passed to another node.
-		if cluster, id, _ := strings.Cut(s.Queue, "@"); s.Step == httpapi.StepDelivered && s.Peer != names.Node(id) {
+		if cluster, id, _ := strings.Cut(s.Queue, "@"); hasReceivingPeer(*s) && s.Peer != names.Node(id) {
 			if isNode[s.Peer] {
 				s.CollectorName = httpapi.CollectorName(cluster, s.Peer)
 			} else if names.Node(id) != "" && !httpapi.IsDerivedID(cluster, id) {
@@ -45,7 +45,13 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 	}
 }
 
-// nameRecipients names the collectors that lack the file, and marks those on silent sites.
+// hasReceivingPeer reports whether the peer of a step is the node of its collector.
+func hasReceivingPeer(s httpapi.Step) bool {
+	isOutcome := s.Step == httpapi.StepProcessed || s.Step == httpapi.StepFailed || s.Step == httpapi.StepDiscarded
+	return s.Step == httpapi.StepDelivered || isOutcome && s.Peer != ""
+}
+
+// nameRecipients names the collectors that the summary lists, and marks those on silent sites.
 func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpapi.Site) {
 	silent, clusters := map[string]*httpapi.Site{}, map[string]bool{}
 	for i, s := range sites {
@@ -58,9 +64,7 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 			clusters[cluster] = true
 		}
 	}
-	missing := t.Summary.Missing
-	for i := range missing {
-		r := &missing[i]
+	setName := func(r *httpapi.Recipient) {
 		cluster, id, _ := strings.Cut(r.Queue, "@")
 		name, node := names.OfQueue(r.Queue), names.Node(id)
 		switch {
@@ -77,7 +81,12 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 			r.SilentSince = new(s.LastContact)
 		}
 	}
-	slices.SortFunc(missing, func(a, b httpapi.Recipient) int { return httpapi.CompareNames(a.Name, b.Name) })
+	for _, list := range [][]httpapi.Recipient{t.Summary.Missing, t.Summary.Unprocessed} {
+		for i := range list {
+			setName(&list[i])
+		}
+		slices.SortFunc(list, func(a, b httpapi.Recipient) int { return httpapi.CompareNames(a.Name, b.Name) })
+	}
 }
 
 // laterSummary returns the summary of the later file. Either argument may be nil.

@@ -12,6 +12,7 @@ import (
 type recorder struct {
 	history          *history.Log // may be nil
 	collector, queue string
+	asksToRetain     bool // the inbox has acknowledge: processed
 }
 
 // published implements inbox.Config.Published.
@@ -42,6 +43,10 @@ func (r recorder) eventOf(p inbox.Publication) history.Event {
 		At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: r.collector, Queue: r.queue,
 		Verified: from.Proof == spool.ProofMember || from.Proof == spool.ProofToken, Peer: from.Node, Sender: from.Name, Token: from.Token,
 		Hops: p.Hops, PossibleDuplicate: p.PossibleDuplicate,
+	}
+	if r.asksToRetain {
+		_, err := spool.ParseID(p.ID) // only an outbox retains files
+		e.Retained = err == nil
 	}
 	if p.PublishedAs != p.Name {
 		e.As = p.PublishedAs

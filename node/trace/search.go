@@ -45,6 +45,13 @@ func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
 	s.Add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: step.Name, ID: step.ID, Size: step.Size, Spool: step.Spool})
 }
 
+// WasRetained reports whether the history shows that a queue has delivered and retained a file.
+func (s *Search) WasRetained(id, queue string) bool {
+	return slices.ContainsFunc(s.Events, func(e history.Event) bool {
+		return e.Retained && e.Kind == history.Delivered && e.Queue == queue && e.ID == id
+	})
+}
+
 // Claim describes how an outbox has claimed a file.
 type Claim struct {
 	Name string
@@ -91,6 +98,7 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, SHA256: digestText(e.SHA), Spool: e.Spool, Queue: e.Queue,
 		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
 	}
+	step.Retained = e.Retained && e.Kind == history.Delivered
 	if step.Repeated = e.Repeated; e.Kind == history.Received {
 		step.Peer, step.PeerVerified, step.ClaimedHops = e.SenderName(s.names), e.Verified, e.UnverifiedHops(s.names)
 	}

@@ -48,34 +48,70 @@ func (t *Tracer) summarize(ctx context.Context, s *Search, found history.Found, 
 	return out
 }
 
-// count adds the collectors of the summary's file. A receipt is final, and the file's current location
-// overrides its other events.
+// count adds the collectors of the summary's file.
 func count(out *httpapi.TraceSummary, s *Search) {
-	states := map[string]string{} // by queue
-	set := func(id, queue, state string) {
-		if id == out.ID && queue != "" && states[queue] != httpapi.StepDelivered {
-			states[queue] = state
+	for _, r := range recipientsOf(out.ID, s) {
+		switch r.Step {
+		case "":
+		case httpapi.StepDelivered:
+			out.Delivered++
+		case httpapi.StepProcessed:
+			out.Delivered, out.Processed = out.Delivered+1, out.Processed+1
+		case httpapi.StepRetained, httpapi.StepFailed, httpapi.StepDiscarded:
+			out.Delivered, out.Unprocessed = out.Delivered+1, append(out.Unprocessed, r)
+		default:
+			out.Missing = append(out.Missing, r)
 		}
 	}
+	byQueue := func(a, b httpapi.Recipient) int { return httpapi.CompareNames(a.Queue, b.Queue) }
+	slices.SortFunc(out.Missing, byQueue)
+	slices.SortFunc(out.Unprocessed, byQueue)
+}
+
+// recipients holds the state of one file by queue. The step is empty if the file has gone to another queue.
+type recipients map[string]httpapi.Recipient
+
+// recipientsOf returns the states of a file. Its current location overrides its events, unless they are final.
+func recipientsOf(id string, s *Search) recipients {
+	all := recipients{}
 	for _, e := range s.Events {
-		switch e.Kind {
-		case history.Delivered, history.Removed, history.Vanished, history.SetAside:
-			set(e.ID, e.Queue, string(e.Kind))
-		case history.Moved, history.Retried:
-			set(e.ID, e.Queue, "")
+		if e.ID == id {
+			all.addEvent(e)
 		}
 	}
 	for _, step := range s.steps {
-		if step.Now && (step.Step == httpapi.StepWaiting || step.Step == httpapi.StepSetAside) {
-			set(step.ID, step.Queue, step.Step)
+		switch {
+		case !step.Now || step.ID != id:
+		case step.Step == httpapi.StepRetained && step.Outcome == httpapi.OutcomeFailed:
+			all.set(step.Queue, httpapi.StepFailed, step.Reason)
+		case step.Step == httpapi.StepWaiting && step.Retained && all[step.Queue].Step != "": // the last answer still counts
+		case step.Step == httpapi.StepRetained || step.Step == httpapi.StepWaiting || step.Step == httpapi.StepSetAside:
+			all.set(step.Queue, step.Step, "")
 		}
 	}
-	for queue, state := range states {
-		if state == httpapi.StepDelivered {
-			out.Delivered++
-		} else if state != "" {
-			out.Missing = append(out.Missing, httpapi.Recipient{Queue: queue, Step: state})
+	return all
+}
+
+func (all recipients) addEvent(e history.Event) {
+	switch e.Kind {
+	case history.Delivered:
+		if !e.Retained {
+			all.set(e.Queue, httpapi.StepDelivered, "")
+		} else if !e.Repeated || all[e.Queue].Step != httpapi.StepFailed {
+			all.set(e.Queue, httpapi.StepRetained, "")
 		}
+	case history.Failed:
+		all.set(e.Queue, httpapi.StepFailed, e.Reason)
+	case history.Processed, history.Discarded, history.Removed, history.Vanished, history.SetAside:
+		all.set(e.Queue, string(e.Kind), "")
+	case history.Moved, history.Retried:
+		all.set(e.Queue, "", "")
 	}
-	slices.SortFunc(out.Missing, func(a, b httpapi.Recipient) int { return httpapi.CompareNames(a.Queue, b.Queue) })
+}
+
+// set changes a state unless it is final. The receipt of a retained file is not final, because the inbox may lose it.
+func (all recipients) set(queue, step, reason string) {
+	if old := all[queue].Step; queue != "" && old != httpapi.StepDelivered && old != httpapi.StepProcessed && old != httpapi.StepDiscarded {
+		all[queue] = httpapi.Recipient{Queue: queue, Step: step, Reason: reason}
+	}
 }

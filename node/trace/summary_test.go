@@ -56,3 +56,42 @@ func TestSummaryAdmitsThatTheHistoryIsTooShort(t *testing.T) {
 		t.Errorf("got %+v", got.Summary)
 	}
 }
+
+func TestSummaryTellsTheOutcomeAtEachCollector(t *testing.T) {
+	t.Parallel()
+	id, taken := spool.ID{Epoch: 1, Seq: 1}, time.Now().Add(time.Minute)
+	retained := history.Event{Kind: history.Delivered, Retained: true}
+	repeated, failed := history.Event{Kind: history.Delivered, Retained: true, Repeated: true}, history.Event{Kind: history.Failed, Reason: "exit code 65"}
+	pending := httpapi.Step{Step: httpapi.StepRetained, Outcome: httpapi.OutcomePending}
+	var events []history.Event
+	var steps []httpapi.Step
+	for queue, c := range map[string]struct {
+		events []history.Event
+		now    httpapi.Step
+	}{
+		"plain":     {events: []history.Event{{Kind: history.Delivered}}},
+		"done":      {[]history.Event{retained, repeated, {Kind: history.Processed}}, pending},
+		"unread":    {[]history.Event{retained}, pending},
+		"retried":   {[]history.Event{retained, failed}, pending},
+		"restarted": {[]history.Event{retained, failed, repeated}, httpapi.Step{Step: httpapi.StepWaiting, Retained: true}},
+		"removed":   {events: []history.Event{retained, failed, {Kind: history.Discarded}}},
+		"moved":     {events: []history.Event{retained, {Kind: history.Moved}}},
+	} {
+		for _, e := range c.events {
+			e.At, e.Taken, e.Name, e.ID, e.Spool, e.Queue = taken, taken, "a", id.String(), "out", queue
+			events = append(events, e)
+		}
+		if c.now.Step != "" {
+			c.now.Now, c.now.ID, c.now.Queue = true, id.String(), queue
+			steps = append(steps, c.now)
+		}
+	}
+	got := newTracer(t, events, locatorFunc(func(_ context.Context, s *Search) error {
+		s.steps = append(s.steps, steps...)
+		return nil
+	})).Trace(t.Context(), "a", time.Time{}).Summary
+	const want = "delivered to 6 of 6; processed at 1; failed at restarted (exit code 65); discarded at removed; not yet processed at retried and unread"
+	if got == nil || got.Text(taken, 5) != want {
+		t.Errorf("got %+v, want %s", got, want)
+	}
+}

@@ -21,7 +21,11 @@ const stepTexts = {
   retried: () => 'was requeued',
   removed: () => 'was removed',
   vanished: (s) => `disappeared from the queue for ${recipient(s)} for an unknown reason`,
-  waiting: (s) => `is queued in outbox ${s.spool} for ${recipient(s)}`,
+  waiting: (s) => (s.retained ? `is retained in outbox ${s.spool}, and will be sent again to check that ${recipient(s)} still has it` : `is queued in outbox ${s.spool} for ${recipient(s)}`),
+  retained: (s) => (s.outcome === 'failed' ? `is retained in outbox ${s.spool}, and is a dead letter at ${recipient(s)}` : `is delivered, not yet processed at ${recipient(s)}; outbox ${s.spool} retains it`),
+  processed: (s) => `was processed at ${recipient(s)}`,
+  failed: (s) => `failed at ${recipient(s)}`,
+  discarded: (s) => `was discarded at ${recipient(s)} by an operator`,
   'not-taken': (s) => `is in outbox ${s.spool} and has not been picked up`,
   unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
   tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,
@@ -62,15 +66,18 @@ async function find(name) {
   box.focus();
 }
 
-// summaryText says which collectors lack a file, like the first line of `bucket-relay trace`.
-function summaryText({ delivered, missing = [], partial }) {
-  const nameOf = (r) => `${r.name || r.queue}${r.silent_since ? ` (silent for ${duration(secondsSince(r.silent_since))})` : ''}`;
-  const parts = Object.entries({ waiting: 'waiting for', 'set-aside': 'a dead letter for', removed: 'dropped for', vanished: 'lost for' }).map(([step, words]) => {
-    const all = missing.filter((r) => r.step === step), names = all.slice(0, MAX_NAMED).map(nameOf);
+// summaryText says which collectors lack a file or have not processed it, like the first line of `bucket-relay trace`.
+function summaryText({ delivered, missing = [], processed, unprocessed = [], partial }) {
+  const noteOf = (r) => r.reason || (r.silent_since && `silent for ${duration(secondsSince(r.silent_since))}`);
+  const nameOf = (r) => `${r.name || r.queue}${noteOf(r) ? ` (${noteOf(r)})` : ''}`;
+  const parts = Object.entries({
+    waiting: 'waiting for', 'set-aside': 'a dead letter for', removed: 'dropped for', vanished: 'lost for', failed: 'failed at', discarded: 'discarded at', retained: 'not yet processed at',
+  }).map(([step, words]) => {
+    const all = [...missing, ...unprocessed].filter((r) => r.step === step), names = all.slice(0, MAX_NAMED).map(nameOf);
     if (all.length > MAX_NAMED) names.push(`${number(all.length - MAX_NAMED)} more`);
     return all.length && `${words} ${new Intl.ListFormat('en-GB').format(names)}`;
   });
-  return [`Delivered to ${number(delivered)} of ${number(delivered + missing.length)}`, ...parts,
+  return [`Delivered to ${number(delivered)} of ${number(delivered + missing.length)}`, processed && `processed at ${number(processed)}`, ...parts,
     partial && "the sender's records are incomplete, so there may be more collectors"].filter(Boolean).join('; ');
 }
 

@@ -1,0 +1,58 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestOutcomesFollowEachDeliveryAcrossSegments(t *testing.T) {
+	retained, repeated := Event{Kind: Delivered, Retained: true}, Event{Kind: Delivered, Retained: true, Repeated: true}
+	cases := []struct {
+		events []Event
+		want   int // the index of the first event's outcome
+	}{
+		{[]Event{retained}, 0},
+		{[]Event{retained, repeated, {Kind: Received}}, 0},
+		{[]Event{retained, {Kind: Processed, Queue: "c@other"}}, 0},
+		{[]Event{retained, repeated, {Kind: Processed}}, 2},
+		{[]Event{retained, {Kind: Failed}, repeated}, 1},
+		{[]Event{retained, {Kind: Failed}, {Kind: Removed}}, 1},
+		{[]Event{retained, {Kind: Failed}, {Kind: Processed}}, 2},
+		{[]Event{retained, {Kind: Failed}, {Kind: Discarded}}, 2},
+		{[]Event{retained, retained, {Kind: Processed}}, 1}, // the second publication was processed
+		{[]Event{retained, {Kind: Delivered, Repeated: true}}, 1},
+		{[]Event{retained, {Kind: Moved}}, 1},
+	}
+	l, _ := mustOpen(t, t.TempDir(), 1<<20)
+	at := func(step int) time.Time { return noon.Add(time.Duration(step) * time.Hour) }
+	for step := range 3 {
+		for i, c := range cases {
+			if step < len(c.events) {
+				e := c.events[step]
+				if e.At, e.Name, e.ID = at(step), "a", fmt.Sprint(i); e.Queue == "" {
+					e.Queue = "c@1"
+				}
+				l.Add([]Event{e})
+			}
+		}
+		for range 100 { // fills a segment
+			l.Record([]Event{{At: at(step), Kind: Moved, Name: fmt.Sprintf("%0900d", 0)}})
+		}
+	}
+	deliveries := mustList(t, l, Selection{Until: at(1), Matches: everything}, 100).Events
+	if len(deliveries) != len(cases) || l.files.count() < 3 {
+		t.Fatalf("%d deliveries in %d segments", len(deliveries), l.files.count())
+	}
+	for i, got := range l.Outcomes(t.Context(), deliveries) {
+		if c := cases[i]; got.Kind != c.events[c.want].Kind || !got.At.Equal(at(c.want)) {
+			t.Errorf("case %d: got %+v, want event %d", i, got, c.want)
+		}
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if got := l.Outcomes(ended, deliveries)[0]; got.Kind != "" {
+		t.Errorf("a search that was cut short returned %+v", got)
+	}
+}
