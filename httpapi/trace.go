@@ -69,7 +69,8 @@ type Step struct {
 	// Retained reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports
 	// an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.
 	Retained bool `json:"retained,omitempty"`
-	// Outcome is pending or failed for the step retained. Reason then classifies the failure.
+	// Outcome is set for the step retained. It is pending or failed, or processed or discarded while an ordered
+	// outbox waits for an earlier file. With failed, Reason classifies the failure.
 	Outcome string `json:"outcome,omitempty"`
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`

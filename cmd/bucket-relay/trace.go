@@ -273,8 +273,10 @@ func describeOutcomeStep(s httpapi.Step, collector string) string {
 		return "was discarded at " + collector + " by an operator"
 	case s.Outcome == httpapi.OutcomeFailed:
 		return "is a dead letter at " + collector + because(s.Reason) + "; outbox " + s.Spool + " retains it"
+	case s.Outcome == httpapi.OutcomeProcessed || s.Outcome == httpapi.OutcomeDiscarded:
+		return "was " + s.Outcome + " at " + collector + "; outbox " + s.Spool + " retains it until the earlier files are processed"
 	}
-	return "is delivered, not yet processed at " + collector + "; outbox " + s.Spool + " retains it"
+	return "is delivered, not yet processed at " + collector + "; outbox " + s.Spool + " retains it" + because(s.Reason)
 }
 
 func duplicateNote(s httpapi.Step) string {

@@ -94,6 +94,9 @@ func TestPageShowsAllFiguresOfASite(t *testing.T) {
 	b.Want("the counts of the omitted sites", text("#trace-nodes", `involves 999 more sites.*from 991 more nodes`))
 	b.Want("a short list of notes", `document.querySelectorAll('#trace-nodes li').length === 12`)
 	b.Shot("fleet-trace")
+	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'order.json'; document.querySelector('#search button').click()`))
+	b.Want("the outcomes", text("#trace-summary", `^Delivered to 3 of 3; processed at 1; failed at n2 \(exit code 65\); not yet processed at n3$`))
+	b.Want("their steps", text("#steps", `was processed at orders on n1.*failed at orders on n2: exit code 65.*not yet processed at orders on n3`))
 	b.WantClean(addr)
 }
 

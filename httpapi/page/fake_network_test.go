@@ -80,6 +80,16 @@ func (s *fakeNetwork) trace(name string) httpapi.Trace {
 			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_b", Reason: "its node is unreachable"},
 		}
 	}
+	if name == "order.json" { // its collectors have acknowledge: processed
+		out.Steps = []httpapi.Step{
+			{Step: httpapi.StepProcessed, Name: name, CollectorName: "orders on n1"},
+			{Step: httpapi.StepFailed, Name: name, CollectorName: "orders on n2", Reason: "exit code 65"},
+			{Now: true, Step: httpapi.StepRetained, Outcome: httpapi.OutcomePending, Name: name, Spool: "shop", CollectorName: "orders on n3"},
+		}
+		out.Summary = &httpapi.TraceSummary{Delivered: 3, Processed: 1, Unprocessed: []httpapi.Recipient{
+			{Name: "n2", Step: httpapi.StepFailed, Reason: "exit code 65"}, {Name: "n3", Step: httpapi.StepRetained},
+		}}
+	}
 	if name == "prices.csv" { // a file that went to all sites
 		out.Sites, out.MoreSites = s.sites[:1], len(s.sites)-1
 		out.Summary = &httpapi.TraceSummary{Delivered: 3, Missing: []httpapi.Recipient{

@@ -57,6 +57,16 @@ func TestFileThatArrivesInTheNextWindow(t *testing.T) {
 	}
 }
 
+func TestRepeatedReceiptOfARetainedFileIsNoArrival(t *testing.T) {
+	simulate(t, steady, "07-01 00:00", func(n *fakeNetwork) {
+		n.deliver("07-01 00:01", "shop-1", "shop-2")
+		n.deliverOld("07-01 00:01", "07-01 00:10", "shop-2")
+		n.n2.records[len(n.n2.records)-1].Repeated = true
+		n.deliver("07-01 00:10", "shop-1")
+		n.want("07-01 00:20", "missing shop-2")
+	})
+}
+
 func TestWindowFollowsDaylightSavingTime(t *testing.T) {
 	berlin := nightly
 	berlin.Window = []string{"22:00-06:00 Europe/Berlin"}

@@ -1,12 +1,15 @@
 package sending
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/trace"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -54,9 +57,27 @@ func (r *role) locateQueued(ctx context.Context, search *trace.Search) error {
 			Step: httpapi.StepWaiting, Now: true, At: trace.Time(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
 			Attempts: file.Attempts, Next: trace.Time(file.NextAttempt),
 		}
-		step.SetCondition(file.Condition)
+		if step.SetCondition(file.Condition); file.Retained {
+			step = asRetained(step, file)
+		} else {
+			step.Retained = search.WasRetained(step.ID, p.Queue)
+		}
 		search.AddClaim(step, p.Since)
 		search.Add(step)
 		return search.CheckLimit()
 	})
+}
+
+// asRetained converts the step of a file that is in its queue's directory although it is delivered.
+func asRetained(step httpapi.Step, file delivery.FileStatus) httpapi.Step {
+	step.Step, step.Queue, step.Outcome = httpapi.StepRetained, cmp.Or(file.Holder, step.Queue), httpapi.OutcomePending
+	step.Attempts, step.Next = 0, nil
+	switch state := file.Processing.State; {
+	case state == spool.ProcessingFailed:
+		step.Outcome, step.Reason = httpapi.OutcomeFailed, file.Processing.Reason
+		step.Remedy = "on the collector's node, `bucket-relay dead ls` shows the cause, and `dead retry` or `dead rm --yes` resolves it"
+	case state.Final(): // an ordered outbox finishes files only from the front of its queue
+		step.Outcome, step.Reason, step.Remedy = string(state), "", ""
+	}
+	return step
 }

@@ -82,8 +82,8 @@ func recipientsOf(id string, s *Search) recipients {
 	for _, step := range s.steps {
 		switch {
 		case !step.Now || step.ID != id:
-		case step.Step == httpapi.StepRetained && step.Outcome == httpapi.OutcomeFailed:
-			all.set(step.Queue, httpapi.StepFailed, step.Reason)
+		case step.Step == httpapi.StepRetained && step.Outcome != httpapi.OutcomePending:
+			all.set(step.Queue, step.Outcome, step.Reason) // the other outcomes have steps of the same names
 		case step.Step == httpapi.StepWaiting && step.Retained && all[step.Queue].Step != "": // the last answer still counts
 		case step.Step == httpapi.StepRetained || step.Step == httpapi.StepWaiting || step.Step == httpapi.StepSetAside:
 			all.set(step.Queue, step.Step, "")

@@ -22,7 +22,11 @@ const stepTexts = {
   removed: () => 'was removed',
   vanished: (s) => `disappeared from the queue for ${recipient(s)} for an unknown reason`,
   waiting: (s) => (s.retained ? `is retained in outbox ${s.spool}, and will be sent again to check that ${recipient(s)} still has it` : `is queued in outbox ${s.spool} for ${recipient(s)}`),
-  retained: (s) => (s.outcome === 'failed' ? `is retained in outbox ${s.spool}, and is a dead letter at ${recipient(s)}` : `is delivered, not yet processed at ${recipient(s)}; outbox ${s.spool} retains it`),
+  retained: (s) => {
+    if (s.outcome === 'pending') return `is delivered, not yet processed at ${recipient(s)}; outbox ${s.spool} retains it`;
+    if (s.outcome === 'failed') return `is retained in outbox ${s.spool}, and is a dead letter at ${recipient(s)}`;
+    return `was ${s.outcome} at ${recipient(s)}; outbox ${s.spool} retains it until the earlier files are processed`;
+  },
   processed: (s) => `was processed at ${recipient(s)}`,
   failed: (s) => `failed at ${recipient(s)}`,
   discarded: (s) => `was discarded at ${recipient(s)} by an operator`,
