@@ -77,6 +77,9 @@ type QueueChanged struct {
 	// collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files
 	// behind a file that cannot be routed.
 	Left int `json:"left,omitempty"`
+	// Delivered counts those of Files that a collector has received, and that the outbox was keeping until
+	// they are processed.
+	Delivered int `json:"delivered,omitempty"`
 	// Time is the effective [QueueChange.Before] of the request. After a dry run, a request that
 	// passes this time affects only files that were counted.
 	//

@@ -42,12 +42,16 @@ collector needs the files, use 'bucket-relay queue drop' instead.
 
 Files that are in flight, or that arrive while the command runs, stay in the
 queue. Run the command again to move them. If a receipt was lost, the old
-collector may already have a file, and both collectors then publish it.`,
+collector may already have a file, and both collectors then publish it.
+
+Files that are delivered and not processed ('acknowledge: processed') move too.
+They also stay in the old inbox, so they are flagged as possible duplicates.`,
 		Example: `  bucket-relay queue move prices@shop-4 --dry-run
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
 	}
-	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true}
+	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true,
+		ifDelivered: "the destination gets such files too, flagged as possible duplicates"}
 	cmd.Flags().StringVar(&q.to, "to", "", "destination collector or cluster (default: route the files again)")
 	completeFlag(cmd, "to", completeFromNode(queueTargets))
 	return q.command(cmd)
@@ -64,6 +68,9 @@ the outbox has an archive. The file is then archived. To redirect the files
 instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
 fetched a discarded file, it deletes the original on the server too.
 
+Files that are delivered and not processed ('acknowledge: processed') are
+discarded too. They stay in the collector's inbox, which then has the only copy.
+
 QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
 collector's id or the cluster alone is enough if it matches only one queue.
 
@@ -72,17 +79,19 @@ typing that number. Without a terminal, it requires --yes.`,
 		Example: `  bucket-relay queue drop json_consumer_1 --dry-run
   bucket-relay queue drop cluster1@json_consumer_1 --yes`,
 	}
-	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue}
+	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue,
+		ifDelivered: "such files stay in the inbox, but are no longer sent again if it is lost"}
 	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
 	return q.command(cmd)
 }
 
 // queueChange is a command that applies one action to all files of a queue.
 type queueChange struct {
-	verb, past string
-	act        func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
-	to         string // the value of --to
-	confirmed  bool   // no confirmation is needed
+	verb, past  string
+	ifDelivered string // what the action means for retained files
+	act         func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
+	to          string // the value of --to
+	confirmed   bool   // no confirmation is needed
 }
 
 func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
@@ -121,6 +130,10 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	if found.Files > 0 && queue.OldestS > 0 {
 		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
 	}
+	if found.Delivered > 0 {
+		fmt.Fprintf(c.stderr, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
+			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
+	}
 	if queue.Ordered && q.verb == "move" && found.Files > 0 {
 		fmt.Fprintln(c.stderr, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
 		if change.To != "" {
@@ -150,7 +163,11 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		}
 	}
 	err = show(c, found, nil, func(w io.Writer, done httpapi.QueueChanged) {
-		fmt.Fprintf(w, "%s %s\n", console.Count(done.Files, "file", "files"), q.past)
+		fmt.Fprintf(w, "%s %s", console.Count(done.Files, "file", "files"), q.past)
+		if done.Delivered > 0 {
+			fmt.Fprintf(w, ", %d of them already delivered", done.Delivered)
+		}
+		fmt.Fprintln(w)
 	})
 	if found.Left > 0 {
 		fmt.Fprintf(c.stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged(queue, found.Left <= shared))

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"log/slog"
+	"net/netip"
 	"regexp"
 	"time"
 
@@ -21,7 +22,8 @@ type Config struct {
 	// SendWindow says when files without high priority may be sent. The zero value is always open.
 	SendWindow sendwindow.Windows
 	Network    func() string // returns the id of the table's network, or ""
-	Node       string        // id of this node in the table; may be empty
+	// OwnAddrs returns the IP addresses of this machine. It must not block, and may be nil.
+	OwnAddrs func() []netip.Addr
 	// NodeName returns the name of the node that the table calls node, or "" if it is unknown. It
 	// must not block or call the Uploader. If it is nil, messages name only the collector.
 	NodeName func(node string) string
@@ -49,6 +51,8 @@ type Routes struct {
 	Table  fsm.Table
 	// Urgent reports whether files of a name have high priority. It is nil if no name has.
 	Urgent func(name string) bool
+	// RetainingHere holds the collectors of this node that acknowledge processed files.
+	RetainingHere map[fsm.CollectorID]bool
 	// Paused returns the pause of a collector's queue, or of the cluster's pool if collector is
 	// empty. A healthy Condition means not paused, and a nil function pauses nothing. A paused queue
 	// still receives files.

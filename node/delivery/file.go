@@ -31,6 +31,7 @@ type file struct {
 	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
 	duplicate  bool      // another collector may have it already
 	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
+	recalled   bool      // a recall has asked for the file
 	standIn    standInState
 }
 

@@ -151,7 +151,7 @@ func (h *holder) takeFinished() (finished []*retainedFile) {
 	copy(h.files[len(finished):], kept) // closes the gap without moving the later files
 	clear(h.files[:len(finished)])
 	if h.files, h.behind = h.files[len(finished):], h.behind-len(finished); len(h.files) == 0 {
-		h.files = nil // releases the backing array
+		h.files, h.leads = nil, nil // releases the backing array and ends the round
 	}
 	return finished
 }

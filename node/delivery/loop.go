@@ -47,6 +47,7 @@ func (q *queue) work() time.Duration {
 		q.retention.work()
 		q.expire()
 		q.load()
+		q.retention.startRecall()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		for q.failover.reassign() && q.u.ctx.Err() == nil {
@@ -188,7 +189,7 @@ func (q *queue) startRequests() {
 	}
 	period := q.u.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
-	q.schedule.SetUrgentOnly(period.closed)
+	q.schedule.SetUrgentOnly(period.closed || q.retention.recall != recallOff)
 	q.schedule.SetOutboxRequests(int(q.u.requests.Load()))
 	for {
 		scheduled, ok := q.u.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })

@@ -71,7 +71,7 @@ func (p *pool) loop() {
 func (p *pool) distributeUrgent() error {
 	for p.files.HasUrgent() && p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
-		q, paused := forUrgent(p.u.router.members[p.cluster]), !p.u.router.pauseOf(p.cluster, "").OK()
+		q, paused := forUrgent(p.candidatesLocked()), !p.u.router.pauseOf(p.cluster, "").OK()
 		p.u.mu.Unlock()
 		if q == nil || paused {
 			return nil
@@ -94,7 +94,7 @@ func (p *pool) distributeUrgent() error {
 func (p *pool) distribute() error {
 	for p.u.ctx.Err() == nil && !p.u.closing.Load() {
 		p.u.mu.Lock()
-		q, n := leastFull(p.u.router.members[p.cluster], true)
+		q, n := leastFull(p.candidatesLocked(), true)
 		if !p.u.router.pauseOf(p.cluster, "").OK() {
 			q = nil
 		}
@@ -119,6 +119,11 @@ func (p *pool) distribute() error {
 		}
 	}
 	return nil
+}
+
+// candidatesLocked returns the collectors that may get the pool's files. The caller must hold the uploader's mutex.
+func (p *pool) candidatesLocked() []*queue {
+	return p.u.router.preferOtherNodes(p.u.router.members[p.cluster])
 }
 
 // moveTo moves files to the queue of a collector.

@@ -9,32 +9,26 @@ import (
 // A retained file survives the loss of a machine only if its sender and its collector are on different machines.
 
 // preferOtherNodes returns the collectors of a cluster in mode one that may get files. It leaves out the collectors
-// on this node that acknowledge processed files, if a collector on another node is available.
-func preferOtherNodes(members []*queue) []*queue {
-	if !slices.ContainsFunc(members, (*queue).retainsOnOwnNode) {
+// on this node that acknowledge processed files, if another collector is healthy and accepts files.
+func (r *router) preferOtherNodes(members []*queue) []*queue {
+	isHere := func(q *queue) bool { return r.RetainingHere[q.id] }
+	if len(r.RetainingHere) == 0 || !slices.ContainsFunc(members, isHere) {
 		return members
 	}
-	others := slices.DeleteFunc(slices.Clone(members), (*queue).retainsOnOwnNode)
+	others := slices.DeleteFunc(slices.Clone(members), isHere)
 	if slices.ContainsFunc(others, (*queue).acceptsUrgent) {
 		return others
 	}
 	return members
 }
 
-// retainsOnOwnNode reports whether the collector runs on this node and acknowledges processed files.
-func (q *queue) retainsOnOwnNode() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.collector.receipts == retainingReceipt && q.onOwnNodeLocked()
-}
-
-func (q *queue) onOwnNodeLocked() bool { return q.u.cfg.Node != "" && q.collector.node == q.u.cfg.Node }
-
-// onOwnMachineLocked reports whether the collector's address belongs to this machine.
-func (q *queue) onOwnMachineLocked() bool {
-	address := q.collector.endpoint.Address
+// isOwnAddress reports whether a host:port belongs to this machine. It resolves no names.
+func (u *Uploader) isOwnAddress(address string) bool {
 	at, err := netip.ParseAddrPort(address)
-	return strings.HasPrefix(address, "localhost:") || err == nil && at.Addr().IsLoopback()
+	if err != nil {
+		return strings.HasPrefix(address, "localhost:")
+	}
+	return at.Addr().IsLoopback() || u.cfg.OwnAddrs != nil && slices.Contains(u.cfg.OwnAddrs(), at.Addr().Unmap())
 }
 
 func (q *queue) receipts() receiptKind {
@@ -61,9 +55,9 @@ func (r *router) unprotected(q *queue) string {
 		return name + " does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, which needs release 0.5.0"
 	case q.u.cfg.MaxAge > 0:
 		return "the outbox has max_age, so it deletes each file at its receipt"
-	case q.onOwnNodeLocked():
+	case r.RetainingHere[q.id]:
 		return name + " runs on this node, so both copies of a file are on one machine"
-	case q.onOwnMachineLocked():
+	case q.u.isOwnAddress(q.collector.endpoint.Address):
 		return name + " runs on this machine, so both copies of a file are on one machine"
 	}
 	return ""

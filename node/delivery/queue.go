@@ -141,7 +141,7 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 	if bulk && n*4 < pace { // each move costs two syncs
 		return 0, 1
 	}
-	return n, 1 - float64(n)/float64(pace)
+	return min(n, q.retention.roomLocked(q.depthLocked())), 1 - float64(n)/float64(pace)
 }
 
 func (q *queue) availableLocked(now time.Time, alone bool) bool {
@@ -170,7 +170,7 @@ func (q *queue) capacityLocked() int {
 		n, _ := q.dir.pendingRemovals()
 		unsent -= n
 	}
-	return min(q.schedule.Capacity(unsent), q.retention.roomLocked(unsent))
+	return q.schedule.Capacity(unsent)
 }
 
 // neededLocked reports whether the collector's return matters: files are queued for it, or other

@@ -12,12 +12,13 @@ import (
 const MaxRetained = 100_000
 
 // retention keeps the delivered files of a queue until their collectors report them as processed. It
-// retains files and forgets their receipts (this file), lists them by collector (holder.go), and asks for
-// their states (query.go). The queue's mutex guards it.
+// retains files and forgets their receipts (this file), lists them by collector (holder.go), asks for
+// their states (query.go), and recalls forgotten receipts (recall.go). The queue's mutex guards it.
 type retention struct {
 	q       *queue
 	limit   int       // MaxRetained, except in tests
 	holders []*holder // never removed; empty until the queue retains its first file
+	recall  recallState
 
 	forgottenAt          time.Time // when receipts were last forgotten
 	lastFinished         time.Time
@@ -38,6 +39,9 @@ func (rt *retention) retainLocked(r *request, t *triage) {
 	for i, f := range r.Files {
 		if r.retains(i) {
 			items = append(items, f.item)
+			if r.results[i].Receipt.Duplicate && f.mayHaveReceipt() && !r.toStandIn() && rt.recall == recallOff {
+				rt.recall = recallDue
+			}
 		}
 	}
 	if len(items) == 0 {

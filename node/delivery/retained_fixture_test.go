@@ -36,7 +36,8 @@ type fakeInbox struct {
 	queryErr  error // the response to each query
 	consumes  bool  // processes each file at once
 
-	offers, queries, asked int
+	offered []string // the names of all offers
+	queries int
 }
 
 type fakeRow struct {
@@ -163,7 +164,7 @@ func (in *fakeInbox) receive(o link.Offer) (spool.Receipt, error) {
 	if in.down {
 		return spool.Receipt{}, errInboxDown
 	}
-	in.offers++
+	in.offered = append(in.offered, o.Name)
 	in.settle(o.Settled)
 	switch {
 	case o.After != "" && in.rows[o.After] == nil && !in.isSettled(o.After):
@@ -209,7 +210,7 @@ func (in *fakeInbox) states(keys []string) (states []spool.Processing, err error
 	if in.down {
 		return nil, errInboxDown
 	}
-	in.queries, in.asked = in.queries+1, in.asked+len(keys)
+	in.queries++
 	switch {
 	case len(keys) == 0 || len(keys) > link.MaxAsk:
 		panic("a query must have 1 to MaxAsk files")

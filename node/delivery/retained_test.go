@@ -54,8 +54,8 @@ func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 		}
 		before := b.inbox("a")
 		b.advance(24 * time.Hour)
-		if after := b.inbox("a"); after.queries != before.queries || after.offers != 3 {
-			t.Errorf("%d queries without retained files and %d offers, want 0 and 3", after.queries-before.queries, after.offers)
+		if after := b.inbox("a"); after.queries != before.queries || len(after.offered) != 3 {
+			t.Errorf("%d queries without retained files and %d offers, want 0 and 3", after.queries-before.queries, len(after.offered))
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestUnreachableHolderCausesNoRepeat(t *testing.T) {
 		b.change("a", func(in *fakeInbox) { in.down = false })
 		b.advance(time.Minute)
 		b.wantPublished("b", "f2")
-		if n, c := b.inbox("a").offers, b.status("a").Condition; n != 1 || !c.OK() {
+		if n, c := len(b.inbox("a").offered), b.status("a").Condition; n != 1 || !c.OK() {
 			t.Errorf("%d offers and condition %+v, want 1 and ok", n, c)
 		}
 		b.wantRetained("a", 1, 0)
@@ -134,7 +134,7 @@ func TestFailingQueriesAreReportedAndRepeatNothing(t *testing.T) {
 			b.deliver("f1")
 			b.advance(time.Hour)
 			b.deliver("f2")
-			if c, n := b.status("a").Condition, b.inbox("a").offers; c.Status != want || !strings.Contains(c.Reason, "injected by the test") || n != 2 {
+			if c, n := b.status("a").Condition, len(b.inbox("a").offered); c.Status != want || !strings.Contains(c.Reason, "injected by the test") || n != 2 {
 				t.Errorf("%s: condition %+v and %d offers, want %s and 2", code, c, n, want)
 			}
 			b.wantRetained("a", 2, 0)

@@ -110,6 +110,7 @@ func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool)
 	if cl.Mode == fsm.ModeKey || old {
 		return preferred(members, routing.KeyOf(cl, name), time.Now())
 	}
+	members = r.preferOtherNodes(members)
 	if r.Urgent != nil && r.Urgent(name) {
 		return forUrgent(members)
 	}
@@ -123,7 +124,7 @@ func (r *router) choose(cl fsm.Cluster, members []*queue, name string, old bool)
 // forUrgent returns the collector for urgent files in mode one, or nil if none is healthy. If all
 // queues are full, any of them will do, because urgent files overtake the others.
 func forUrgent(members []*queue) *queue {
-	members = preferOtherNodes(slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.acceptsUrgent() }))
+	members = slices.DeleteFunc(slices.Clone(members), func(q *queue) bool { return !q.acceptsUrgent() })
 	if q, _ := leastFull(members, false); q != nil || len(members) == 0 {
 		return q
 	}
@@ -150,7 +151,6 @@ func preferred(members []*queue, key string, now time.Time) *queue {
 // has capacity. Ties are broken randomly. See [queue.capacity] for bulk.
 func leastFull(members []*queue, bulk bool) (best *queue, capacity int) {
 	now := time.Now()
-	members = preferOtherNodes(members)
 	alone := !slices.ContainsFunc(members, func(q *queue) bool { return q.available(now) })
 	least, first := 1.0, rand.IntN(len(members)+1)
 	for i := range members {
@@ -192,7 +192,7 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 	cl = r.Table.Clusters[q.cluster]
 	available := slices.DeleteFunc(slices.Clone(r.members[q.cluster]), func(other *queue) bool { return other == q || !other.available(now) })
 	if cl.Mode == fsm.ModeOne {
-		available = preferOtherNodes(available)
+		available = r.preferOtherNodes(available)
 	}
 	for _, other := range available {
 		ids = append(ids, other.id)

@@ -189,7 +189,7 @@ func (n *Network) remotePeers() (peers []remotePeer) {
 			return false
 		}
 		if local == nil {
-			local = interfaceAddrs()
+			local = InterfaceAddrs()
 		}
 		return !slices.Contains(local, ip)
 	}
@@ -209,8 +209,8 @@ func (n *Network) remotePeers() (peers []remotePeer) {
 	return peers
 }
 
-// interfaceAddrs returns the IP addresses of this host.
-func interfaceAddrs() (ips []netip.Addr) {
+// InterfaceAddrs returns the IP addresses of this host.
+func InterfaceAddrs() (ips []netip.Addr) {
 	addrs, _ := net.InterfaceAddrs() // without them, every address but loopback counts as remote
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {

@@ -3,6 +3,7 @@ package receiving
 import (
 	"errors"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -20,6 +21,17 @@ func eachJournal(dir disk.Dir, taken []inbox.Taken) ([]spool.Processing, error) 
 		files[i] = each.Tracked(file)
 	}
 	return each.States(dir, files)
+}
+
+// AcknowledgingProcessed returns the running collectors that have `acknowledge: processed`.
+func (in *Inboxes) AcknowledgingProcessed() map[fsm.CollectorID]bool {
+	ids := map[fsm.CollectorID]bool{}
+	for _, r := range in.all() {
+		if r.acknowledgesProcessed() {
+			ids[r.cfg.ID] = true
+		}
+	}
+	return ids
 }
 
 // trackingInbox is the inbox of a collector with `acknowledge: processed`.

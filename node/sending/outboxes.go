@@ -44,7 +44,7 @@ type Network interface {
 	Loopback() network.LoopbackCheck
 }
 
-// Config configures Outboxes. All fields but History, MaySend and Remedies are required.
+// Config configures Outboxes. All fields but History, MaySend, RetainingHere and Remedies are required.
 type Config struct {
 	Outboxes  []config.Uploader
 	DataDir   string
@@ -58,6 +58,8 @@ type Config struct {
 	Mounts    *diskguard.Mounts
 	History   *history.Log
 	Logger    *slog.Logger
+	// RetainingHere returns the collectors of this node that acknowledge processed files.
+	RetainingHere func() map[fsm.CollectorID]bool
 }
 
 // Outboxes holds the configured outboxes and the former outboxes that are not empty yet. Each open
@@ -83,7 +85,8 @@ type Outboxes struct {
 	rescans  *cron.Cron
 	mounts   *diskguard.Mounts
 
-	remedies config.TokenRemedies
+	remedies      config.TokenRemedies
+	retainingHere func() map[fsm.CollectorID]bool // may be nil
 
 	changing sync.Mutex              // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
@@ -115,10 +118,10 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
-		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies,
+		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere,
 	}
 	o.common = delivery.Config{
-		Network: cfg.Network.ID, Node: cfg.NodeID, NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(network.InterfaceAddrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	maps.Copy(o.waiting, saved.All())
 	return o, nil

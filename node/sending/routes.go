@@ -57,10 +57,14 @@ func (o *Outboxes) SetDown() {
 
 // routesOf builds the routes of an outbox.
 func (o *Outboxes) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
-	return delivery.Routes{
+	routes := delivery.Routes{
 		Rules: outboxRules{c.Nexthop, c.Name}, Filter: c.Filter, Final: c.FinalNames, Table: table.WithoutPartial(),
 		Urgent: c.Nexthop.Urgent(), Paused: o.pauses.of(c.Name),
 	}
+	if o.retainingHere != nil {
+		routes.RetainingHere = o.retainingHere()
+	}
+	return routes
 }
 
 // outboxRules binds the routing rules to one outbox.
