@@ -15,6 +15,10 @@
 //     deletes the data. Any other file is retried, given to another collector (failover.go,
 //     standin.go), or made a dead letter.
 //
+// If the collector acknowledges processed files, the queue retains a published file and asks for its
+// state. Step 7 follows when the file is processed. If the collector loses the file, the queue forgets
+// the receipt and sends the file again (retained.go, query.go).
+//
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).
 //

@@ -12,14 +12,14 @@ import (
 )
 
 // A holder is asked in rounds. The first query of a round is a sample of its files. Each further query follows
-// at once, and asks for the files after those whose state has just changed. The round ends when nothing
+// at once, and asks for the neighbors of the files whose state has just changed. The round ends when nothing
 // changes. Its cost therefore depends on the consumer's progress, and not on the number of retained files.
 
 const (
 	// The number of evenly spaced files in a sample. The files near both ends come on top.
 	nearSample    = link.MaxAsk - 64
 	distantSample = 64
-	// followersPerLead is how many further files a query asks for, per file whose state has changed.
+	// followersPerLead is how many later files a query asks for, per file whose state has changed.
 	followersPerLead = 4
 	// maxFinishBatch limits the files that are removed together. An ordered queue can finish all its files at once.
 	maxFinishBatch = link.MaxAsk
@@ -54,7 +54,7 @@ func (h *holder) startQuery(now time.Time) {
 	var files []*retainedFile
 	if len(h.leads) == 0 {
 		files = h.sample()
-	} else if files, h.leads = h.followers(), nil; len(files) == 0 {
+	} else if files, h.leads = h.neighbors(), nil; len(files) == 0 {
 		h.queryAt = now.Add(h.nextPause())
 		return
 	}
@@ -97,17 +97,25 @@ func (h *holder) sample() (files []*retainedFile) {
 
 func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
 
-// followers returns the files after each lead that this round has not asked for. Files that were retained
-// during the round wait for the next, so that a steady flow of files does not cause a steady flow of queries.
-func (h *holder) followers() (files []*retainedFile) {
-	next := 0
+// neighbors returns the files of a round's next query: some before the first lead, and some after each lead. It
+// skips the files that the round has asked for. Files that were retained during the round wait for the next, so
+// that a steady flow of files does not cause a steady flow of queries.
+func (h *holder) neighbors() (files []*retainedFile) {
+	add := func(f *retainedFile) {
+		if f.round != h.round && !f.state().State.Final() {
+			files, f.round = append(files, f), h.round
+		}
+	}
+	next, _ := h.search(h.idOf(h.leads[0]))
+	for i := next - 1; i >= 0 && len(files) < min(2*len(h.leads), link.MaxAsk/4); i-- {
+		add(h.files[i])
+	}
+	slices.Reverse(files)
 	for _, lead := range h.leads {
 		at, _ := h.search(h.idOf(lead))
 		wanted := min(len(files)+followersPerLead, link.MaxAsk)
 		for next = max(next, at); next < len(h.files) && len(files) < wanted; next++ {
-			if f := h.files[next]; f.round != h.round && !f.state().State.Final() {
-				files, f.round = append(files, f), h.round
-			}
+			add(h.files[next])
 		}
 	}
 	return files

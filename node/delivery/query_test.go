@@ -34,7 +34,7 @@ func newLargeHolder(b *retainFixture, n int) (*holder, func(isDone func(i int) b
 	}
 	h.add(q.dir.files.Retain(items), time.Now())
 	return h, func(isDone func(int) bool) (asked int) {
-		for files := h.sample(); len(files) > 0; files, h.leads = h.followers(), nil {
+		for files := h.sample(); len(files) > 0; {
 			states := make([]spool.Processing, len(files))
 			for i, f := range files {
 				if states[i].State = spool.ProcessingPending; isDone(int(h.idOf(f).Seq)) {
@@ -43,33 +43,30 @@ func newLargeHolder(b *retainFixture, n int) (*holder, func(isDone func(i int) b
 			}
 			h.query = &query{holder: h, target: h.target, files: files}
 			h.query.applyLocked(states, nil, time.Now())
-			asked += len(files)
+			if asked, files = asked+len(files), nil; len(h.leads) > 0 {
+				files, h.leads = h.neighbors(), nil
+			}
 		}
 		return asked
 	}
 }
 
 func TestCostOfARoundFollowsTheConsumersProgress(t *testing.T) {
-	const n = MaxRetained
+	const n = 30_000
 	for name, c := range map[string]struct {
-		isDone       func(i int) bool
-		done, rounds int
+		isDone func(i int) bool
+		done   int
 	}{
-		"stopped consumer":          {func(int) bool { return false }, 0, 1},
-		"oldest files":              {func(i int) bool { return i < 3000 }, 3000, 1},
-		"all files":                 {func(int) bool { return true }, n, 2},
-		"newest files":              {func(i int) bool { return i >= n-300 }, 300, 5},
-		"files behind blocked ones": {func(i int) bool { return i >= 5000 && i < 20000 }, 15000, 100},
+		"stopped consumer":          {func(int) bool { return false }, 0},
+		"oldest files":              {func(i int) bool { return i < 3000 }, 3000},
+		"all files":                 {func(int) bool { return true }, n},
+		"newest files":              {func(i int) bool { return i >= n-300 }, 300},
+		"files behind blocked ones": {func(i int) bool { return i >= 5000 && i < 20000 }, 15000},
 	} {
 		inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			b.distant = true
 			h, round := newLargeHolder(b, n)
-			asked, rounds := 0, 0
-			for ; rounds == 0 || len(h.files) > n-c.done && rounds < c.rounds; rounds++ {
-				asked += round(c.isDone)
-			}
-			t.Logf("%s: %d rounds, %d asked, %d done", name, rounds, asked, n-len(h.files))
-			if most := 100*rounds + (1+followersPerLead)*c.done; len(h.files) != n-c.done || asked > most {
+			if asked, most := round(c.isDone), 100+4*c.done; len(h.files) != n-c.done || asked > most {
 				t.Errorf("%s: %d files finished and %d asked for, want %d and at most %d", name, n-len(h.files), asked, c.done, most)
 			}
 		})

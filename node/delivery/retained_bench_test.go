@@ -59,7 +59,7 @@ func BenchmarkNewFileAfterManyDeliveries(b *testing.B) {
 			for i := range files {
 				write(i)
 			}
-			ob, err := outbox.Open(b.Context(), outbox.Config{Dir: dir, Config: intake.Config{Ready: intake.Rename}})
+			ob, err := outbox.Open(b.Context(), outbox.Config{Dir: dir, Config: intake.Config{Ready: intake.Rename, Watch: true}})
 			if err != nil {
 				b.Fatal(err)
 			}

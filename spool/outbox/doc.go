@@ -43,9 +43,12 @@
 // A marker without a body is therefore stale after any crash: either the claim never completed,
 // or the file is settled. Stale markers are removed when they are found.
 //
+// A delivered file can stay in its queue until it is processed; see [Queue.Retain]. Only memory
+// distinguishes it from a waiting file.
+//
 // A file that has to wait is sealed: [Outbox.SealLoop] syncs it and records its SHA-256.
 // [File.Verify] then detects corruption before the file is sent.
 //
 // The package does not use the network and knows clusters only by name. All state that a restart
-// needs is on disk. Memory holds only the first files of each queue.
+// needs is on disk. Memory holds only the first files of each queue, and the ids of its retained files.
 package outbox

@@ -1,0 +1,80 @@
+package outbox
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// mustPickEach claims files one after another, so that their ids ascend.
+func mustPickEach(t *testing.T, d outboxDir, o *Outbox, admit func(intake.File) intake.File, names ...string) (items []Item) {
+	t.Helper()
+	for _, name := range names {
+		d.write(name, name)
+		o.Rescan()
+		items = append(items, mustPickWith(t, o, 1, admit)...)
+	}
+	return items
+}
+
+func TestRetainedFileIsNoBacklogButHoldsTheWatermark(t *testing.T) {
+	d := newOutboxDir(t)
+	o := d.mustOpen(mode(intake.Rename))
+	mustPickEach(t, d, o, admitAll, "earlier")
+	mustClose(t, o)
+	o = d.mustOpen(mode(intake.Rename))
+	items := append(mustTake(t, o), mustPickEach(t, d, o, admitAll, "a", "b")...)
+	q := mustQueue(t, o, testQueue)
+	files := q.Retain(items)
+	want(t, "backlog", q.Depth(), Depth{})
+	want(t, "empty", q.Empty(), false)
+	want(t, "retained", o.Stats().Retained, 3)
+
+	for i, it := range items {
+		want(t, it.Name+" is settled while it is retained", isSettled(q, it), false)
+		for _, later := range items[i+1:] {
+			want(t, later.Name+" is settled", isSettled(q, later), false)
+		}
+		mustFinishIn(t, q, q.ItemOf(&files[i]))
+		want(t, it.Name+" is settled after Finish", isSettled(q, it), true)
+	}
+	want(t, "empty", q.Empty(), true)
+}
+
+func TestReleasedFilesReturnInOrderAndKeepTheirFlag(t *testing.T) {
+	d := newOutboxDir(t)
+	o := d.mustOpen(mode(intake.Rename), func(c *Config) { c.Limits = Limits{Names: 2, Items: 1, Chunk: 2, Read: 100} })
+	items := mustPickEach(t, d, o, admitAll, "a", "b", "c", "d", "e", "f", "g")
+	q := mustQueue(t, o, testQueue)
+	files := q.Retain(items[:4])
+	q.Return(items[4:]...)
+	waiting := mustTake(t, o)
+	want(t, "a scan skips retained files", itemNames(waiting), []string{"e", "f", "g"})
+	q.Return(waiting...)
+
+	q.Release([]*RetainedFile{&files[3], &files[0], &files[2]})
+	want(t, "counts", q.Delivered(), Delivered{Retained: 1, Released: 3})
+	var order string
+	for _, it := range mustTake(t, o) {
+		order += it.Name + map[bool]string{true: "?"}[it.Released]
+		mustFinishIn(t, q, it)
+	}
+	want(t, "order", order, "a?c?d?efg")
+	want(t, "counts", q.Delivered(), Delivered{Retained: 1})
+}
+
+func TestRetainedFileThatHasChangedIsNotRemoved(t *testing.T) {
+	d := newOutboxDir(t)
+	o := d.mustOpen(mode(intake.Rename))
+	items := mustPickEach(t, d, o, admitAll, "a")
+	q := mustQueue(t, o, testQueue)
+	files := q.Retain(items)
+	d.write(".relay/queues/"+testQueue+"/"+items[0].fileName(), "other content")
+	errs, err := q.Finish(t.Context(), []Item{q.ItemOf(&files[0])})
+	if err != nil || !errors.Is(errs[0], ErrChanged) {
+		t.Fatalf("Finish = %v, %v, want ErrChanged", errs, err)
+	}
+	want(t, "backlog", q.Len(), 1)
+	want(t, "counts", q.Delivered(), Delivered{})
+}
