@@ -89,6 +89,7 @@ func (n *Node) openParts() (err error) {
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
+		RetainingHere: n.inboxes.AcknowledgingProcessed,
 	})
 	return err
 }
