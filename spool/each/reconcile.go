@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +27,8 @@ type reconciliation struct {
 	store *store
 	notes map[string]note // by name
 	// unmatched has the names of the pending and failed notes whose file has not been found yet.
-	unmatched     map[string]bool
-	hasUnreadable bool // a file in the journal may have any tracking id
+	unmatched  map[string]bool
+	unreadable error // why the tag of a file cannot be read, or nil
 }
 
 // recoverNotes reconciles the notes at the start, and follows the outputs of earlier runners.
@@ -66,6 +68,13 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 	}
 	if err := c.matchFiles(); err != nil {
 		return nil, err
+	}
+	if c.unreadable != nil { // that file may belong to any of the remaining notes
+		if slices.ContainsFunc(slices.Collect(maps.Keys(c.unmatched)), isTrackingID) {
+			r.reportOnce(fmt.Sprintf("senders may retain files that no longer exist in %s, because a file there cannot be identified: %v; "+
+				"make it readable for this user", r.cfg.Inbox, c.unreadable), "unidentified")
+		}
+		return c.notes, nil
 	}
 	discarded, err := c.resolveOrphans()
 	if discarded > 0 {
@@ -140,7 +149,9 @@ func (c *reconciliation) matchFiles() error {
 func (c *reconciliation) match(d disk.Dir, name string, missing func() note) error {
 	tag, err := readTag(d, name)
 	if err != nil {
-		c.hasUnreadable = c.hasUnreadable || !errors.Is(err, fs.ErrNotExist)
+		if !errors.Is(err, fs.ErrNotExist) {
+			c.unreadable = err
+		}
 		return nil
 	}
 	id := string(spool.TrackingIDOf(tag))
@@ -153,9 +164,6 @@ func (c *reconciliation) match(d disk.Dir, name string, missing func() note) err
 
 // resolveOrphans marks the notes without a file as discarded, and returns their number.
 func (c *reconciliation) resolveOrphans() (discarded int, err error) {
-	if c.hasUnreadable {
-		return 0, nil
-	}
 	for name := range c.unmatched {
 		if !isTrackingID(name) { // the input has become readable or is gone
 			err = disk.RemoveIfExists(c.store.notes, name)

@@ -45,7 +45,8 @@ func (t *input) protect() error {
 		return f.Close()
 	}
 	t.original = f
-	if err := t.dir.Symlink(t.tag, t.savedTagName()); !disk.IsUnsupported(err) {
+	// Without the hops, the tag is short enough for a symbolic link on every file system.
+	if err := t.dir.Symlink(strings.TrimPrefix(t.tag, spool.HopsOf(t.tag)), t.savedTagName()); !disk.IsUnsupported(err) {
 		return err
 	}
 	return nil

@@ -1,0 +1,258 @@
+package each
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// useOutbox publishes the outputs in a directory that looks like the outbox of a node.
+func (w *fixture) useOutbox() {
+	w.cfg.Out = w.out
+	mustSucceed(w.t, os.MkdirAll(filepath.Join(w.out, queuesPath), 0o755))
+}
+
+// queuedOutput is an output in the queues of a real outbox.
+type queuedOutput struct {
+	t      *testing.T
+	outbox *outbox.Outbox
+	queues []*outbox.Queue
+	items  []outbox.Item // by queue
+}
+
+// claimOutput moves the only file of an outbox into the given number of queues.
+func claimOutput(t *testing.T, o *outbox.Outbox, queues int) *queuedOutput {
+	out, route := &queuedOutput{t: t, outbox: o}, intake.File{}
+	for i := range queues {
+		q, err := o.Queue(fmt.Sprint("next@", i))
+		mustSucceed(t, err)
+		out.queues, route.To = append(out.queues, q), append(route.To, intake.Recipient{Queue: q.Name()})
+	}
+	for _, q := range out.queues {
+		nodetest.Eventually(t, "the claim", func() (bool, string) {
+			o.Rescan()
+			_, err := o.Pick(t.Context(), 10, func(intake.File) intake.File { return route })
+			items, dequeueErr := q.Dequeue(t.Context(), 1)
+			mustSucceed(t, err, dequeueErr)
+			out.items = append(out.items, items...)
+			return len(items) == 1, fmt.Sprintf("%+v", o.Stats())
+		})
+	}
+	return out
+}
+
+func (o *queuedOutput) finish(i int) {
+	errs, err := o.queues[i].Finish(o.t.Context(), o.items[i:i+1])
+	mustSucceed(o.t, err, errs[0])
+}
+
+func (o *queuedOutput) drop(i int) {
+	errs, err := o.queues[i].Drop(o.t.Context(), o.items[i:i+1])
+	mustSucceed(o.t, err, errs[0])
+}
+
+func (o *queuedOutput) deadLetter(i int) {
+	_, err := o.queues[i].DeadLetter(o.t.Context(), o.items[i:i+1], []outbox.Reason{{}})
+	mustSucceed(o.t, err)
+}
+
+func TestInputIsProcessedWhenItsOutputHasLeft(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		queues   int
+		archive  bool
+		stays    func(*queuedOutput)
+		leaves   func(*queuedOutput) // nil if the output stays for good
+		archived []string
+	}{
+		"delivered":    {queues: 1, leaves: func(o *queuedOutput) { o.finish(0) }},
+		"dropped":      {queues: 1, leaves: func(o *queuedOutput) { o.drop(0) }},
+		"archived":     {queues: 1, archive: true, leaves: func(o *queuedOutput) { o.finish(0) }, archived: []string{"a=a"}},
+		"shared":       {queues: 2, stays: func(o *queuedOutput) { o.finish(0) }, leaves: func(o *queuedOutput) { o.finish(1) }},
+		"dead letter":  {queues: 1, stays: func(o *queuedOutput) { o.deadLetter(0) }},
+		"shared, dead": {queues: 2, stays: func(o *queuedOutput) { o.deadLetter(0); o.finish(1) }},
+		"shared, archived": {
+			queues: 2, archive: true, stays: func(o *queuedOutput) { o.finish(1) }, leaves: func(o *queuedOutput) { o.finish(0) }, archived: []string{"a=a"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newFixture(t, "cat")
+			w.cfg.Out = w.out
+			cfg := outbox.Config{Dir: w.out, Config: intake.Config{Ready: intake.Rename}}
+			if mustSucceed(t, os.Mkdir(w.beside("archive"), 0o755)); c.archive {
+				cfg.Archive = w.beside("archive")
+			}
+			o, err := outbox.Open(t.Context(), cfg)
+			mustSucceed(t, err)
+			defer func() { mustSucceed(t, o.Close()) }()
+			f := w.track("a")
+			w.start()
+			w.await("a done")
+			out := claimOutput(t, o, c.queues)
+			if c.stays != nil {
+				c.stays(out)
+			}
+			if w.wantState(f, "pending"); c.leaves == nil {
+				return
+			}
+			c.leaves(out)
+			w.wantState(f, "processed")
+			w.awaitNoNotes()
+			w.wantState(f, "processed")
+			wantFiles(t, "archive", files(t, w.beside("archive")), c.archived...)
+		})
+	}
+}
+
+func TestChainEndsWithoutARunnerAndAfterAChangeOfTheOutbox(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, "cat")
+	w.useOutbox()
+	long := strings.Repeat("n", 250)
+	a, b := w.track("a"), w.track(long)
+	w.runUntil("a done", long+" done")
+	w.deliverOutput("a")
+	w.wantState(a, "processed")
+	w.wantState(b, "pending")
+	w.cfg.Out = ""
+	w.start()
+	w.deliverOutput(long)
+	w.awaitNoNotes()
+	w.wantState(b, "processed")
+}
+
+func TestInputWithoutOutputIsProcessedAtOnce(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, "test $RELAY_ATTEMPT = 2")
+	w.useOutbox()
+	f := w.track("a")
+	w.runUntil("a again", "a done")
+	w.wantState(f, "processed")
+}
+
+func TestOutputInheritsThePossibleDuplicateFlag(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, "cat")
+	w.useOutbox()
+	w.track("first")
+	PutTracked(t, w.in, "repeat", "repeat", spool.SenderTag+"shop"+spool.DuplicateTag)
+	w.put("plain")
+	w.runUntil("first done", "repeat done", "plain done")
+	for _, name := range []string{"first", "repeat", "plain"} {
+		tag, err := readTagAt(filepath.Join(w.out, name))
+		if err != nil || spool.PossibleDuplicate(tag) != (name == "repeat") || spool.HopsOf(tag) != "" || (tag == "") != (name == "plain") {
+			t.Errorf("%s: tag %q, %v", name, tag, err)
+		}
+	}
+	if links := glob(w.out, stageDir, "*", "*"+sentSuffix); len(links) != 2 {
+		t.Errorf("links: %q", links)
+	}
+}
+
+func TestOutputThatCannotBeFollowedIsReported(t *testing.T) {
+	t.Parallel()
+	for unsupported, want := range map[string]string{"": notAnOutbox, "link": lacksLinks, "symlink": lacksLinks} {
+		t.Run("without "+unsupported, func(t *testing.T) {
+			w, d := newFixture(t, "test $RELAY_ATTEMPT = 2 && cat"), disktest.New(t)
+			if w.cfg.Out, w.cfg.seams.open = w.out, d.Open; unsupported != "" {
+				w.useOutbox()
+			}
+			d.FailWhen(func(op disktest.Op) error {
+				if op.Kind == unsupported {
+					return syscall.EPERM
+				}
+				return nil
+			})
+			f := w.track("a")
+			w.track("b")
+			w.start()
+			w.await("a again", "a done", "b again", "b done")
+			w.wantState(f, "processed")
+			wantFiles(t, "outbox", files(t, w.out), "a=a", "b=b")
+			if got := w.counts().Chain.Unprotected; got != want || strings.Count(w.errorLog(), want) != 1 {
+				t.Errorf("status %q, log %q", got, w.errorLog())
+			}
+		})
+	}
+}
+
+func TestOutputOfAMissingOutboxIsLostUntilTheOutboxReturns(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, "cat")
+	w.useOutbox()
+	f := w.track("a")
+	w.start()
+	w.await("a done")
+	awaitLost := func(n int) {
+		nodetest.Eventually(t, "the status", func() (bool, string) { c := w.counts().Chain; return c.Lost == n, fmt.Sprint(c) })
+	}
+	mustSucceed(t, os.Rename(w.out, w.beside("unmounted")))
+	w.awaitState(f, "failed: output lost")
+	awaitLost(1)
+	mustSucceed(t, os.Rename(w.beside("unmounted"), w.out))
+	w.awaitState(f, "pending")
+	awaitLost(0)
+	mustSucceed(t, os.RemoveAll(w.out))
+	awaitLost(1)
+	mustSucceed(t, os.Remove(w.inJournal(notesDir, string(f.ID))))
+	awaitLost(0)
+	w.wantState(f, "processed")
+}
+
+// A copy with rsync -a turns each hard link into a file of its own.
+func TestCopiedOutboxDoesNotLookDelivered(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, "cat")
+	w.useOutbox()
+	f := w.track("a")
+	w.runUntil("a done")
+	mustSucceed(t, os.Remove(filepath.Join(w.out, "a")), os.WriteFile(filepath.Join(w.out, "a"), []byte("a"), 0o644),
+		os.Remove(glob(w.out, stageDir, "*", secondWitnessName)[0]))
+	w.wantState(f, "pending")
+	next := w.track("b")
+	w.start()
+	w.await("a done", "b done") // renews the witness
+	w.deliverOutput("b")
+	w.awaitState(next, "processed")
+	w.awaitState(f, "failed: output lost")
+}
+
+func TestCheckOfManyLinksIsBoundedUnlessOutputsLeave(t *testing.T) {
+	t.Parallel()
+	const outputs = 4 * chainBatchLinks
+	w := newFixture(t, "")
+	s, err := openStore(w.in, disk.Open)
+	mustSucceed(t, err)
+	stage, err := disk.Open(w.out)
+	mustSucceed(t, err, renewWitness(stage), stage.Close(), os.WriteFile(w.beside("output"), nil, 0o644))
+	reads := 0
+	c := &chain{store: s, seams: seams{open: func(path string) (disk.Dir, error) {
+		d, err := disk.Open(path)
+		return &beforeStat{d, func() { reads++ }}, err
+	}}}
+	for i := range outputs {
+		id, n := spool.NewTrackingID(fmt.Append(nil, i)), note{noteOutput, w.out}
+		mustSucceed(t, os.Link(w.beside("output"), filepath.Join(w.out, sentName(id))), writeNote(s.notes, string(id), n))
+		c.add(id, n)
+	}
+	if hasMore, err := c.checkSome(t.Context()); !hasMore || err != nil || reads > chainBatchLinks+1 {
+		t.Errorf("%d reads, %t, %v", reads, hasMore, err)
+	}
+	for _, link := range glob(w.out, "*"+sentSuffix) {
+		mustSucceed(t, os.Remove(link), os.WriteFile(link, nil, 0o644))
+	}
+	if hasMore, err := c.checkSome(t.Context()); hasMore || err != nil || len(glob(w.inJournal(notesDir, "*"))) > 0 {
+		t.Errorf("outputs remain: %t, %v", hasMore, err)
+	}
+	mustSucceed(t, s.close())
+}
