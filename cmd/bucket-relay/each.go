@@ -59,6 +59,10 @@ published once, even if the command ran several times. Empty output creates no
 file, except for an empty input with --keep-empty. Without --out, the output
 goes to standard output. If it cannot be written, the input is kept.
 
+If the collector has 'acknowledge: processed', the sender retains a file until
+its command or upload has succeeded, or until 'dead rm' has removed it. With
+--out, the output must also have left the outbox.
+
 Do not write results next to {}, as 'gzip {}' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
 

@@ -14,6 +14,10 @@
 // failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
 // The packages remote/s3 and remote/sftp implement it.
 //
+// A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
+// [States] tells a node the state of such a file. notes.go stores the states, reconcile.go repairs them, and
+// tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
+//
 // The package itself does not use a node or the network, and does not interpret file contents.
 //
 // The runner is the process that calls Run, and the journal is its directory .relay/each. An input
@@ -26,22 +30,29 @@
 //	  id                          "bucket-relay each 2 <uuid>\n": the format version and the ID
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
-//	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines
+//	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines;
+//	                              the last byte is a tab if no tracked file lacks its note
 //	  ordered                     exists if that process is ordered: a line with the version and [Config.BySender], then [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  retries                     its [RetryStatus] in the same form, if it has a destination
+//	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
+//	  try/<n>/.tag.<hash>         a symbolic link whose target is the tag of a command's tracked input
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
 //	  dead/<id>.<name>            a dead letter
 //	  dead/<id>-why.<name>        the reason, as JSON
 //	  dead/<id>-out.<name>        the command's output, if it was long
 //	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
+//	  notes/<tracking id>         the state of a tracked file; see below
+//	  notes/<hash>                an input with this path had a tag that could not be read; it is pending
 //	  leftovers/<time>/           files that a command left beside its input
 //
 //	<outbox>/.each/<uuid>/
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
+//	  <tracking id>.sent          a hard link to the output of a tracked input, until the output has left
+//	  .witness-1, .witness-2      one symbolic link with two names, which proves that link counts are valid
 //
 // <path> is the file's path in the inbox, and <hash> is the first half of the path's SHA-256 in
 // hexadecimal. <name> is the [spool.FlatName] of a path of up to 200 bytes. A longer path is never
@@ -68,4 +79,19 @@
 // At start, Run removes each .part and completes steps 5 to 7 for each .whole. It then kills the
 // surviving processes of the other attempts in try/ and schedules their files again. The
 // interrupted attempts count toward [Config.Tries].
+//
+// # Notes
+//
+// A tracked file that is not in the inbox is pending while try/1 has an entry for it. Otherwise its note
+// gives its state, and a file without a note is processed. A note is empty or has one line:
+//
+//	(empty)              pending; durable before the file leaves try/ without success, and before a dead letter is retried
+//	failed <code>        durable before the file becomes a dead letter; <code> is the Code of its [Why]
+//	discarded            durable before a dead letter is removed; expires after 30 days
+//	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1
+//	lost <directory>     the same, but failed for as long as that link is missing
+//
+// Before step 5, the runner durably removes the input's note. If the output can be followed, step 4
+// also creates the link, and the note becomes "output" instead. After the output has left, the runner
+// durably removes the note, and then removes the link.
 package each
