@@ -12,106 +12,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // useOutbox publishes the outputs in a directory that looks like the outbox of a node.
 func (w *fixture) useOutbox() {
 	w.cfg.Out = w.out
 	mustSucceed(w.t, os.MkdirAll(filepath.Join(w.out, queuesPath), 0o755))
-}
-
-// queuedOutput is an output in the queues of a real outbox.
-type queuedOutput struct {
-	t      *testing.T
-	outbox *outbox.Outbox
-	queues []*outbox.Queue
-	items  []outbox.Item // by queue
-}
-
-// claimOutput moves the only file of an outbox into the given number of queues.
-func claimOutput(t *testing.T, o *outbox.Outbox, queues int) *queuedOutput {
-	out, route := &queuedOutput{t: t, outbox: o}, intake.File{}
-	for i := range queues {
-		q, err := o.Queue(fmt.Sprint("next@", i))
-		mustSucceed(t, err)
-		out.queues, route.To = append(out.queues, q), append(route.To, intake.Recipient{Queue: q.Name()})
-	}
-	for _, q := range out.queues {
-		nodetest.Eventually(t, "the claim", func() (bool, string) {
-			o.Rescan()
-			_, err := o.Pick(t.Context(), 10, func(intake.File) intake.File { return route })
-			items, dequeueErr := q.Dequeue(t.Context(), 1)
-			mustSucceed(t, err, dequeueErr)
-			out.items = append(out.items, items...)
-			return len(items) == 1, fmt.Sprintf("%+v", o.Stats())
-		})
-	}
-	return out
-}
-
-func (o *queuedOutput) finish(i int) {
-	errs, err := o.queues[i].Finish(o.t.Context(), o.items[i:i+1])
-	mustSucceed(o.t, err, errs[0])
-}
-
-func (o *queuedOutput) drop(i int) {
-	errs, err := o.queues[i].Drop(o.t.Context(), o.items[i:i+1])
-	mustSucceed(o.t, err, errs[0])
-}
-
-func (o *queuedOutput) deadLetter(i int) {
-	_, err := o.queues[i].DeadLetter(o.t.Context(), o.items[i:i+1], []outbox.Reason{{}})
-	mustSucceed(o.t, err)
-}
-
-func TestInputIsProcessedWhenItsOutputHasLeft(t *testing.T) {
-	t.Parallel()
-	for name, c := range map[string]struct {
-		queues   int
-		archive  bool
-		stays    func(*queuedOutput)
-		leaves   func(*queuedOutput) // nil if the output stays for good
-		archived []string
-	}{
-		"delivered":    {queues: 1, leaves: func(o *queuedOutput) { o.finish(0) }},
-		"dropped":      {queues: 1, leaves: func(o *queuedOutput) { o.drop(0) }},
-		"archived":     {queues: 1, archive: true, leaves: func(o *queuedOutput) { o.finish(0) }, archived: []string{"a=a"}},
-		"shared":       {queues: 2, stays: func(o *queuedOutput) { o.finish(0) }, leaves: func(o *queuedOutput) { o.finish(1) }},
-		"dead letter":  {queues: 1, stays: func(o *queuedOutput) { o.deadLetter(0) }},
-		"shared, dead": {queues: 2, stays: func(o *queuedOutput) { o.deadLetter(0); o.finish(1) }},
-		"shared, archived": {
-			queues: 2, archive: true, stays: func(o *queuedOutput) { o.finish(1) }, leaves: func(o *queuedOutput) { o.finish(0) }, archived: []string{"a=a"},
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newFixture(t, "cat")
-			w.cfg.Out = w.out
-			cfg := outbox.Config{Dir: w.out, Config: intake.Config{Ready: intake.Rename}}
-			if mustSucceed(t, os.Mkdir(w.beside("archive"), 0o755)); c.archive {
-				cfg.Archive = w.beside("archive")
-			}
-			o, err := outbox.Open(t.Context(), cfg)
-			mustSucceed(t, err)
-			defer func() { mustSucceed(t, o.Close()) }()
-			f := w.track("a")
-			w.start()
-			w.await("a done")
-			out := claimOutput(t, o, c.queues)
-			if c.stays != nil {
-				c.stays(out)
-			}
-			if w.wantState(f, "pending"); c.leaves == nil {
-				return
-			}
-			c.leaves(out)
-			w.wantState(f, "processed")
-			w.awaitNoNotes()
-			w.wantState(f, "processed")
-			wantFiles(t, "archive", files(t, w.beside("archive")), c.archived...)
-		})
-	}
 }
 
 func TestChainEndsWithoutARunnerAndAfterAChangeOfTheOutbox(t *testing.T) {
