@@ -39,6 +39,8 @@ of JSON for each file.
 Retries do not create duplicates at a collector, but a second run sends the
 files again. If delivery must survive a crash of this machine, use an outbox.
 
+` + sendWaitHelp + `
+
 A collector behind a tunnel is reached through the member in --addr. With
 --tunnel, all collectors are, which suits a firewall or proxy that allows only
 that member's port. On a node with network.tunnel, the command uses the node's
@@ -48,6 +50,7 @@ On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
 token file, and give --addr with http://, as in the last example.`,
 		Example: `  bucket-relay send --to images photo.jpg
   bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
+  bucket-relay send --to orders --wait --wait-timeout 5m order-17.json
   bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz
   BUCKET_RELAY_TOKEN_FILE=/etc/bucket-relay/token \
     bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
@@ -55,12 +58,14 @@ token file, and give --addr with http://, as in the last example.`,
 	}
 	to := cmd.Flags().String("to", "", "destination cluster (required)")
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
+	wait := cmd.Flags().Bool("wait", false, "wait until the consumers have processed the files")
+	waitTimeout := cmd.Flags().Duration("wait-timeout", send.MaxWait, "how long --wait waits after the last upload")
 	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
 	modeName := cmd.Flags().String("compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
 	alwaysTunnel := cmd.Flags().Bool("tunnel", false, "connect only to the member in --addr, which relays to all collectors")
 	completeFlag(cmd, "compress", oneOf("auto", "never", "always"))
 	completeFlag(cmd, "to", completeFromNode(clusterNames))
-	noCompletion(cmd, "timeout", "parallel")
+	noCompletion(cmd, "timeout", "wait-timeout", "parallel")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		switch {
 		case *to == "":
@@ -69,6 +74,10 @@ token file, and give --addr with http://, as in the last example.`,
 			return usageError{fmt.Errorf("--parallel %d: want 1 to 100", *parallel)}
 		case *timeout < 0:
 			return usageError{fmt.Errorf("--timeout %s is negative", *timeout)}
+		case cmd.Flags().Changed("wait-timeout") && !*wait:
+			return usageError{errors.New("--wait-timeout needs --wait")}
+		case *waitTimeout <= 0 || *waitTimeout > send.MaxWait:
+			return usageError{fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because a collector remembers a file for only a day", *waitTimeout)}
 		}
 		mode, err := compress.ParseMode(*modeName)
 		if err != nil {
@@ -86,17 +95,25 @@ token file, and give --addr with http://, as in the last example.`,
 			return err
 		}
 		defer sender.Close()
-		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now()}
+		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now(), waits: *wait}
 		s.known = sync.OnceValue(func() directory { return promptDirectory(ctx, c.node) })
 		s.suggestTunnel.Store(!*alwaysTunnel)
-		arrived := sender.Send(ctx, c.args, s, s.printResult)
-		s.line.Erase()
-		if !c.json && len(c.args) > 1 {
-			fmt.Fprintf(c.stderr, "%d of %s acknowledged, %s in %s (%s/s)\n", s.arrived, console.Count(len(c.args), "file", "files"),
-				console.Bytes(s.moved), console.Took(time.Since(s.started)), console.Bytes(int64(s.rate())))
+		if !*wait {
+			return sendFiles(ctx, sender, s)
 		}
-		return failUnless(arrived, s.err)
+		return sendAndWait(ctx, sender, s, *waitTimeout)
 	})
+}
+
+// sendFiles sends the files of the command line, and returns the command's result.
+func sendFiles(ctx context.Context, sender *send.Sender, s *sendProgress) error {
+	arrived := sender.Send(ctx, s.args, s, s.printResult)
+	s.line.Erase()
+	if !s.json && len(s.args) > 1 {
+		fmt.Fprintf(s.stderr, "%d of %s acknowledged, %s in %s (%s/s)\n", s.arrived, console.Count(len(s.args), "file", "files"),
+			console.Bytes(s.moved), console.Took(time.Since(s.started)), console.Bytes(int64(s.rate())))
+	}
+	return failUnless(arrived, s.err)
 }
 
 // plainURL returns a node's address with the scheme http, which a command that has a token does not
@@ -110,13 +127,15 @@ type sendProgress struct {
 	line    *console.Line
 	started time.Time
 	known   func() directory // may be nil
+	waits   bool             // a wait follows, which prints the JSON
 	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
 	suggestTunnel atomic.Bool
 
-	mu              sync.Mutex // guards the fields below
-	expected, moved int64      // bytes
-	ended, arrived  int        // files
-	err             error      // errors from writing the output
+	mu              sync.Mutex    // guards the fields below
+	expected, moved int64         // bytes
+	ended, arrived  int           // files
+	err             error         // errors from writing the output
+	sent            []send.Result // the results so far, if waits is set
 }
 
 // Expect adjusts the total number of bytes to send.
@@ -195,9 +214,12 @@ func (s *sendProgress) printResult(d send.Result) {
 	if d.Arrived() {
 		s.arrived++
 	}
-	if s.json {
-		s.err = errors.Join(s.err, json.NewEncoder(s.stdout).Encode(d))
-	} else if len(d.Receipts) > 0 {
+	if s.waits {
+		s.sent = append(s.sent, d)
+	} else if s.json {
+		s.printJSONLocked(d)
+	}
+	if !s.json && len(d.Receipts) > 0 {
 		s.line.Above(s.stdout, deliveryText(d, s.collectorName))
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.Errors)) {
@@ -207,6 +229,11 @@ func (s *sendProgress) printResult(d send.Result) {
 		}
 		s.line.Above(s.stderr, fmt.Sprintf("%s: %snot sent: %s", console.Printable(d.File), who, d.Errors[id]))
 	}
+}
+
+// printJSONLocked prints the result for one file as a line of JSON.
+func (s *sendProgress) printJSONLocked(d send.Result) {
+	s.err = errors.Join(s.err, json.NewEncoder(s.stdout).Encode(d))
 }
 
 // deliveryText lists the recipients of a file, with its size and the time taken.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/link"
@@ -79,7 +80,9 @@ func statesIn(in Inbox, keys []string) ([]spool.Processing, error) {
 }
 
 // unavailable returns an error that results in 503, whichever sentinels err wraps.
-func unavailable(err error) error { return fmt.Errorf("%w: %s", httpapi.ErrUnavailable, err.Error()) }
+func unavailable(err error) error {
+	return fmt.Errorf("%w: %s", httpapi.ErrUnavailable, strings.TrimPrefix(err.Error(), httpapi.ErrUnavailable.Error()+": "))
+}
 
 // inboxFor returns the function that provides the inbox for the files of a request. If the request has
 // Relay-After, the inbox must know that file. The function then always returns that inbox, because an

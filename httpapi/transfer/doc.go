@@ -69,6 +69,32 @@
 // The later files get the code "behind". A collector repeats the header in its response, also to a
 // single file, and a sender sends an ordered batch only after such a response.
 //
+// "Relay-After: <idempotency key>" on a PUT, PATCH or POST names an earlier file. A collector that has
+// neither a ledger row nor a watermark for that file rejects the whole request with 409 "after-unknown".
+//
+// # Processing states
+//
+// A response with receipts has "Relay-Acknowledge: processed" if the sender should retain the files
+// until they are processed. The sender then queries up to 512 files at a time with "RELAY-ASK /". The
+// request may have Relay-To and Relay-Cluster. Its body is:
+//
+//	query   = 1*(0x00 key:string | ids)
+//	ids     = count:uvarint outbox:16 bytes epoch:8 bytes count*(step:uvarint)
+//
+// The first form is any idempotency key. The second is a list of item ids of one epoch, which is
+// big-endian. Each step is added to the previous sequence number, starting at 0.
+//
+// The response has the type application/vnd.bucket-relay.states, and covers the files in their order:
+//
+//	states  = 1*(count:uvarint state:byte [reason:string]) checksum:8 bytes
+//
+// The states are 1 unknown, 2 pending, 3 failed, 4 discarded and 5 processed. Only state 3 has a reason,
+// of up to 120 printable ASCII characters. The checksum is the start of the SHA-256 of the query followed
+// by the response up to the checksum.
+//
+// A collector that does not acknowledge processed files responds 405 with a problem document. Any error
+// of the inbox results in 503.
+//
 // # Compression
 //
 // Bodies are never encoded. On a slow link, package compress compresses the whole connection. A

@@ -4,4 +4,6 @@
 // them as an uploader does. It reports the outcome for each file as a [Result], and intermediate
 // steps to a [Progress]. It keeps no state on disk: files that are undelivered when the process
 // exits are not retried.
+//
+// [Sender.Wait] then waits until the consumers have processed the files, and sends lost files again.
 package send

@@ -61,6 +61,14 @@ func (f *file) unchanged() error {
 	return err
 }
 
+// withoutPath returns the cause of a file's error, for a message that already names the file.
+func withoutPath(err error) error {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		return pe.Err
+	}
+	return err
+}
+
 // statRegular follows symbolic links and rejects anything but a regular file. Call it before
 // opening the file, because opening a FIFO would block.
 func statRegular(path string) (fs.FileInfo, error) {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -54,8 +53,8 @@ type Source interface {
 // Progress receives progress reports from several goroutines concurrently. Each call blocks the
 // file that it reports on, so it should return quickly.
 type Progress interface {
-	// Expect reports the total number of bytes to send. It is called once, before the other
-	// methods.
+	// Expect reports the total number of bytes to send. It is called before the other methods,
+	// and again with the size of each file that a wait sends again.
 	Expect(bytes int64)
 	// Reading reports how many bytes of a file have been read to compute its digest.
 	Reading(file string, upTo, size int64)
@@ -78,7 +77,23 @@ type Result struct {
 	Errors   map[string]string `json:"errors,omitempty"` // by collector; "" holds an error with the file itself
 	Took     time.Duration     `json:"-"`
 	// PossibleDuplicate reports that the file failed over while in doubt, so a second collector may have it.
+	// It is also set if a wait has sent the file again.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
+	// Processing is set by [Sender.Wait]. It has one entry for each receipt, in the same order.
+	Processing []Processing `json:"processing,omitempty"`
+
+	id     string // the idempotency key
+	number int    // the file's index in the call of Send
+	copies []*deliveredCopy
+}
+
+// summarize derives Receipts and PossibleDuplicate from the copies.
+func (r *Result) summarize() {
+	slices.SortFunc(r.copies, func(a, b *deliveredCopy) int { return cmp.Compare(a.receipt.Collector, b.receipt.Collector) })
+	r.Receipts = make([]Receipt, len(r.copies))
+	for i, c := range r.copies {
+		r.Receipts[i], r.PossibleDuplicate = c.receipt, r.PossibleDuplicate || c.duplicate
+	}
 }
 
 // Receipt is an alias for callers that may not import package spool.
@@ -150,7 +165,7 @@ func (s *Sender) Send(ctx context.Context, files []string, progress Progress, do
 // is the same for every collector.
 func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, progress Progress) Result {
 	start := time.Now()
-	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []Receipt{}, Errors: make(map[string]string)}
+	r := Result{File: path, Cluster: s.cfg.Cluster, Receipts: []Receipt{}, Errors: make(map[string]string), id: id, number: n}
 	var mu sync.Mutex // guards r
 	fail := func(collector fsm.CollectorID, err error) {
 		if ctx.Err() != nil {
@@ -160,10 +175,7 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	}
 	f, err := openFile(ctx, path, progress)
 	if err != nil {
-		if pe, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pe.Err // the Result already has the path
-		}
-		fail("", err)
+		fail("", withoutPath(err))
 		return r
 	}
 	defer func() { _ = f.Close() }() // read-only
@@ -188,11 +200,11 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 				fail(c.to().ID, err)
 				return
 			}
-			r.Receipts = append(r.Receipts, receipt)
+			r.copies = append(r.copies, &deliveredCopy{holder: c.to(), receipt: receipt, receivedAt: time.Now()})
 		})
 	}
 	wg.Wait()
-	slices.SortFunc(r.Receipts, func(a, b Receipt) int { return cmp.Compare(a.Collector, b.Collector) })
+	r.summarize()
 	r.Took = time.Since(start)
 	return r
 }

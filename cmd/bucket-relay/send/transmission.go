@@ -65,7 +65,7 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 		if ok {
 			err = attemptError{failed}
 		}
-		if !ok || ctx.Err() != nil || failed.Outcome == link.Permanent || failed.Outcome == link.Settled || failed.Code == link.CodeSource {
+		if !ok || ctx.Err() != nil || !isRetryable(failed) {
 			return receipt, err // delivered, or not retryable
 		}
 		if changed := c.file.unchanged(); changed != nil {
@@ -94,6 +94,11 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 			c.switchTo(next)
 		}
 	}
+}
+
+// isRetryable reports whether another attempt with the same file may succeed.
+func isRetryable(e *link.Error) bool {
+	return e.Outcome != link.Permanent && e.Outcome != link.Settled && e.Code != link.CodeSource
 }
 
 // switchTo switches to another candidate and resets the progress, which is per collector.
