@@ -109,7 +109,7 @@ func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duratio
 		}
 		return checkWarning, checked{Summary: summary, Remedy: b.cause.Remedy, Backlog: &b}, nil
 	}
-	if i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained }); i >= 0 {
+	if i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue }); i >= 0 {
 		s := spools.Spools[i]
 		return checkWarning, checked{Summary: fmt.Sprintf("%s: outbox %s: %s", status.Name, s.Name, s.Reason), Remedy: s.Remedy, Backlog: &b}, nil
 	}

@@ -47,7 +47,7 @@ type QueueRow struct {
 	// Unreachable explains why the collector receives no files. It is empty if the collector is
 	// reachable or not in the table.
 	Unreachable string        `json:"unreachable,omitempty"`
-	In          []OutboxQueue `json:"in"`    // the queues that have files
+	In          []OutboxQueue `json:"in"`    // the queues that have files, or a problem with retained files
 	Nodes       []string      `json:"nodes"` // ids of the nodes that have this queue
 
 	nodeID string // of the node that runs the collector
@@ -75,7 +75,7 @@ func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 	}
 	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
 	retained := r.Retained.Plus(q.Retained)
-	if q.Files > 0 || q.Retained.Files > 0 && q.Status == httpapi.StatusStuck {
+	if q.Files > 0 || q.Retained.Files > 0 && (q.Status == httpapi.StatusStuck || q.Code == spool.CodeRetained) {
 		if len(r.In) == 0 || worseFirst(q.Condition().Status, r.Condition().Status) < 0 {
 			r.Queue = q
 		}

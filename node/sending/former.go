@@ -163,7 +163,7 @@ func (r *role) isDrained() bool {
 	quiet := r.outbox.IsUpToDate() // must precede reading the counts
 	sending := inFlight(r.uploader.Status())
 	st := r.outbox.Stats()
-	return quiet && sending+st.Claimed+st.Dead+len(st.Rejected) == 0 && st.Unclaimed == countIntended(st)
+	return quiet && sending+st.Claimed+st.Retained+st.Dead+len(st.Rejected) == 0 && st.Unclaimed == countIntended(st)
 }
 
 func (r *role) record() formerRecord {

@@ -38,6 +38,11 @@ func (staticNetwork) Table() (fsm.Table, <-chan struct{}) {
 // mustStart opens one empty outbox named "out". None of the loops run.
 func mustStart(t *testing.T) (*Outboxes, *role) {
 	t.Helper()
+	return mustStartIn(t, staticNetwork{})
+}
+
+func mustStartIn(t *testing.T, nw Network) (*Outboxes, *role) {
+	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "out"), 0o750), os.Mkdir(filepath.Join(dir, "data"), 0o750)); err != nil {
 		t.Fatal(err)
@@ -52,7 +57,7 @@ func mustStart(t *testing.T) (*Outboxes, *role) {
 		t.Fatal(err)
 	}
 	o, err := New(t.Context(), Config{
-		Outboxes: cfg.Uploaders, DataDir: cfg.DataDir, Network: staticNetwork{}, NodeNames: func() map[string]string { return nil },
+		Outboxes: cfg.Uploaders, DataDir: cfg.DataDir, Network: nw, NodeNames: func() map[string]string { return nil },
 		Mounts: mounts, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

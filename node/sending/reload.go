@@ -92,12 +92,16 @@ func (o *Outboxes) drop(r *role) []string {
 	} else {
 		o.closeAndRemove(r)
 	}
-	files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st)
-	if files <= 0 {
-		return nil
+	var warnings []string
+	if files := st.Unclaimed + st.Claimed + st.Dead - countIntended(st); files > 0 {
+		r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
+		warnings = append(warnings, fmt.Sprintf("unsent files that stay in %s until it is configured as an outbox again: %d", path, files))
 	}
-	r.log.Warn("outbox was removed from the configuration but still has unsent files", "path", path, "files", files)
-	return []string{fmt.Sprintf("unsent files that stay in %s until it is configured as an outbox again: %d", path, files)}
+	if st.Retained > 0 {
+		r.log.Warn("outbox was removed from the configuration but still retains files", "path", path, "files", st.Retained)
+		warnings = append(warnings, fmt.Sprintf("delivered and not processed files that stay in %s until it is configured as an outbox again: %d", path, st.Retained))
+	}
+	return warnings
 }
 
 // closeChanged closes an outbox whose settings have changed.

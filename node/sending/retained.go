@@ -27,8 +27,6 @@ const (
 	idleTime = 10 * time.Minute
 	// blockBytes is the space that a small file occupies on common file systems.
 	blockBytes = 4096
-	// maxRetained is the most files that a queue retains.
-	maxRetained = 100_000
 )
 
 // Retained sums up the files that an outbox has delivered and keeps until they are processed.
@@ -39,8 +37,9 @@ type Retained struct {
 }
 
 // retainedOf returns the total of an outbox's queues. The queues of a cluster in mode all share their files,
-// so the largest stands for the cluster. A file that went to several clusters counts for each.
-func retainedOf(queues []delivery.QueueStatus, table fsm.Table) (total Retained) {
+// so the largest stands for the cluster. Clusters may share files too, so the total is scaled down to onDisk,
+// the number of files in all queues.
+func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (total Retained) {
 	byCluster := map[fsm.ClusterName]Retained{}
 	for _, q := range queues {
 		r, sum := q.Retained, byCluster[q.Cluster]
@@ -58,6 +57,13 @@ func retainedOf(queues []delivery.QueueStatus, table fsm.Table) (total Retained)
 	}
 	for _, sum := range byCluster {
 		total.Files, total.Failed, total.Bytes = total.Files+sum.Files, total.Failed+sum.Failed, total.Bytes+sum.Bytes
+	}
+	if total.Files > onDisk {
+		total.Bytes = int64(float64(total.Bytes) * float64(onDisk) / float64(total.Files))
+		total.Files, total.Failed = onDisk, min(total.Failed, onDisk)
+	}
+	if total.Files == 0 {
+		return Retained{}
 	}
 	return total
 }
@@ -103,12 +109,12 @@ func (s Status) retainedSpace() spool.Condition {
 // a working consumer, so it needs an operator only if no file finishes.
 func (s Status) retainedFiles() spool.Condition {
 	q := slices.MaxFunc(s.Queues, func(a, b delivery.QueueStatus) int { return cmp.Compare(a.Retained.Files, b.Retained.Files) })
-	share := float64(q.Retained.Files) / maxRetained
+	share := float64(q.Retained.Files) / delivery.MaxRetained
 	if share < warnShare {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(q)
-	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", maxRetained, cause.text),
+	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", delivery.MaxRetained, cause.text),
 		cause.remedy+"; at the limit, the queue sends no more files")
 	if share >= alarmShare && cause.lasts {
 		c.Status = spool.StatusStuck
@@ -141,10 +147,12 @@ type retentionCause struct {
 }
 
 func causeOfRetention(q delivery.QueueStatus) retentionCause {
-	r, collector := q.Retained, "collector "+string(q.Collector)
+	r, collector := q.Retained, "collector "+string(holderOf(q))
 	isIdle := time.Since(r.LastFinished) >= idleTime && time.Since(r.Oldest) >= idleTime
 	switch {
-	case q.State == delivery.StateBackoff, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
+	case q.Condition.Code == spool.CodeRetained && r.Files < delivery.MaxRetained: // the queries fail
+		return retentionCause{"of a problem with " + collector + " (" + q.Condition.Reason + ")", q.Condition.Remedy, isIdle}
+	case q.State == delivery.StateBackoff && holderOf(q) == q.Collector, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
 		return retentionCause{
 			text:   fmt.Sprintf("the node cannot ask %s which files are processed (%s)", collector, q.Condition.Reason),
 			remedy: cmp.Or(q.Condition.Remedy, "check "+collector+" and the network path to it"), lasts: isIdle,
@@ -162,8 +170,11 @@ func FailedRemedy(q delivery.QueueStatus) string {
 	if q.Retained.Failed == 0 {
 		return ""
 	}
-	return fmt.Sprintf("run `bucket-relay dead ls` on the node of collector %s; there, `dead retry ID` processes a file again, and `dead rm ID --yes` discards it", q.Collector)
+	return fmt.Sprintf("run `bucket-relay dead ls` on the node of collector %s; there, `dead retry ID` processes a file again, and `dead rm ID --yes` discards it", holderOf(q))
 }
+
+// holderOf returns the collector that has the oldest retained file of a queue. It may be a stand-in.
+func holderOf(q delivery.QueueStatus) fsm.CollectorID { return cmp.Or(q.Retained.Holder, q.Collector) }
 
 // diskBytes estimates the space that files occupy.
 func diskBytes(files int, bytes int64) int64 { return max(bytes, int64(files)*blockBytes) }

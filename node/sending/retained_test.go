@@ -1,14 +1,21 @@
 package sending
 
 import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/linktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -23,7 +30,7 @@ func retaining(files int, bytes int64, change func(*Status, *delivery.QueueStatu
 	if change != nil {
 		change(&s, &s.Queues[1])
 	}
-	s.Retained = retainedOf(s.Queues, fsm.Table{})
+	s.Retained = retainedOf(s.Queues, fsm.Table{}, files+1)
 	return s
 }
 
@@ -56,11 +63,17 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"most of the inodes": {retaining(3000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
 			spool.StatusStuck, "inodes", ""},
 
-		"half of the files":                {retaining(maxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
-		"most of the files":                {retaining(maxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
-		"a slow consumer paces its sender": {retaining(maxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
+		"half of the files":                {retaining(delivery.MaxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
+		"most of the files":                {retaining(delivery.MaxRetained*3/4, 1, nil), spool.StatusStuck, stopped, ""},
+		"a slow consumer paces its sender": {retaining(delivery.MaxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
 
-		"the collector is the cause":   {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask collector k1 which files are processed (connection refused)", "start it"},
+		"the collector is the cause": {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask collector k1 which files are processed (connection refused)", "start it"},
+		"a stand-in has the files": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) { unreachable(s, q); q.Retained.Holder = "k2" }),
+			spool.StatusStuck, "the consumer of collector k2 has stopped", ""},
+		"queries fail": {retaining(100, 3e9, func(_ *Status, q *delivery.QueueStatus) {
+			q.Condition = spool.Waiting("503", "check it").WithCode(spool.CodeRetained)
+		}),
+			spool.StatusStuck, "because of a problem with collector k1 (503)", "check it"},
 		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at collector k1", "dead ls"},
 		"one dead letter is not":       {retaining(100, 3e9, failed(1, false)), spool.StatusStuck, stopped, ""},
 		"unless the outbox is ordered": {retaining(100, 3e9, failed(1, true)), spool.StatusStuck, "files have failed", "dead ls"},
@@ -88,9 +101,44 @@ func TestRetainedWarningStaysTheSameWhileFilesArrive(t *testing.T) {
 func TestFileRetainedForAllCollectorsCountsOnce(t *testing.T) {
 	queues := retaining(7, 700, nil).Queues
 	for mode, want := range map[fsm.Mode]int{fsm.ModeAll: 7, fsm.ModeOne: 8} {
-		if got := retainedOf(queues, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Mode: mode}}}); got.Files != want {
+		if got := retainedOf(queues, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Mode: mode}}}, 8); got.Files != want {
 			t.Errorf("mode %s: %+v", mode, got)
 		}
+	}
+	queues[0].Cluster, queues[0].Retained = "other", queues[1].Retained
+	if got := retainedOf(queues, fsm.Table{}, 7); got.Files != 7 || got.Bytes != 700 {
+		t.Errorf("two clusters: %+v", got)
+	}
+}
+
+// networkAt is a staticNetwork whose collector listens at an address.
+type networkAt struct {
+	staticNetwork
+	collector link.Endpoint
+}
+
+func (n networkAt) Table() (fsm.Table, <-chan struct{}) {
+	address := netip.MustParseAddrPort(n.collector.Address)
+	c := fsm.Collector{ID: fsm.CollectorID(n.collector.Collector), Cluster: "c", Address: address.Addr().String(), Port: int(address.Port()), State: fsm.StateActive}
+	return fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}, nil
+}
+
+// A replaced outbox is closed once it is drained, and would then stop protecting its files.
+func TestOutboxWithRetainedFilesIsNotEmpty(t *testing.T) {
+	o, r := mustStartIn(t, networkAt{collector: linktest.StartAcknowledgingCollector(t).Endpoint})
+	nodetest.MustWrite(t, filepath.Join(r.path(), ".a"), "a")
+	if err := os.Rename(filepath.Join(r.path(), ".a"), filepath.Join(r.path(), "a")); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Eventually(t, "a retained file", func() (bool, string) {
+		s := o.Statuses()[0]
+		return s.Retained.Files == 1 && s.Queued+s.InFlight == 0 && r.outbox.IsUpToDate(), fmt.Sprintf("%+v", s)
+	})
+	if r.isDrained() {
+		t.Error("the outbox counts as drained")
+	}
+	if warnings := o.drop(r); len(warnings) != 1 || !strings.Contains(warnings[0], "delivered and not processed") {
+		t.Errorf("removing the outbox warns: %q", warnings)
 	}
 }
 

@@ -112,7 +112,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Space = *space
 	}
 	loopback := o.network.Loopback()
-	s.Retained = retainedOf(s.Queues, loopback.Table())
+	s.Retained = retainedOf(s.Queues, loopback.Table(), s.Stats.Claimed+s.Stats.Retained)
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
 		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)

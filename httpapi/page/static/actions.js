@@ -50,7 +50,7 @@ export const closeDialog = () => dialog.close();
 // A closed dialog must not keep an invitation in the document.
 dialog.addEventListener('close', () => dialog.open || dialog.replaceChildren());
 
-const p = (text) => el('p', {}, text);
+const p = (text) => text && el('p', {}, text);
 
 const change = (method, path, body) => request(path, { method, body: body && JSON.stringify(body) }).then(readResponse);
 
@@ -87,7 +87,8 @@ function drain(row) {
   const path = `v1/clusters/${encodeURIComponent(row.cluster)}/collectors/${encodeURIComponent(row.collector)}/drain`;
   confirm({
     title: undo ? `Stop draining ${row.name}?` : `Drain ${row.name}?`,
-    body: [p(undo ? 'The collector will receive new files again.' : `The collector will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`)],
+    body: [p(undo ? 'The collector will receive new files again.' : `The collector will receive no new files. The ${files(row.files)} already queued for it may still be delivered to it.`),
+      p(!undo && row.retained && `Its consumer has not processed ${files(row.retained.files)} yet. Senders send such files again if the collector is removed.`)],
     button: undo ? 'Stop draining' : 'Drain',
   }, async () => {
     await change('POST', undo ? `${path}?undo` : path);
@@ -205,7 +206,8 @@ export function removeSite(site) {
   confirm({
     title: `Remove site ${site.name}?`, danger: true, button: 'Remove the site',
     body: [p(`Do this only if the site is retired. The network forgets the site${collectors}. No files are deleted.`),
-      p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no queued files.')],
+      p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no queued files.'),
+      p(site.retained && `The site has the second copy of ${files(site.retained.files)} that no consumer has processed yet.`)],
   }, async () => {
     await change('DELETE', `v1/sites/${encodeURIComponent(site.id)}`);
     notify(`Site ${site.name} is removed.`);

@@ -32,7 +32,7 @@ export const backlog = (n, oldest) => (n ? `${files(n)} queued${oldest >= 1 ? `,
 // retained describes the files that are delivered and not processed, or returns '' if there are none. A table cell passes brief.
 export function retained(r, { brief = false } = {}) {
   if (!r?.files) return '';
-  return [`${number(r.files)} ${brief ? '' : 'delivered and '}not processed`, r.oldest_s >= 1 && `oldest ${duration(r.oldest_s)}`, r.failed && `${number(r.failed)} failed`].filter(Boolean).join(', ');
+  return [`${number(r.files)} ${brief ? '' : 'delivered and '}not processed`, r.oldest_s >= 1 && `oldest ${duration(r.oldest_s)}`, r.failed && `${number(r.failed)}\u00a0failed`].filter(Boolean).join(', ');
 }
 
 // deliveries describes the sum of several queues, in which a file counts once for each collector.

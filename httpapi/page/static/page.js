@@ -92,7 +92,7 @@ function drawSummary(f) {
   const tiles = [
     ['Delivered', 'clusters', rate(f.files_per_s), 'files in the last minute'],
     ['Queued', 'clusters', number(f.files), f.files ? join(f.at_sites && `${number(f.at_sites)} of them at sites`, `oldest ${duration(f.oldest_s)}`) : 'no files wait'],
-    f.retained && ['Not processed', 'nodes', number(f.retained.files), join(`oldest ${duration(f.retained.oldest_s)}`, f.retained.failed && `${number(f.retained.failed)} failed`)],
+    f.retained && ['Not processed', 'nodes', number(f.retained.files), join(`oldest ${duration(f.retained.oldest_s)}`, f.retained.failed && `${number(f.retained.failed)}\u00a0failed`)],
     ['Dead letters', 'dead', number(f.dead), f.dead ? 'not delivered' : 'nothing to review', f.dead && 'stuck'],
     ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
     f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : 'all in contact', f.sites_ok < f.sites && 'waiting'],

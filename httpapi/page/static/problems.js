@@ -15,7 +15,7 @@ export function drawProblems({ problems, summary }) {
   const others = problems.rows.length - urgent;
   $('problems').className = `card ${urgent ? 'stuck' : others ? 'waiting' : 'ok'}`;
   setText($('verdict'), urgent ? `${count(urgent, 'problem needs', 'problems need')} attention` : others ? 'Nothing is stuck' : 'Everything is working');
-  const fine = summary.files ? 'Queued files are on their way.' : 'No files are waiting.';
+  const fine = summary.files ? 'Queued files are on their way.' : summary.retained ? 'All files are delivered, and some are not processed yet.' : 'No files are waiting.';
   setText($('verdict-detail'), others ? `${count(others, urgent ? 'more warning' : 'warning')}` : urgent ? '' : fine);
 
   const visible = unfolded || problems.total <= FOLDED + 1 ? problems.rows : problems.rows.slice(0, FOLDED);

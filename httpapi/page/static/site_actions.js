@@ -167,6 +167,7 @@ export async function revokeSite(site) {
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,
     body: [p("The network rejects all of the site's tokens and closes its tunnels. This cannot be undone."), ...(planned.inboxes || []).map(fate),
       p(planned.backlog && `The device cannot send the ${files(planned.backlog)} that it last reported in its outboxes.`),
+      p(planned.retained && `The device has the second copy of ${files(planned.retained)} that no consumer has processed yet.`),
       p(`To put a device in its place, run \`bucket-relay invite ${site.name} --replace\`.`, 'soft')],
   }, async () => {
     await call('v1/sites/revoke', {}, request);
