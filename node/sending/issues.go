@@ -63,10 +63,11 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 
 // queueIssues returns the issues of the queues that hold files, sorted by queue. Queues with the same
 // remedy share a cause, so the log has one line for a collector that several outboxes wait for. Retained
-// files are never late, so a queue that has no other files counts only if it is stuck.
+// files are never late, so a queue that has no other files counts only if it is stuck or its
+// queries fail.
 func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 	for _, q := range queues {
-		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && q.Condition.Status == spool.StatusStuck
+		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && (q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained)
 		if Exists(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Remedy}
 			all = append(all, issue.Affecting(q.Depth.Files, q.Depth.Oldest))

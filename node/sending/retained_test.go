@@ -55,6 +55,10 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 			spool.StatusOK, "", ""},
 		"a stuck queue without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) { q.Condition = spool.Stuck("blocked", "unblock") }),
 			spool.StatusStuck, "blocked", "unblock"},
+		"failing queries without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) {
+			q.Condition = spool.Waiting("503", "").WithCode(spool.CodeRetained)
+		}),
+			spool.StatusWaiting, "503", ""},
 
 		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use more than half of the space available to the outbox, because " + stopped, "start or repair"},
 		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
@@ -111,7 +115,7 @@ func TestFileRetainedForAllCollectorsCountsOnce(t *testing.T) {
 	}
 }
 
-// networkAt is a staticNetwork whose collector listens at an address.
+// networkAt is a Network whose cluster orders has one collector.
 type networkAt struct {
 	staticNetwork
 	collector link.Endpoint
@@ -119,13 +123,13 @@ type networkAt struct {
 
 func (n networkAt) Table() (fsm.Table, <-chan struct{}) {
 	address := netip.MustParseAddrPort(n.collector.Address)
-	c := fsm.Collector{ID: fsm.CollectorID(n.collector.Collector), Cluster: "c", Address: address.Addr().String(), Port: int(address.Port()), State: fsm.StateActive}
-	return fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Name: "c", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}, nil
+	c := fsm.Collector{ID: fsm.CollectorID(n.collector.Collector), Cluster: "orders", Address: address.Addr().String(), Port: int(address.Port()), State: fsm.StateActive}
+	return fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"orders": {Name: "orders", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}, nil
 }
 
 // A replaced outbox is closed once it is drained, and would then stop protecting its files.
 func TestOutboxWithRetainedFilesIsNotEmpty(t *testing.T) {
-	o, r := mustStartIn(t, networkAt{collector: linktest.StartAcknowledgingCollector(t).Endpoint})
+	o, r := mustStartIn(t, networkAt{collector: linktest.StartAcknowledgingCollector(t).Endpoint}, "orders")
 	nodetest.MustWrite(t, filepath.Join(r.path(), ".a"), "a")
 	if err := os.Rename(filepath.Join(r.path(), ".a"), filepath.Join(r.path(), "a")); err != nil {
 		t.Fatal(err)
