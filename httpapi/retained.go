@@ -28,8 +28,8 @@ func (r Retained) Plus(other Retained) Retained {
 	}
 }
 
-// Unprotected counts the files that an inbox with `acknowledge: processed` has published since its node
-// started, and that no sender retains. They do not survive the loss of the inbox.
+// Unprotected counts the files that an inbox with `acknowledge: processed` has published since it was
+// opened, and that no sender retains. They do not survive the loss of the inbox.
 type Unprotected struct {
 	Files   int      `json:"files"`
 	Senders []string `json:"senders,omitempty"` // the names of at most 5 of their senders, sorted

@@ -108,7 +108,7 @@ var (
 	metricEachBacklog  = gauge("inbox_each_backlog_age_seconds", "How long the oldest file has waited because 'bucket-relay each' is blocked or must retry an upload.", "inbox", "collector")
 	metricHeldBack     = gauge("inbox_held_back_files", "Files that 'bucket-relay each --ordered' holds back behind a failed file.", "inbox", "collector")
 	metricLeftovers    = gauge("inbox_leftovers", "Directories with files that commands of 'bucket-relay each' left beside their input.", "inbox", "collector")
-	metricNotRetained  = counter("inbox_unprotected_files_total", "Files that an inbox with `acknowledge: processed` has published, and that no sender retains. Other inboxes have no series.", "inbox", "collector")
+	metricNotRetained  = gauge("inbox_unprotected_files", "Files that an inbox with `acknowledge: processed` has published since it was opened, and that no sender retains. Other inboxes have no series.", "inbox", "collector")
 	metricRefused      = counter("inbox_refused_connections_total", "Connections to an inbox that were rejected because of the connection limits.", "inbox", "collector")
 
 	metricPolls     = gauge("network_blocked_polls", "Long polls that are waiting for a change of the table.")

@@ -196,7 +196,7 @@ func TestRetainedMetrics(t *testing.T) {
 	want := []string{
 		"relay_queue_retained_files" + queue + "5", "relay_queue_retained_bytes" + queue + "500", "relay_queue_retained_oldest_seconds" + queue + "60",
 		"relay_queue_retained_failed_files" + queue + "2", "relay_queue_processed_files_total" + queue + "7", "relay_queue_discarded_files_total" + queue + "1",
-		"relay_queue_unprotected" + queue + "1", `relay_inbox_unprotected_files_total{collector="k",inbox="k"} 3`,
+		"relay_queue_unprotected" + queue + "1", `relay_inbox_unprotected_files{collector="k",inbox="k"} 3`,
 		`relay_site_retained_files{site="van"} 5`, `relay_site_retained_oldest_seconds{site="van"} 60`, `relay_site_retained_failed_files{site="van"} 2`,
 	}
 	got := mustScrape(t, m, "relay_queue_retained", "relay_queue_processed", "relay_queue_discarded", "relay_queue_unprotected", "relay_inbox_unprotected", "relay_site_retained")

@@ -38,16 +38,16 @@ func (staticNetwork) Table() (fsm.Table, <-chan struct{}) {
 // mustStart opens one empty outbox named "out". None of the loops run.
 func mustStart(t *testing.T) (*Outboxes, *role) {
 	t.Helper()
-	return mustStartIn(t, staticNetwork{}, "c")
+	return mustStartIn(t, staticNetwork{})
 }
 
-func mustStartIn(t *testing.T, nw Network, cluster string) (*Outboxes, *role) {
+func mustStartIn(t *testing.T, nw Network) (*Outboxes, *role) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "out"), 0o750), os.Mkdir(filepath.Join(dir, "data"), 0o750)); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.MustWrite(t, filepath.Join(dir, "relay.yaml"), `{ data_dir: data, uploaders: [ { spool: out, name: out, nexthop: '"`+cluster+`"' } ] }`)
+	nodetest.MustWrite(t, filepath.Join(dir, "relay.yaml"), `{ data_dir: data, uploaders: [ { spool: out, name: out, nexthop: '"c"' } ] }`)
 	cfg, err := config.Load(filepath.Join(dir, "relay.yaml"), func(string) string { return "" }, config.Overrides{})
 	if err != nil {
 		t.Fatal(err)

@@ -97,7 +97,8 @@ func (s Status) retainedSpace() spool.Condition {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(s.largestHolder())
-	c := spool.Waiting(fmt.Sprintf("retained files (about %s) use more than half of the %s available to the outbox, because %s", roundedBytes(s.Retained.Bytes), resource, cause.text),
+	c := spool.Waiting(fmt.Sprintf("retained files (about %s) use at least %s of the %s available to the outbox, because %s",
+		roundedBytes(s.Retained.Bytes), shareText(share), resource, cause.text),
 		cause.remedy+", or free space on the disk of "+s.Path+"; programs cannot add files once that disk is full")
 	if share >= alarmShare {
 		c.Status = spool.StatusStuck
@@ -114,7 +115,7 @@ func (s Status) retainedFiles() spool.Condition {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(q)
-	c := spool.Waiting(fmt.Sprintf("a queue retains at least half of its limit of %d files, because %s", delivery.MaxRetained, cause.text),
+	c := spool.Waiting(fmt.Sprintf("a queue retains at least %s of its limit of %d files, because %s", shareText(share), delivery.MaxRetained, cause.text),
 		cause.remedy+"; at the limit, the queue sends no more files")
 	if share >= alarmShare && cause.lasts {
 		c.Status = spool.StatusStuck
@@ -175,6 +176,14 @@ func FailedRemedy(q delivery.QueueStatus) string {
 
 // holderOf returns the collector that has the oldest retained file of a queue. It may be a stand-in.
 func holderOf(q delivery.QueueStatus) fsm.CollectorID { return cmp.Or(q.Retained.Holder, q.Collector) }
+
+// shareText names the highest threshold that a share of at least warnShare has reached.
+func shareText(share float64) string {
+	if share >= alarmShare {
+		return "three quarters"
+	}
+	return "half"
+}
 
 // diskBytes estimates the space that files occupy.
 func diskBytes(files int, bytes int64) int64 { return max(bytes, int64(files)*blockBytes) }

@@ -2,6 +2,8 @@ package sending
 
 import (
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -10,13 +12,13 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
-	"github.com/bucket-relay/bucket-relay/node/linktest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // retaining returns an outbox with 1 GB of free space. The consumer of its collector k1 finished no file in the
@@ -60,7 +62,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		}),
 			spool.StatusWaiting, "503", ""},
 
-		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use more than half of the space available to the outbox, because " + stopped, "start or repair"},
+		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use at least half of the space available to the outbox, because " + stopped, "start or repair"},
 		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
 		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "collector k1 has not finished them", "keeps up"},
 		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.Space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
@@ -115,21 +117,43 @@ func TestFileRetainedForAllCollectorsCountsOnce(t *testing.T) {
 	}
 }
 
-// networkAt is a Network whose cluster orders has one collector.
-type networkAt struct {
+// acknowledgingNetwork is a staticNetwork whose collector runs, and acknowledges processed files.
+type acknowledgingNetwork struct {
 	staticNetwork
-	collector link.Endpoint
+	port int
 }
 
-func (n networkAt) Table() (fsm.Table, <-chan struct{}) {
-	address := netip.MustParseAddrPort(n.collector.Address)
-	c := fsm.Collector{ID: fsm.CollectorID(n.collector.Collector), Cluster: "orders", Address: address.Addr().String(), Port: int(address.Port()), State: fsm.StateActive}
-	return fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"orders": {Name: "orders", Mode: fsm.ModeAll, Collectors: []fsm.Collector{c}}}}, nil
+func mustServeCollector(t *testing.T) acknowledgingNetwork {
+	t.Helper()
+	dir := t.TempDir()
+	if err := inbox.CheckTags(dir); err != nil {
+		t.Skip(err)
+	}
+	in, err := inbox.Open(t.Context(), inbox.Config{Dir: dir, ReserveBytes: -1, AcknowledgeProcessed: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewServer(transfer.NewCollector(transfer.CollectorConfig{
+		ID: "c1", Logger: slog.New(slog.DiscardHandler), Network: func() string { return "" }, Inbox: func() transfer.Inbox { return in },
+	}))
+	t.Cleanup(func() {
+		server.Close()
+		if err := in.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return acknowledgingNetwork{port: int(netip.MustParseAddrPort(server.Listener.Addr().String()).Port())}
+}
+
+func (n acknowledgingNetwork) Table() (fsm.Table, <-chan struct{}) {
+	table, changed := n.staticNetwork.Table()
+	table.Clusters["c"].Collectors[0].Port = n.port
+	return table, changed
 }
 
 // A replaced outbox is closed once it is drained, and would then stop protecting its files.
 func TestOutboxWithRetainedFilesIsNotEmpty(t *testing.T) {
-	o, r := mustStartIn(t, networkAt{collector: linktest.StartAcknowledgingCollector(t).Endpoint}, "orders")
+	o, r := mustStartIn(t, mustServeCollector(t))
 	nodetest.MustWrite(t, filepath.Join(r.path(), ".a"), "a")
 	if err := os.Rename(filepath.Join(r.path(), ".a"), filepath.Join(r.path(), "a")); err != nil {
 		t.Fatal(err)
