@@ -2150,7 +2150,7 @@ components:
         claimed_hops: { type: array, items: { type: string } }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }
-        outcome: { type: string, description: 'Pending or failed for the step retained. Reason then classifies the failure.' }
+        outcome: { type: string, description: 'Set for the step retained. It is pending or failed, or processed or discarded while an ordered outbox waits for an earlier file. With failed, `reason` classifies the failure.' }
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
@@ -2313,7 +2313,7 @@ components:
         version: { type: string, description: 'changes with the list' }
         sites: { type: array, items: { type: string }, description: 'Holds the sorted node ids. It is omitted if the request named the current version.' }
     Unprotected:
-      description: 'Counts the files that an inbox with `acknowledge: processed` has published since its node started, and that no sender retains. They do not survive the loss of the inbox.'
+      description: 'Counts the files that an inbox with `acknowledge: processed` has published since it was opened, and that no sender retains. They do not survive the loss of the inbox.'
       type: object
       required: [files]
       properties:
