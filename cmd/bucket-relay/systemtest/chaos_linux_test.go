@@ -13,13 +13,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The chaos tests are in five files:
+// The chaos tests are in these files:
 //
 //   - chaos_linux_test.go builds the network and runs a seeded sequence of faults;
 //   - chaos_faults_linux_test.go defines the faults;
 //   - chaos_oracle_linux_test.go produces the files and checks where they arrive;
 //   - chaos_history_linux_test.go compares the history with the files that arrived;
-//   - chaos_root_test.go adds real partitions between network namespaces.
+//   - chaos_root_test.go adds real partitions between network namespaces;
+//   - chaos_chain_linux_test.go destroys the machines of a chain of consumers;
+//   - chaos_chain_oracle_linux_test.go checks what those consumers have processed.
 
 // TestChaos kills, pauses and replaces nodes and changes tokens while files flow. The
 // expected result follows from the configuration, not from the table, so the test also finds
@@ -138,24 +140,24 @@ func (c *chaos) start() {
 // that should get them. Older files may still be queued.
 func (c *chaos) awaitRecovery() {
 	c.t.Helper()
-	c.awaitVoters()
+	awaitSpareVoter(c.t, c.members)
 	c.oracle.awaitNewFiles()
 	c.recordIdentities()
 }
 
-// awaitVoters waits until the network can lose a voter.
-func (c *chaos) awaitVoters() {
-	c.t.Helper()
-	for _, n := range c.members {
+// awaitSpareVoter waits until a network of three members can lose a voter.
+func awaitSpareVoter(t testing.TB, members []*node) {
+	t.Helper()
+	for _, n := range members {
 		n.awaitReady()
 	}
-	nodetest.Within(c.t, waitLimit, "three healthy voters", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "three healthy voters", func() (bool, string) {
 		var health struct {
 			Healthy   bool
 			Voters    int
 			Tolerance int `json:"failure_tolerance"`
 		}
-		c.members[0].get("/v1/health", &health)
+		members[0].get("/v1/health", &health)
 		return health.Healthy && health.Voters == 3 && health.Tolerance == 1, fmt.Sprintf("%+v", health)
 	})
 }

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,12 +89,7 @@ func (o *oracle) replaceInboxes(n *node) {
 			continue
 		}
 		in.finishReading()
-		if err := os.RemoveAll(in.dir); err != nil {
-			o.w.t.Fatal(err)
-		}
-		if err := os.Mkdir(in.dir, 0o750); err != nil {
-			o.w.t.Fatal(err)
-		}
+		o.w.emptyDir(in.dir)
 		in.readers = append(in.readers, readInbox(o.w.t, in.dir, takeAll))
 	}
 }
