@@ -365,7 +365,7 @@ func TestFilesAreProtectedUntilThePartnerHasThem(t *testing.T) {
 	to := func(s *remotetest.Server) []string {
 		return []string{"--to", s.SFTP.URL, "--identity", s.SFTP.Identity, "--known-hosts", s.SFTP.KnownHosts}
 	}
-	end.eachArgs = to(remotetest.RejectingSFTP(t, t.TempDir()))
+	end.eachArgs = to(remotetest.RejectingSFTP(t, c.mkdir("partner.exe"))) // it rejects paths with ".exe"
 	c.start()
 	files := c.produce(5)
 	origin.awaitReceipts(files)

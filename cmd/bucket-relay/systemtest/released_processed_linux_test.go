@@ -3,6 +3,8 @@ package systemtest
 import (
 	"slices"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // A released sender ignores the collector's request to retain files.
@@ -32,6 +34,11 @@ func checkReceiptsAreFinal(c *chain, origin, end *machine) {
 		end.stopConsumer()
 	}
 	c.produce(10)
+	nodetest.Within(c.t, waitLimit, "all files in the inbox", func() (bool, string) {
+		unread := end.unread()
+		return len(unread) >= c.made, formatRanges(unread)
+	})
+	origin.awaitQueued(origin.out.name, 0) // awaitEmpty does not see the claims of 0.2.0
 	origin.out.awaitEmpty(waitLimit)
 	if unread := end.unread(); !slices.Equal(unread, numbersBelow(c.made)) {
 		c.t.Errorf("the inbox has the files %s, want each of %d files once", formatRanges(unread), c.made)
