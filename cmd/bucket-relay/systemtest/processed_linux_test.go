@@ -423,3 +423,35 @@ func TestQueueWithoutRetainedFilesSendsNothing(t *testing.T) {
 		t.Errorf("the idle queue has sent %d bytes", sent)
 	}
 }
+
+// The commands are those of "Replace a device" in the manual. The new device has its inbox at another path,
+// and gets the setting from the invitation.
+func TestReplacedDeviceIsRefilledWithoutACommand(t *testing.T) {
+	t.Parallel()
+	hosts := startTaskHosts(t, "broken", "new")
+	hub, broken, device := hosts["hub"], hosts["broken"], hosts["new"]
+	out := hub.w.outbox("prices", "prices")
+	hub.outboxes = append(hub.outboxes, out)
+	hub.writeConfig()
+	hub.sighup("configuration reloaded")
+	inboxOf := func(h *taskHost) *inbox {
+		return &inbox{t: t, id: h.name, dir: h.localize("/srv/relay/in/prices")}
+	}
+	hub.run("bucket-relay invite shop --collect prices,processed > invitation")
+	broken.run("bucket-relay join invitation --start")
+	hub.await("bucket-relay collectors", "… prices …")
+	names := dropFiles(t, out.dir, "prices", fileSizes...)
+	awaitFiles(t, names, inboxOf(broken))
+	broken.run("rm /srv/relay/in/prices/" + names[0])
+	unread := names[1:]
+	out.awaitClaimed(len(unread))
+
+	broken.kill()
+	hub.run("bucket-relay invite shop --replace > invitation")
+	device.run("bucket-relay join invitation --start")
+	awaitFiles(t, unread, inboxOf(device))
+	checkFiles(t, unread, inboxOf(device))
+	hub.await("bucket-relay spools", fmt.Sprintf("… %d delivered and not processed …", len(unread)))
+	device.run("rm /srv/relay/in/prices/*")
+	out.awaitEmpty(waitLimit)
+}
