@@ -293,7 +293,9 @@ func (m *machine) unfinished() (files []string) {
 		}
 	}
 	if m.out != nil {
-		files = slices.Concat(files, m.out.waiting(), m.out.claimed(), m.out.dead())
+		// each keeps hidden files of its own beside the staged outputs.
+		waiting := slices.DeleteFunc(m.out.waiting(), func(name string) bool { return strings.HasPrefix(filepath.Base(name), ".") })
+		files = slices.Concat(files, waiting, m.out.claimed(), m.out.dead())
 	}
 	return files
 }
