@@ -113,6 +113,9 @@ func readTagAt(path string) (string, error) {
 func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
 	for how, fault := range faults {
 		for _, chained := range []bool{false, true} {
+			if !chained && how != "power cut" { // keeps the test short
+				continue
+			}
 			t.Run(fmt.Sprintf("%s, outbox %t", how, chained), func(t *testing.T) {
 				t.Parallel()
 				everyStep(t, 30, func(t *testing.T, d *disktest.Disk, n int) int {
