@@ -161,7 +161,11 @@ func (n *Node) recordTransfers(events []history.Event) {
 		case history.Received:
 			n.network.RecordTransfer(e.Peer, e.At, time.Time{})
 		case history.Delivered:
-			n.network.RecordTransfer(e.Peer, time.Time{}, e.At)
+			at := e.At
+			if e.Retained && e.Repeated { // a restarted sender has asked for the receipt of an earlier delivery
+				at = e.Taken
+			}
+			n.network.RecordTransfer(e.Peer, time.Time{}, at)
 		}
 	}
 }
