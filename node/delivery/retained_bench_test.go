@@ -71,6 +71,7 @@ func BenchmarkNewFileAfterManyDeliveries(b *testing.B) {
 				<-tick
 			}
 			<-collector.sent
+			awaitSealed(b, dir, retain, files)
 			heap := liveHeap() - before
 			for i := files; b.Loop(); i++ {
 				if i == MaxRetained {
@@ -81,6 +82,19 @@ func BenchmarkNewFileAfterManyDeliveries(b *testing.B) {
 			}
 			b.ReportMetric(heap/(1<<20), "MiB-live")
 		})
+	}
+}
+
+// awaitSealed waits until the retained files have digest records. Sealing is part of the delivery's cost.
+func awaitSealed(b *testing.B, dir string, retain bool, files int) {
+	for tick := time.Tick(2 * time.Second); retain; <-tick {
+		records, err := os.ReadDir(filepath.Join(dir, ".relay", "digests"))
+		if err != nil && !os.IsNotExist(err) {
+			b.Fatal(err)
+		}
+		if len(records) >= files {
+			return
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -15,34 +16,41 @@ import (
 
 // RetainedFile is the compact form of an [Item] that its owner has retained. It is immutable.
 type RetainedFile struct {
-	epoch, seq uint64
-	name       string
-	body       fileKey // of the name in shared/, if shared is set
-	size       int64
-	mtime      time.Time
-	ino, dev   uint64
-	since      time.Duration // Item.Since, relative to the opening of the outbox
+	common       unique.Handle[retainedCommon]
+	seq, bodySeq uint64
+	name         string
+	size         int64
+	ino          uint64
+	since        time.Duration // Item.Since, relative to the opening of the outbox
+	mtimeSec     int64
+	mtimeNsec    int32
+}
 
+// retainedCommon holds the fields of a RetainedFile that have few distinct values.
+type retainedCommon struct {
+	epoch, bodyEpoch, dev    uint64
 	shared, exclusive, fixed bool
 }
 
 // Size returns the size in bytes.
 func (f *RetainedFile) Size() int64 { return f.size }
 
-func (f *RetainedFile) key() fileKey { return keyOf(f.epoch, f.seq) }
+func (f *RetainedFile) key() fileKey { return keyOf(f.common.Value().epoch, f.seq) }
 
 // Retain turns items that the caller owns into retained files. The caller owns those until it passes them
 // to Release, or passes their items to Finish. Retain never waits for the disk.
 func (q *Queue) Retain(items []Item) []RetainedFile {
 	files := make([]RetainedFile, len(items))
 	for i, it := range items {
-		files[i] = RetainedFile{
-			epoch: it.ID.Epoch, seq: it.ID.Seq, name: strings.Clone(it.Name), // the name may be part of a longer string
-			size: it.stat.Size, mtime: it.stat.MTime, ino: it.stat.Ino, dev: it.stat.Dev, since: it.Since.Sub(q.o.ids.opened),
-			shared: it.Shared(), exclusive: it.exclusive, fixed: it.Fixed,
-		}
+		var body fileKey
 		if it.Shared() {
-			files[i].body, _ = parseFileKey(it.body) // bodyOf has checked the name
+			body, _ = parseFileKey(it.body) // bodyOf has checked the name
+		}
+		files[i] = RetainedFile{
+			common: unique.Make(retainedCommon{it.ID.Epoch, body.epoch, it.stat.Dev, it.Shared(), it.exclusive, it.Fixed}),
+			seq:    it.ID.Seq, bodySeq: body.seq, name: strings.Clone(it.Name), // the name may be part of a longer string
+			size: it.stat.Size, ino: it.stat.Ino, since: it.Since.Sub(q.o.ids.opened),
+			mtimeSec: it.stat.MTime.Unix(), mtimeNsec: int32(it.stat.MTime.Nanosecond()),
 		}
 	}
 	q.mu.Lock()
@@ -58,7 +66,7 @@ func (q *Queue) Retain(items []Item) []RetainedFile {
 
 // IDOf returns the id of a retained file.
 func (q *Queue) IDOf(f *RetainedFile) spool.ID {
-	return spool.ID{Spool: q.o.id, Epoch: f.epoch, Seq: f.seq}
+	return spool.ID{Spool: q.o.id, Epoch: f.common.Value().epoch, Seq: f.seq}
 }
 
 // Compare orders the files of the queue with these ids as Dequeue does, oldest first.
@@ -69,13 +77,13 @@ func (q *Queue) Compare(a, b spool.ID) int {
 // ItemOf returns the item of a retained file. The file stays retained. If Finish cannot remove the item, it
 // becomes an ordinary item of the caller. ItemOf never waits for the disk.
 func (q *Queue) ItemOf(f *RetainedFile) Item {
-	since := q.o.ids.opened.Add(f.since)
+	common, since := f.common.Value(), q.o.ids.opened.Add(f.since)
 	it := Item{
 		ID: q.IDOf(f), Name: f.name, Since: since, AgedFrom: since, Urgent: q.isUrgent(f.name),
-		Fixed: f.fixed, FromEarlierRun: f.epoch != q.o.ids.epoch, queue: q,
-	}.withStat(disk.Stat{Size: f.size, MTime: f.mtime, Ino: f.ino, Dev: f.dev})
-	if it.exclusive = f.exclusive; f.shared {
-		it.body = f.body.String()
+		Fixed: common.fixed, FromEarlierRun: common.epoch != q.o.ids.epoch, queue: q,
+	}.withStat(disk.Stat{Size: f.size, MTime: time.Unix(f.mtimeSec, int64(f.mtimeNsec)).UTC(), Ino: f.ino, Dev: common.dev})
+	if it.exclusive = common.exclusive; common.shared {
+		it.body = fileKey{common.bodyEpoch, f.bodySeq}.String()
 	}
 	return it
 }
@@ -88,7 +96,7 @@ func (q *Queue) Release(files []*RetainedFile) {
 	}
 	entries := make([]queueEntry, len(files))
 	for i, f := range files {
-		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.shared, urgent: q.isUrgent(f.name)}
+		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.common.Value().shared, urgent: q.isUrgent(f.name)}
 	}
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()
