@@ -115,3 +115,16 @@ func TestNodesWithoutQueues(t *testing.T) {
 	got.check(t, 1, "")
 	got.checkStderr(t, "the reason (no-queues)")
 }
+
+func TestQueueChangesReportDeliveredFiles(t *testing.T) {
+	const changed = `{"files":12,"delivered":5}`
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/queues": {someQueues}, "POST /v1/queues/move": {changed, changed}, "POST /v1/queues/drop": {changed, changed},
+	})
+	got := f.runAt(t, "queue", "move", "gone")
+	got.check(t, 0, "12 files moved, 5 of them already delivered")
+	got.checkStderr(t, "this includes 5 files that the collector has received", "flagged as possible duplicates")
+	got = f.runAt(t, "queue", "drop", "gone", "--yes")
+	got.check(t, 0, "12 files dropped permanently, 5 of them already delivered")
+	got.checkStderr(t, "no longer sent again if it is lost")
+}

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+func TestNodeRetainsFilesForItsOwnCollectorAndSaysSo(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	cfg := relayConfig(t, dir, "c")
+	cfg.Collectors[0].Acknowledge = config.AcknowledgeProcessed
+	n := mustOpen(t, cfg)
+	awaitRetained := func(files int) {
+		t.Helper()
+		nodetest.Eventually(t, "the retained files", func() (bool, string) {
+			r := n.outboxes.Statuses()[0].Queues[0].Retained
+			return r.Files == files && strings.Contains(r.Unprotected, "runs on this node"), fmt.Sprintf("%+v", r)
+		})
+	}
+	mustDrop(t, dir, "a", "content")
+	awaitRetained(1)
+	if err := os.Remove(filepath.Join(dir, "in", "a")); err != nil {
+		t.Fatal(err)
+	}
+	awaitRetained(0)
+}
