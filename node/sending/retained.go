@@ -22,8 +22,8 @@ import (
 const (
 	// Retained files make an outbox waiting when they use warnShare of a limit, and stuck at alarmShare.
 	warnShare, alarmShare = 0.5, 0.75
-	// idleTime is how long no retained file must finish before the consumer counts as stopped. It is twice
-	// the longest interval between queries.
+	// idleTime is how long no retained file must finish before the consumer counts as stopped. It spans
+	// several queries, even to a distant collector.
 	idleTime = 10 * time.Minute
 	// blockBytes is the space that a small file occupies on common file systems.
 	blockBytes = 4096

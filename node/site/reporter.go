@@ -174,7 +174,7 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		if r.Dead += one.Dead; s.Kind == httpapi.KindOutbox {
 			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
 		}
-		if kept := s.Retained; kept.Failed > 0 || kept.OldestS >= retainedAge.Seconds() {
+		if kept := s.Retained; kept.Failed > 0 || kept.OldestS >= retainedAge.Seconds() || kept.Files > 0 && s.Code == spool.CodeRetained {
 			one.Retained = httpapi.SiteRetained{Files: kept.Files, OldestS: int64(kept.OldestS), Failed: kept.Failed}
 			r.Retained = httpapi.SiteRetained{
 				Files: r.Retained.Files + kept.Files, OldestS: max(r.Retained.OldestS, one.Retained.OldestS), Failed: r.Retained.Failed + kept.Failed,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func retainingOutbox(files int, oldest time.Duration, failed int) []httpapi.Spool {
@@ -45,6 +46,11 @@ func TestRetainedFilesAreReported(t *testing.T) {
 	}{
 		"once, while they only age": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 0) }, httpapi.SiteRetained{Files: 5, OldestS: 120}},
 		"at once if one has failed": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 1) }, httpapi.SiteRetained{Files: 5, Failed: 1}},
+		"at once with a warning about them": {func(m int) []httpapi.Spool {
+			spools := retainingOutbox(5, time.Duration(m)*time.Minute, 0)
+			spools[0].Code = spool.CodeRetained
+			return spools
+		}, httpapi.SiteRetained{Files: 5}},
 		"until they end, despite the limit": {func(m int) []httpapi.Spool {
 			return retainingOutbox(24*60-1-m, time.Duration(min(10, 24*60-1-m))*time.Hour, 0)
 		}, httpapi.SiteRetained{}},
