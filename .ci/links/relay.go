@@ -10,7 +10,7 @@ import (
 )
 
 // In both configurations, %[1]s is the testbed's directory and %[2]s is the centre's address. %[3]t says
-// whether the site uses a tunnel.
+// whether the site uses a tunnel. %[4]s holds further settings of the collector.
 const (
 	centreConfig = `name: centre
 data_dir: '%[1]s/centre'
@@ -19,7 +19,7 @@ raft: :10089
 gossip: :10090
 advertise: %[2]s
 network: { key_file: '%[1]s/key' }
-collectors: [ { cluster: c, address: %[2]s, spool: '%[1]s/` + inboxDir + `' } ]
+collectors: [ { cluster: c, address: %[2]s, spool: '%[1]s/` + inboxDir + `'%[4]s } ]
 `
 	siteConfig = `name: site
 data_dir: '%[1]s/site'
@@ -28,8 +28,18 @@ uploaders: [ { spool: '%[1]s/` + outboxDir + `', nexthop: [ { match: '', cluster
 `
 )
 
+// startRetainingRelay is like startRelay, with `acknowledge: processed` and a consumer.
+func startRetainingRelay(b *testbed, relay string, tunnel bool) error {
+	b.retains = true
+	return startRelay(b, relay, tunnel)
+}
+
 // startRelay starts a member with a network key at the centre, and a client node at the site.
 func startRelay(b *testbed, relay string, tunnel bool) error {
+	var settings string
+	if b.retains {
+		settings = ", acknowledge: processed"
+	}
 	save := func(file string, args ...string) error {
 		cmd := b.command(b.link.Centre, relay, args...)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.path("centre"))
@@ -37,7 +47,7 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 		return errors.Join(err, b.write(file, text))
 	}
 	start := func(host *wan.Host, name, config string) error {
-		if err := b.write(name+".yaml", fmt.Sprintf(config, b.dir, wan.CentreAddress, tunnel)); err != nil {
+		if err := b.write(name+".yaml", fmt.Sprintf(config, b.dir, wan.CentreAddress, tunnel, settings)); err != nil {
 			return err
 		}
 		b.serve(name, b.command(host, relay, "start", "--config", name+".yaml"))

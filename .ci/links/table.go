@@ -51,15 +51,15 @@ func printTable(w io.Writer, caption string, head []string, rows [][]string) {
 
 // formatCell formats the medians of the runs, unless one of them failed.
 func formatCell(w *workload, runs []*trial) string {
-	var times []time.Duration
+	var times, releases []time.Duration
 	var bytes []float64
 	for _, t := range runs {
 		if t.err != nil {
 			return "failed"
 		}
-		times, bytes = append(times, t.result.took), append(bytes, t.result.bytes)
+		times, bytes, releases = append(times, t.result.took), append(bytes, t.result.bytes), append(releases, t.result.release)
 	}
-	return w.format(result{median(times), median(bytes)})
+	return w.format(result{median(times), median(bytes), median(releases)})
 }
 
 func median[T time.Duration | float64](values []T) T {

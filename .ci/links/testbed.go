@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,8 +22,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// The subdirectories of a testbed. The outbox belongs to the site, and the inbox to the centre.
-const stageDir, outboxDir, inboxDir = "stage", "out", "in"
+// The subdirectories of a testbed. The outbox belongs to the site, and the inbox to the centre. The
+// consumer moves files from the inbox to consumedDir.
+const stageDir, outboxDir, inboxDir, consumedDir = "stage", "out", "in", "consumed"
 
 const pollInterval = 5 * time.Millisecond
 
@@ -33,6 +35,9 @@ type testbed struct {
 	roundTrip time.Duration
 	limit     time.Duration // for each wait
 	dropped   chan struct{} // holds a signal if files were dropped since the last receive
+
+	retains         bool // the site keeps each file until the consumer has taken it
+	consumerStopped bool
 
 	ctx     context.Context // ends at close, or with an error as soon as a tool fails
 	fail    context.CancelCauseFunc
@@ -49,7 +54,7 @@ func openTestbed(ctx context.Context, o options, p wan.Profile) (*testbed, error
 	if b.dir, err = os.MkdirTemp(o.dir, "bucket-relay-links."); err != nil {
 		return nil, errors.Join(err, b.close())
 	}
-	for _, name := range []string{stageDir, outboxDir, inboxDir} {
+	for _, name := range []string{stageDir, outboxDir, inboxDir, consumedDir} {
 		if err := os.Mkdir(b.path(name), 0o700); err != nil {
 			return nil, errors.Join(err, b.close())
 		}
@@ -165,13 +170,25 @@ func (b *testbed) deliverStaged(files []wan.File) (time.Duration, error) {
 	}
 	err := b.await("the files to arrive", func() bool {
 		for ; len(files) > 0; files = files[1:] {
-			if _, err := os.Lstat(b.path(inboxDir, files[0].Name)); err != nil {
+			if !b.receive(files[0].Name) {
 				return false
 			}
 		}
 		return true
 	})
 	return time.Since(begun), err
+}
+
+// consumes reports whether a consumer takes the files from the inbox.
+func (b *testbed) consumes() bool { return b.retains && !b.consumerStopped }
+
+// receive reports whether a file has arrived, and acts as the consumer if there is one.
+func (b *testbed) receive(name string) bool {
+	if b.consumes() {
+		return os.Rename(b.path(inboxDir, name), b.path(consumedDir, name)) == nil
+	}
+	_, err := os.Lstat(b.path(inboxDir, name))
+	return err == nil
 }
 
 // deliverEach starts to deliver one staged file after each interval, and returns their latencies.
@@ -190,8 +207,12 @@ func (b *testbed) deliverEach(files []wan.File, interval time.Duration) ([]time.
 }
 
 func (b *testbed) verify(files []wan.File) error {
+	dir := inboxDir
+	if b.consumes() {
+		dir = consumedDir
+	}
 	for _, f := range files {
-		data, err := os.ReadFile(b.path(inboxDir, f.Name))
+		data, err := os.ReadFile(b.path(dir, f.Name))
 		if err != nil {
 			return err
 		}
@@ -200,6 +221,35 @@ func (b *testbed) verify(files []wan.File) error {
 		}
 	}
 	return nil
+}
+
+// awaitEnd waits until the site has released the consumed files and the link is quiet. It returns the
+// time until the release, or 0 without a consumer.
+func (b *testbed) awaitEnd() (release time.Duration, err error) {
+	if b.consumes() {
+		begun := time.Now()
+		if err := b.await("the site to release its files", b.queueIsEmpty); err != nil {
+			return 0, err
+		}
+		release = time.Since(begun)
+	}
+	b.awaitQuiet()
+	return release, nil
+}
+
+// queueIsEmpty reports whether the site's only queue exists and has no files.
+func (b *testbed) queueIsEmpty() bool {
+	queues, _ := filepath.Glob(b.path(outboxDir, ".relay", "queues", "c@*"))
+	if len(queues) != 1 {
+		return false
+	}
+	dir, err := os.Open(queues[0])
+	if err != nil {
+		return false
+	}
+	defer func() { _ = dir.Close() }()
+	_, err = dir.Readdirnames(1)
+	return errors.Is(err, io.EOF)
 }
 
 // awaitQuiet waits until the link has been quiet for a second plus a round trip, so that receipts

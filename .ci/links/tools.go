@@ -33,6 +33,8 @@ func selectTools(o options) []*tool {
 	all := []*tool{
 		{"relay", "**bucket-relay**", func(b *testbed) error { return startRelay(b, o.relay, false) }, relay},
 		{"relay-tunnel", "**the same, with a tunnel**", func(b *testbed) error { return startRelay(b, o.relay, true) }, relay},
+		{"processed", "`acknowledge: processed`", func(b *testbed) error { return startRetainingRelay(b, o.relay, false) }, relay},
+		{"processed-tunnel", "`acknowledge: processed`, with a tunnel", func(b *testbed) error { return startRetainingRelay(b, o.relay, true) }, relay},
 		{"baseline", "the baseline", func(b *testbed) error { return startRelay(b, o.baseline, false) }, baseline},
 		{"baseline-tunnel", "the baseline, with a tunnel", func(b *testbed) error { return startRelay(b, o.baseline, true) }, baseline},
 		{"rsync", "`rsync -z` over ssh", func(b *testbed) error { return startRsync(b, "") }, rsync},

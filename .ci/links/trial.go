@@ -27,8 +27,9 @@ type trial struct {
 
 // result is the measurement of a trial. The workload defines the units.
 type result struct {
-	took  time.Duration
-	bytes float64
+	took    time.Duration
+	bytes   float64
+	release time.Duration // from the last arrival until the site has released a backlog; 0 if it retains nothing
 }
 
 func (t *trial) String() string {
@@ -90,6 +91,8 @@ func (t *trial) measure(ctx context.Context, o options) (r result, err error) {
 	if _, err := b.deliver(wan.Readings(0, 1)); err != nil {
 		return r, fmt.Errorf("first file: %w", err)
 	}
-	b.awaitQuiet()
+	if _, err := b.awaitEnd(); err != nil {
+		return r, fmt.Errorf("first file: %w", err)
+	}
 	return t.workload.measure(b)
 }

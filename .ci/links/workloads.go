@@ -57,7 +57,7 @@ func selectWorkloads(o options) []*workload {
 			large)
 	}
 	window := time.Duration(float64(o.window) * o.scale)
-	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window))
+	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window), stopped(scaled(1000), window))
 	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(o.workloads, w.name) })
 }
 
@@ -68,7 +68,12 @@ func backlog(name, title string, p wan.Profile, files int, generate func() []wan
 	if p.BitsPerSecond >= 50e6 || files >= 3000 {
 		w.class = machineBound
 	}
-	w.format = func(r result) string { return fmt.Sprintf("%.1f s (%.2f)", r.took.Seconds(), r.bytes) }
+	w.format = func(r result) string {
+		if r.release > 0 {
+			return fmt.Sprintf("%.1f s (%.3f), released %.0f s later", r.took.Seconds(), r.bytes, r.release.Seconds())
+		}
+		return fmt.Sprintf("%.1f s (%.3f)", r.took.Seconds(), r.bytes)
+	}
 	w.measure = func(b *testbed) (result, error) {
 		files := generate()
 		if err := b.stage(files); err != nil {
@@ -79,8 +84,11 @@ func backlog(name, title string, p wan.Profile, files int, generate func() []wan
 		if err != nil {
 			return result{}, err
 		}
-		b.awaitQuiet()
-		return result{took, float64(b.link.Counts().Bytes()) / float64(wan.TotalBytes(files))}, b.verify(files)
+		release, err := b.awaitEnd()
+		if err != nil {
+			return result{}, err
+		}
+		return result{took, float64(b.link.Counts().Bytes()) / float64(wan.TotalBytes(files)), release}, b.verify(files)
 	}
 	return w
 }
@@ -102,8 +110,10 @@ func trickle(unit string, interval, window time.Duration) *workload {
 			if err != nil {
 				return result{}, err
 			}
-			b.awaitQuiet()
-			return result{median(latencies), float64(b.link.Counts().Bytes()) / float64(n)}, b.verify(files)
+			if _, err := b.awaitEnd(); err != nil {
+				return result{}, err
+			}
+			return result{took: median(latencies), bytes: float64(b.link.Counts().Bytes()) / float64(n)}, b.verify(files)
 		},
 	}
 }
@@ -131,6 +141,25 @@ func idle(window time.Duration) *workload {
 			return result{bytes: slope(days, bytes)}, err
 		},
 	}
+}
+
+// stopped is like idle, after a backlog that no consumer takes. It first waits for one more window, in which
+// the pauses between the site's queries grow.
+func stopped(readings int, window time.Duration) *workload {
+	w := idle(window)
+	measureIdle := w.measure
+	w.name, w.title = "stopped", fmt.Sprintf("%s with %s unread", w.title, count(readings, "reading"))
+	w.measure = func(b *testbed) (result, error) {
+		b.consumerStopped = true
+		if _, err := b.deliver(wan.Readings(2, readings)); err != nil { // idle ends with reading 1
+			return result{}, err
+		}
+		if err := b.sleep(window); err != nil {
+			return result{}, err
+		}
+		return measureIdle(b)
+	}
+	return w
 }
 
 // slope returns the slope of the least-squares line through the points (x[i], y[i]).
