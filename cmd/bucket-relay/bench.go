@@ -47,6 +47,12 @@ Workloads:
   ordered, ordered-backlog
             like small and backlog, from an outbox with 'ordered: true'; compared
             with the rate of small, and measured only on request
+  processed, processed-each
+            like small, with 'acknowledge: processed' and a consumer that renames
+            the files, or with 2,000 files and 'each'; compared with a relay
+            without that setting, and measured only on request
+  retained  like processed, with 100,000 files and without a consumer; shows the
+            memory that retained files need
 
 The default workloads take about ten minutes, or longer on a slow disk. The
 backlog takes about ten more. --quick takes a minute and gives rough figures.
@@ -83,7 +89,8 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
 	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
-	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog"))
+	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog",
+		"processed", "processed-each", "retained"))
 	noCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		all := bench.Standard()
@@ -142,7 +149,7 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	table := console.NewTable("WORKLOAD", ">FILES", ">LIMIT", ">RELAY", ">RATIO", ">RATE", ">FIRST", ">CPU", ">PEAK RSS")
 	m := r.Machine
 	notes := []string{
-		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (without a limit: relative to small)",
+		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (without a limit: relative to small, or to the default below)",
 		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: time until the first file is visible; CPU and peak RSS: uploader + collector",
 		fmt.Sprintf("machine: %s, %s, %s, %s, %s", console.Count(m.Cores, "core", "cores"), m.CPU, m.Kernel, m.Platform, m.Go),
 		"disk: " + m.FileSystem,
@@ -155,6 +162,9 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 		table.Add(benchRow(row)...)
 		if len(row.Floor) > 0 {
 			notes = append(notes, fmt.Sprintf("%s: the floor, a copy with the relay's claims and checksums, takes %s", row.Name, timeText(row.Floor)))
+		}
+		if len(row.Default.Seconds) > 0 {
+			notes = append(notes, defaultNotes(row)...)
 		}
 		if row.Name == bench.Latency {
 			relay, limit := row.Relay.Latency, row.Limit.Latency
@@ -171,6 +181,17 @@ func printBench(w io.Writer, r bench.Report, markdown bool) {
 	}
 	print(w)
 	fmt.Fprintln(w, "\n"+bullet+strings.Join(notes, "\n"+bullet))
+}
+
+// defaultNotes compares a workload with the same workload without `acknowledge: processed`.
+func defaultNotes(r bench.Row) []string {
+	notes := []string{fmt.Sprintf("%s: the default takes %s, and its uploader has a peak RSS of %s",
+		r.Name, timeText(r.Default.Seconds), console.Bytes(int64(r.Default.Uploader.PeakRSS.At(0.5))))}
+	if len(r.Relay.ReleasedSeconds) > 0 {
+		notes = append(notes, fmt.Sprintf("%s: the uploader has released all files after %s; with the default, after %s",
+			r.Name, timeText(r.Relay.ReleasedSeconds), timeText(r.Default.ReleasedSeconds)))
+	}
+	return notes
 }
 
 // benchRow formats the table row of one workload.

@@ -20,7 +20,8 @@ type Config struct {
 	// Dir is a directory on the disk to measure. Run creates a subdirectory bucket-relay-bench.* in it.
 	// The default is the system's temporary directory.
 	Dir string
-	// Binary is the program whose command `start --config FILE` runs a node.
+	// Binary is the program whose command `start --config FILE` runs a node. ProcessedEach also runs its
+	// command `each`.
 	Binary string
 	// Version is the version of Binary. It is only used in the report.
 	Version string
@@ -38,7 +39,7 @@ type Config struct {
 	ImageBytes int64
 	Image      string
 	// ProfileDir, if not empty, is a directory that gets a CPU profile of each node
-	// of each run: <workload>-<run>-uploader.pprof, -collector.pprof.
+	// of each run: <workload>-<run>-uploader.pprof, -collector.pprof. The names for Row.Default start with "default-".
 	ProfileDir string
 	// Progress is called with one line of text for each step and warning. It must not be nil.
 	Progress func(string)

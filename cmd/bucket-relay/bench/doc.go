@@ -29,6 +29,10 @@
 // starts, and the clock starts with the uploader's process. Their rates are compared with the rate
 // of [Small] in the same run. So are the rates of [Ordered] and [OrderedBacklog], whose outbox is ordered.
 //
+// [Processed], [ProcessedEach] and [Retained] measure the cost of `acknowledge: processed`. A relay without
+// that setting takes the place of the limit, and has the same consumer. The clock stops when the consumer has
+// the last file. The time until the uploader has released that file is reported separately. See consume.go.
+//
 // # Platforms and cleanup
 //
 // The benchmark runs on Linux and macOS, in a directory that Run creates and removes. Run stops its

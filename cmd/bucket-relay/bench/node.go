@@ -20,21 +20,31 @@ import (
 // gives its requests ten seconds and then waits for a final sync.
 const nodeTimeout = time.Minute
 
-// start starts a node without the environment variables that could change its configuration, and
-// adds a goroutine that waits for it to the given errgroup. The node's warnings go to standard
+// command returns a command of the binary, without the environment variables that could change its
+// configuration. When ctx ends, the process gets SIGTERM.
+func (m measurement) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, m.cfg.Binary, args...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "BUCKET_RELAY_") })
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, nodeTimeout
+	return cmd
+}
+
+// start starts a node, and adds a goroutine that waits for it to the given errgroup. The node's warnings go to standard
 // error. When ctx ends, the node gets SIGTERM, and its resource usage is recorded in the given
 // Usage.
 func (m measurement) start(ctx context.Context, nodes *errgroup.Group, r *relay, name string, used *Usage) error {
-	cmd := exec.CommandContext(ctx, m.cfg.Binary, "start", "--config", filepath.Join(r.dir, name+".yaml"))
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "BUCKET_RELAY_") })
+	cmd := m.command(ctx, "start", "--config", filepath.Join(r.dir, name+".yaml"))
 	if m.cfg.Key {
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_KEY_FILE="+filepath.Join(r.dir, keyFile))
 	}
 	if m.cfg.ProfileDir != "" {
 		file := fmt.Sprintf("%s-%d-%s.pprof", m.w.Name, m.run+1, name)
+		if m.isDefault {
+			file = "default-" + file
+		}
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_CPUPROFILE="+filepath.Join(m.cfg.ProfileDir, file))
 	}
-	cmd.Stderr, cmd.WaitDelay = os.Stderr, nodeTimeout
+	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error {
 		used.PeakRSS = append(used.PeakRSS, peakRSS(cmd.Process.Pid))
 		return cmd.Process.Signal(syscall.SIGTERM)

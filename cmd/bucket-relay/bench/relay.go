@@ -16,7 +16,7 @@ import (
 )
 
 // nodeFiles are the configuration files of both nodes, with default settings. The format arguments are
-// relay.ports and whether the outbox is ordered.
+// relay.ports, whether the outbox is ordered, and further settings of the collector.
 var nodeFiles = map[string]string{
 	"uploader.yaml": `name: uploader
 data_dir: data-uploader
@@ -30,7 +30,7 @@ data_dir: data-collector
 http: 127.0.0.1:%[2]d
 log_level: warn
 network: { static: static.yaml }
-collectors: [ { cluster: inbox, id: inbox_1, spool: inbox } ]
+collectors: [ { cluster: inbox, id: inbox_1, spool: inbox%[5]s } ]
 `,
 	"static.yaml": "clusters: { inbox: [ { id: inbox_1, address: 127.0.0.1, port: %[3]d } ] }\n",
 }
@@ -39,19 +39,20 @@ collectors: [ { cluster: inbox, id: inbox_1, spool: inbox } ]
 const keyFile = "network.key"
 
 // relay is an uploader and a collector in one directory. A file moves from source through outbox and
-// queue to inbox. The files of a prefilled workload start in outbox.
+// queue to inbox. The files of a prefilled workload start in outbox. A consumer moves files on to consumed.
 type relay struct {
-	dir, source, outbox, queue, inbox string
-	ports                             []any // uploader's admin API, collector's admin API, collector inbox_1
+	dir, source, outbox, queue, inbox, consumed string
+	ports                                       []any // uploader's admin API, collector's admin API, collector inbox_1
 }
 
 // newRelay creates the directories in dir and writes the configuration of both nodes.
-func newRelay(dir string, ordered bool) (*relay, error) {
+func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error) {
 	r := &relay{
 		dir: dir, source: filepath.Join(dir, "source"), outbox: filepath.Join(dir, "outbox"),
 		queue: filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"), inbox: filepath.Join(dir, "inbox"),
+		consumed: filepath.Join(dir, "consumed"),
 	}
-	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750)); err != nil {
+	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750), os.Mkdir(r.consumed, 0o750)); err != nil {
 		return nil, err
 	}
 	for range nodeFiles {
@@ -68,7 +69,7 @@ func newRelay(dir string, ordered bool) (*relay, error) {
 	}
 	defer func() { _ = d.Close() }()
 	for name, text := range nodeFiles {
-		if err := disk.ReplaceFile(d, name, fmt.Appendf(nil, text, r.ports[0], r.ports[1], r.ports[2], ordered), 0o640); err != nil {
+		if err := disk.ReplaceFile(d, name, fmt.Appendf(nil, text, r.ports[0], r.ports[1], r.ports[2], ordered, collectorSettings), 0o640); err != nil {
 			return nil, err
 		}
 	}
@@ -77,7 +78,13 @@ func newRelay(dir string, ordered bool) (*relay, error) {
 
 // relay sends the workload through two new nodes in dir and records the time taken.
 func (m measurement) relay(ctx context.Context, dir string) error {
-	r, err := newRelay(dir, m.w.isOrdered())
+	step, settings := "relay", ""
+	if m.isDefault {
+		step = "relay with default settings"
+	} else if m.w.againstDefault() {
+		settings = ", acknowledge: processed"
+	}
+	r, err := newRelay(dir, m.w.isOrdered(), settings)
 	if err != nil {
 		return err
 	}
@@ -89,11 +96,15 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 	if err := m.files.create(ctx, files); err != nil {
 		return err
 	}
-	m.step("relay")
+	m.step(step)
 	if err := m.runNodes(ctx, r); err != nil {
 		return err
 	}
-	m.row.Relay.Arrived, m.row.Relay.ByRun = m.w.Files, m.row.Relay.Seconds
+	took := m.results()
+	took.Arrived, took.ByRun = m.w.Files, took.Seconds
+	if m.w.hasConsumer() {
+		return m.files.check(r.consumed)
+	}
 	return m.files.check(r.inbox)
 }
 
@@ -108,7 +119,7 @@ func (m measurement) runNodes(ctx context.Context, r *relay) (err error) {
 			err = failed
 		}
 	}()
-	took, begin := &m.row.Relay, time.Now()
+	took, begin := m.results(), time.Now()
 	if err := m.start(ctx, nodes, r, "collector", &took.Collector); err != nil {
 		return err
 	}

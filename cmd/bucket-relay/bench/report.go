@@ -25,14 +25,17 @@ type Row struct {
 	Workload
 	// Error, if not empty, is why the workload failed. Only Workload and Against are then set.
 	Error string `json:"error,omitempty"`
-	// Limit is the result of the fastest durable copy in one process. It is absent if Against is "small".
+	// Limit is the result of the fastest durable copy in one process. It is absent unless Against is "limit".
 	Limit Limit `json:"limit,omitzero"`
 	// Floor is the time in seconds of the same copy as Limit plus a relay's claims and digests,
 	// without the network and the ledger. Only Small and Medium have a floor.
 	Floor Spread `json:"floor_s,omitempty"`
 	Relay Relay  `json:"relay"`
-	// Against names the baseline of Ratio: "limit" for this row's Limit, or "small" for the relay's
-	// result in the workload Small.
+	// Default is the result of the same workload without `acknowledge: processed`. It is absent unless Against is
+	// "default".
+	Default Relay `json:"default,omitzero"`
+	// Against names the baseline of Ratio: "limit" for this row's Limit, "default" for its Default, or "small"
+	// for the relay's result in the workload Small.
 	Against Name `json:"against"`
 	// Ratio is the relay's speed relative to the limit: 1 is equally fast, and 0.5 takes twice as long.
 	// For Latency it compares the median times of single files. If Against is "small", it compares the rate
@@ -44,6 +47,9 @@ type Row struct {
 func newRow(w Workload) Row {
 	if w.againstSmall() {
 		return Row{Workload: w, Against: Small}
+	}
+	if w.againstDefault() {
+		return Row{Workload: w, Against: "default"}
 	}
 	return Row{Workload: w, Against: "limit"}
 }
@@ -77,8 +83,12 @@ type Times struct {
 type Relay struct {
 	// Times run from the first rename into the outbox until the last file is visible in the inbox and the
 	// queue is empty. For Queue and Backlog, they start with the uploader's process. For Latency, they run
-	// from each file's rename until the file is visible.
+	// from each file's rename until the file is visible. If Against is "default", they end when the consumer
+	// has the last file, or the inbox if there is no consumer.
 	Times
+	// ReleasedSeconds is the time until the uploader has deleted its last file. It is set only with a consumer.
+	ReleasedSeconds Spread `json:"released_s,omitempty"`
+
 	ByRun        []float64 `json:"by_run"`            // the individual values of Seconds
 	Arrived      int       `json:"arrived,omitempty"` // files
 	FirstSeconds Spread    `json:"first_s"`           // until the first file is visible
@@ -97,6 +107,10 @@ type Usage struct {
 // compare adds the ratio of the run that was just measured.
 func (r *Row) compare(rows []Row) {
 	last := func(s Spread) float64 { return s[len(s)-1] }
+	if r.againstDefault() {
+		r.Ratio = append(r.Ratio, last(r.Default.Seconds)/last(r.Relay.Seconds))
+		return
+	}
 	if !r.againstSmall() {
 		r.Ratio = append(r.Ratio, last(r.Limit.Seconds)/last(r.Relay.Seconds))
 		return

@@ -94,14 +94,29 @@ type measurement struct {
 	w     Workload
 	files content
 	row   *Row // receives the results
+
+	isDefault bool // measures Row.Default instead of Row.Relay
 }
 
-// measure measures the limit and the relay, each in its own directory. Every second run starts with
+// results returns the part of the row that receives the relay's results.
+func (m measurement) results() *Relay {
+	if m.isDefault {
+		return &m.row.Default
+	}
+	return &m.row.Relay
+}
+
+// measure measures the baseline and the relay, each in its own directory. Every second run starts with
 // the relay. The floor comes last.
 func (m measurement) measure(ctx context.Context) error {
 	sides := []func(ctx context.Context, dir string) error{m.limit, m.relay}
 	if m.w.againstSmall() {
 		sides = sides[1:]
+	}
+	if m.w.againstDefault() {
+		baseline := m
+		baseline.isDefault = true
+		sides[0] = baseline.relay
 	}
 	if m.run%2 == 1 {
 		slices.Reverse(sides)

@@ -50,6 +50,32 @@ func TestRunMeasuresEverything(t *testing.T) {
 	mustHaveReleasedFields(t, report)
 }
 
+func TestAcknowledgeIsComparedWithTheDefault(t *testing.T) {
+	cfg := testConfig(t, Workload{Name: Processed, Files: 20, FileBytes: 100}, Workload{Name: Retained, Files: 20, FileBytes: 100})
+	report, err := Run(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, row := range report.Rows {
+		if row.Against != "default" || len(row.Limit.Seconds) > 0 || row.Ratio.At(0) != row.Default.Seconds.At(0)/row.Relay.Seconds.At(0) {
+			t.Errorf("row %+v", row)
+		}
+		for _, r := range []Relay{row.Relay, row.Default} {
+			if r.Arrived != row.Files || (len(r.ReleasedSeconds) == 1) != row.hasConsumer() {
+				t.Errorf("%s: %+v", row.Name, r)
+			}
+		}
+	}
+	m := measurement{cfg: cfg, w: cfg.Workloads[1], row: &Row{}, files: content{files: 20, size: 100}}
+	dir := t.TempDir()
+	if err := m.relay(t.Context(), dir); err != nil {
+		t.Fatal(err)
+	}
+	if retained, err := list(filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"), -1); len(retained) != 20 {
+		t.Errorf("the uploader retains %d files, want 20: %v", len(retained), err)
+	}
+}
+
 func TestKeyOptionGivesNodesANetworkKey(t *testing.T) {
 	t.Setenv(needsKeyVar, "1")
 	cfg := testConfig(t, Workload{Name: Small, Files: 20, FileBytes: 100})

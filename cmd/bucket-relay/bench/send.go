@@ -30,7 +30,7 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 		return err
 	}
 	defer p.close()
-	took := &m.row.Relay
+	took := m.results()
 	took.DropSeconds = append(took.DropSeconds, 0)
 	produce := func(i int) error {
 		before := time.Now()
@@ -57,32 +57,60 @@ func (m measurement) send(ctx context.Context, r *relay, begin time.Time) error 
 			return nil
 		})
 	}
-	g.Go(func() error { return m.awaitAll(ctx, r, begin) })
+	await := m.awaitAll
+	if m.w.hasConsumer() {
+		await = m.consumeAll
+	}
+	g.Go(func() error { return await(ctx, r, begin) })
 	return g.Wait()
 }
 
-// awaitAll waits until all files have reached the inbox. Reading a directory competes with the nodes
-// for the CPU and the directory's lock, so it first waits for the last file with a cheap Lstat.
+// awaitAll waits until all files have reached the inbox.
 func (m measurement) awaitAll(ctx context.Context, r *relay, begin time.Time) error {
-	took := &m.row.Relay
-	err := pollUntil(ctx, pollInterval, func() (bool, error) {
-		arrived, err := list(r.inbox, 2) // one of them may be .relay
-		return len(arrived) > 0, err
+	if err := m.awaitFirst(ctx, r, begin); err != nil {
+		return err
+	}
+	complete := r.isEmpty
+	if m.w.Name == Retained { // the queue does not become empty
+		complete = m.hasAll(r.inbox)
+	}
+	err := m.awaitLast(ctx, r.inbox, complete)
+	took := m.results()
+	took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
+	return err
+}
+
+// awaitLast waits until dir has the last file and complete reports true. Reading a directory competes with
+// the nodes for the CPU and the directory's lock, so it first waits for the last file with a cheap Lstat.
+func (m measurement) awaitLast(ctx context.Context, dir string, complete func() (bool, error)) error {
+	slowInterval := pollInterval * time.Duration(min(1+m.w.Files/2000, 5)) // about 1% of the workload's time
+	err := pollUntil(ctx, slowInterval, func() (bool, error) {
+		_, err := os.Lstat(filepath.Join(dir, nameOf(m.w.Files-1)))
+		return err == nil, nil
 	})
 	if err != nil {
 		return err
 	}
-	took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
-	slowInterval := pollInterval * time.Duration(min(1+m.w.Files/2000, 5)) // about 1% of the workload's time
-	err = pollUntil(ctx, slowInterval, func() (bool, error) {
-		_, err := os.Lstat(filepath.Join(r.inbox, nameOf(m.w.Files-1)))
-		return err == nil, nil
+	return pollUntil(ctx, pollInterval, complete)
+}
+
+// awaitFirst waits until the inbox has a file.
+func (m measurement) awaitFirst(ctx context.Context, r *relay, begin time.Time) error {
+	err := pollUntil(ctx, pollInterval, func() (bool, error) {
+		arrived, err := list(r.inbox, 2) // one of them may be .relay
+		return len(arrived) > 0, err
 	})
-	if err == nil {
-		err = pollUntil(ctx, pollInterval, r.isEmpty)
-	}
-	took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
+	took := m.results()
+	took.FirstSeconds = append(took.FirstSeconds, time.Since(begin).Seconds())
 	return err
+}
+
+// hasAll returns a check that reports whether dir has as many files as the workload.
+func (m measurement) hasAll(dir string) func() (bool, error) {
+	return func() (bool, error) {
+		names, err := list(dir, -1)
+		return len(names) >= m.w.Files, err
+	}
 }
 
 // pollUntil calls check at the given interval until check reports true or fails.

@@ -21,6 +21,9 @@ const (
 	Queue          Name = "queue"           // files that are in the outbox before the uploader starts
 	Backlog        Name = "backlog"         // like Queue, with many more files
 	OrderedBacklog Name = "ordered-backlog" // like Backlog, in an ordered outbox
+	Processed      Name = "processed"       // like Small, with `acknowledge: processed` and a fast consumer
+	ProcessedEach  Name = "processed-each"  // like Processed, with `each` as the consumer
+	Retained       Name = "retained"        // like Processed, with more files and without a consumer
 )
 
 // Workload describes the number, size and timing of the files in one measurement.
@@ -34,6 +37,10 @@ type Workload struct {
 // minLargeBytes is the lower bound for scaling Large, because a relay sends smaller files differently.
 const minLargeBytes = 16 << 20
 
+// maxRetained is the upper bound for scaling Retained, because a queue that retains this many files sends
+// no more.
+const maxRetained = 100_000
+
 // Standard returns all workloads at their full size.
 func Standard() []Workload {
 	return []Workload{
@@ -45,6 +52,9 @@ func Standard() []Workload {
 		{Name: Queue, Files: 200_000, FileBytes: 1 << 10},
 		{Name: Backlog, Files: 1_000_000, FileBytes: 1 << 10},
 		{Name: OrderedBacklog, Files: 1_000_000, FileBytes: 1 << 10},
+		{Name: Processed, Files: 10_000, FileBytes: 1 << 10},
+		{Name: ProcessedEach, Files: 2_000, FileBytes: 1 << 10},
+		{Name: Retained, Files: maxRetained, FileBytes: 1 << 10},
 	}
 }
 
@@ -59,6 +69,9 @@ func Quick() []Workload {
 		{Name: Queue, Files: 5_000, FileBytes: 1 << 10},
 		{Name: Backlog, Files: 50_000, FileBytes: 1 << 10},
 		{Name: OrderedBacklog, Files: 50_000, FileBytes: 1 << 10},
+		{Name: Processed, Files: 1_000, FileBytes: 1 << 10},
+		{Name: ProcessedEach, Files: 200, FileBytes: 1 << 10},
+		{Name: Retained, Files: 5_000, FileBytes: 1 << 10},
 	}
 }
 
@@ -75,16 +88,19 @@ func Pick(all []Workload, names []string, scale float64) ([]Workload, error) {
 	for _, name := range names {
 		at := slices.IndexFunc(all, func(w Workload) bool { return string(w.Name) == name })
 		if at < 0 {
-			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog, ordered, ordered-backlog", name)
+			return nil, fmt.Errorf("unknown workload %q: want one or more of small, medium, large, latency, queue, backlog, ordered, ordered-backlog, processed, processed-each, retained", name)
 		}
 		wanted[all[at].Name] = true
 		wanted[Small] = wanted[Small] || all[at].againstSmall()
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return !wanted[w.Name] })
 	for i := range all {
-		if w := &all[i]; w.Name == Large {
+		switch w := &all[i]; w.Name {
+		case Large:
 			w.FileBytes = max(int64(math.Round(float64(w.FileBytes)*scale)), minLargeBytes)
-		} else {
+		case Retained:
+			w.Files = min(max(int(math.Round(float64(w.Files)*scale)), 1), maxRetained)
+		default:
 			w.Files = max(int(math.Round(float64(w.Files)*scale)), 1)
 		}
 	}
@@ -97,6 +113,12 @@ func (w Workload) prefilled() bool { return w.Name == Queue || w.isBacklog() }
 func (w Workload) isBacklog() bool { return w.Name == Backlog || w.Name == OrderedBacklog }
 
 func (w Workload) isOrdered() bool { return w.Name == Ordered || w.Name == OrderedBacklog }
+
+func (w Workload) hasConsumer() bool { return w.Name == Processed || w.Name == ProcessedEach }
+
+// againstDefault reports whether the workload uses `acknowledge: processed`. It has no Limit, and is compared
+// with a relay without that setting instead.
+func (w Workload) againstDefault() bool { return w.hasConsumer() || w.Name == Retained }
 
 // againstSmall reports whether the workload has no Limit and is compared with Small instead.
 func (w Workload) againstSmall() bool { return w.prefilled() || w.isOrdered() }

@@ -14,6 +14,9 @@ func TestPick(t *testing.T) {
 	if got[0].Files != 1000 || got[1].FileBytes != 214748365 || got[1].Files != 1 || got[2].Files != 20_000 {
 		t.Errorf("a tenth is %+v", got)
 	}
+	if got, err := Pick(Standard(), []string{"retained"}, 2); err != nil || len(got) != 1 || got[0].Files != 100_000 {
+		t.Errorf("got %v, %v; want only retained, with as many files as a queue retains", got, err)
+	}
 	for _, c := range []struct {
 		name  string
 		scale float64
