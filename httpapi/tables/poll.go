@@ -34,6 +34,7 @@ type poll struct {
 	tag    string        // of the caller's view; may be empty
 	wait   time.Duration // with jitter
 
+	scope   scope // as of the last refresh
 	current view
 	base    *view // the view with the site's tag; nil if it is unknown
 }
@@ -92,7 +93,7 @@ func (p *poll) refresh(maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
-	p.current = recent[0].viewOf(sc)
+	p.scope, p.current = sc, recent[0].viewOf(sc)
 	if p.site == "" || p.tag == "" {
 		return nil
 	}
@@ -135,14 +136,32 @@ func (p *poll) waitWhile(wait time.Duration, keepWaiting func() bool) error {
 			continue
 		case <-changed:
 		}
-		if err := p.refresh(snapshotLifetime); err != nil {
-			return err
-		}
-		if p.site != "" && p.isUnchanged() && !p.isBehind() {
+		if p.skipUnrelatedChange() {
 			rested = time.After(time.Duration(p.server.Waiting()) * restPerPoll)
+		} else if err := p.refresh(snapshotLifetime); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// skipUnrelatedChange advances a site's poll to the latest snapshot if the site's view is the same there, and reports
+// whether it did. It saves the authorization, which is most of the cost of refresh. A revocation or a change of the
+// site's rights changes the view, and the poll calls refresh before it responds.
+func (p *poll) skipUnrelatedChange() bool {
+	if p.site == "" || !p.isUnchanged() || p.isBehind() {
+		return false
+	}
+	recent, err := p.server.snapshots.current(p.server.cfg.Network, snapshotLifetime)
+	if err != nil {
+		return false // refresh reports it
+	}
+	next := recent[0].viewOf(p.scope)
+	if next.tag != p.tag {
+		return false
+	}
+	p.current, p.base = next, &next
+	return true
 }
 
 func (p *poll) isBehind() bool    { return p.current.table.Index < p.index }

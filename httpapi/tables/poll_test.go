@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
@@ -17,8 +18,8 @@ import (
 // idleSites has sites that each collect for the cluster shops and wait in a poll.
 type idleSites struct {
 	*fakeNetwork
-	views atomic.Int64 // computed since the polls began to wait
-	ended sync.Map     // the time at which each poll ended, by site
+	wakeUps, authorized atomic.Int64 // since the polls began to wait
+	ended               sync.Map     // the time at which each poll ended, by site
 }
 
 func startIdleSites(t *testing.T, count int) *idleSites {
@@ -26,7 +27,7 @@ func startIdleSites(t *testing.T, count int) *idleSites {
 	h := admin.New(admin.Config{
 		Authorize: func(_ *http.Request, right httpapi.Right, of string) error {
 			if right == httpapi.RightFollow && of == httpapi.EveryCluster {
-				s.views.Add(1)
+				s.authorized.Add(1)
 			}
 			if right == httpapi.RightDeliver || of == httpapi.EveryCluster {
 				return httpapi.ErrForbidden
@@ -34,7 +35,7 @@ func startIdleSites(t *testing.T, count int) *idleSites {
 			return nil
 		},
 		Identify: func(*http.Request) httpapi.Caller { return httpapi.Caller{Clusters: []string{"shops"}} },
-	}, s.server().Handlers())
+	}, New(Config{Network: s, RecordContact: s.RecordContact}).Handlers())
 	watch := func(query string) http.Header {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://localhost/v1/watch?"+query, nil))
@@ -49,8 +50,15 @@ func startIdleSites(t *testing.T, count int) *idleSites {
 		}()
 	}
 	synctest.Wait()
-	s.views.Store(0)
+	s.wakeUps.Store(0)
+	s.authorized.Store(0)
 	return s
+}
+
+// Table is called once for each wake-up of a poll.
+func (s *idleSites) Table() (fsm.Table, <-chan struct{}) {
+	s.wakeUps.Add(1)
+	return s.fakeNetwork.Table()
 }
 
 // delayOf changes the collector of a site, and returns how long the site's poll took to end.
@@ -75,8 +83,11 @@ func TestBurstOfChangesIsCoalescedAndASingleChangeIsNot(t *testing.T) {
 			s.put("shops", fmt.Sprint("new", i), 1)
 			<-time.After(rest / 20)
 		}
-		if got, limit := s.views.Load(), int64(sites*(changes/20+1)); got < sites || got > limit {
-			t.Errorf("the polls computed %d views, want %d to %d", got, sites, limit)
+		if got, limit := s.wakeUps.Load(), int64(sites*(changes/20+1)); got < sites || got > limit {
+			t.Errorf("the polls woke up %d times, want %d to %d", got, sites, limit)
+		}
+		if got := s.authorized.Load(); got > 0 {
+			t.Errorf("changes outside their views made the polls authorize %d times", got)
 		}
 		if got := s.delayOf(t, "s0"); got > rest {
 			t.Errorf("the last change of a burst took %v, want at most %v", got, rest)

@@ -40,7 +40,6 @@ func BenchmarkFleet(b *testing.B) {
 			f := startFleet(b, count)
 			pid := f.hub.cmd.Process.Pid
 			cost, writes := costOf(b, pid), f.raftIndex()
-			b.ReportMetric(1000*cost.cpu.Seconds()/float64(count), "CPU-ms/registration")
 			<-time.After(idlePeriod) // the measurement itself
 			b.ReportMetric(100*float64(costOf(b, pid).cpu-cost.cpu)/float64(idlePeriod), "%core")
 			b.ReportMetric(procValue(b, pid, "status", "VmRSS:")/1024, "MiB")
@@ -62,6 +61,16 @@ func BenchmarkFleet(b *testing.B) {
 			b.ReportMetric(time.Since(began).Seconds(), "s-to-return")
 			b.ReportMetric(procValue(b, f.hub.cmd.Process.Pid, "status", "VmHWM:")/1024, "peak-MiB-returning")
 			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// BenchmarkRegistration measures a member's CPU time while sites join one after another. Run it with -benchtime 1x.
+func BenchmarkRegistration(b *testing.B) {
+	for _, count := range []int{250, 1000} {
+		b.Run(fmt.Sprint("sites=", count), func(b *testing.B) {
+			f := startFleet(b, count)
+			b.ReportMetric(1000*costOf(b, f.hub.cmd.Process.Pid).cpu.Seconds()/float64(count), "CPU-ms/site")
 		})
 	}
 }
