@@ -14,6 +14,7 @@ network: { join: [n1:10090, n2:10090, n3:10090], bootstrap_expect: 3 }
 uploaders:
   - { name: gateway, spool: /srv/gateway/out, nexthop: [ { match: '', cluster: visualize } ] }
   - { name: visualize, spool: /srv/visualize/out, nexthop: [ { match: '', cluster: archive } ] }
+# A sender retains each file until the service has removed it from the inbox.
 collectors:
-  - { cluster: visualize, address: 0.0.0.0, spool: /srv/visualize/in }
-  - { cluster: archive, address: 0.0.0.0, spool: /srv/archive/in }
+  - { cluster: visualize, address: 0.0.0.0, spool: /srv/visualize/in, acknowledge: processed }
+  - { cluster: archive, address: 0.0.0.0, spool: /srv/archive/in, acknowledge: processed }

@@ -25,7 +25,8 @@ func newArchive() *cobra.Command {
 		Use:   "archive --relay URL=DIR… --warehouse DIR",
 		Short: "Append incoming files to one file per day",
 		Long: `Append the content of each file in the inboxes to warehouse/YYYY-MM-DD, and then
-remove the file. Each file is appended exactly once, even if the service crashes.`,
+remove the file. Each file is appended exactly once, even if the service crashes.
+A file that arrives again after the loss of a node is appended again.`,
 		Args: args(cobra.NoArgs),
 	}
 	cmd.Flags().StringArrayVar(&relays, "relay", nil, relayUsage)

@@ -23,10 +23,13 @@ const (
 	managerAddrDefault = "http://127.0.0.1:10093"
 )
 
-// managerHandler serves the manager's API, with protection against DNS rebinding and cross-origin
-// requests from web pages.
-func managerHandler(m *manager.Manager) http.Handler {
-	return requireIPHost(http.NewCrossOriginProtection().Handler(m.Handler()))
+// managerHandler serves the manager's API and the route of the destroy command, with protection against
+// DNS rebinding and cross-origin requests from web pages.
+func managerHandler(m *manager.Manager, l layout) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/", m.Handler())
+	mux.Handle("POST /nodes/{name}/destroy", &destroyer{layout: l, manager: m})
+	return requireIPHost(http.NewCrossOriginProtection().Handler(mux))
 }
 
 func newStatus() *cobra.Command {

@@ -27,6 +27,9 @@
 // with package manager. It prints the URLs and then only process events. The commands status,
 // start, stop, restart, kill and logs are clients of the manager.
 //
+// The inboxes have `acknowledge: processed`, so a sender retains each file until the next service has
+// removed it. The destroy command shows the effect: it deletes a node that holds unread files.
+//
 // Unlike cmd/bucket-relay, this command contains application logic and goroutines. The demo is an
 // application of the relay, not a part of it.
 package main

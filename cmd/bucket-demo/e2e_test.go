@@ -25,7 +25,8 @@ import (
 )
 
 // Every accepted report reaches the warehouse exactly once, although each node and then each
-// service except the sensor is killed under load.
+// service except the sensor is killed under load. No report is lost when a node is then destroyed with
+// unread files.
 func TestDemoLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, false)
@@ -39,8 +40,12 @@ func TestDemoLosesNothing(t *testing.T) {
 		d.kill(service)
 		load.await(20)
 	}
-	accepted := load.stop()
-	d.awaitStored(accepted)
+	d.awaitStored(load.acceptedSoFar())
+	if d.retainsFiles() {
+		d.destroy("n2")
+		load.await(1)
+		d.awaitNoneMissing(load.stop())
+	}
 	d.stop()
 }
 
@@ -218,6 +223,16 @@ func (d *demo) kill(name string) {
 	}
 }
 
+// destroy runs the destroy command, which must find unread files.
+func (d *demo) destroy(name string) {
+	d.t.Helper()
+	var out bytes.Buffer
+	code := run(d.t.Context(), []string{"destroy", name, "--addr", d.url(portManager)}, &out, &out)
+	if code != 0 || strings.HasSuffix(out.String(), ": 0\n") {
+		d.t.Fatalf("destroy: exit code %d, output %q", code, &out)
+	}
+}
+
 // awaitNode waits until a killed node is ready again.
 func (d *demo) awaitNode(i int) {
 	d.t.Helper()
@@ -229,8 +244,8 @@ func (d *demo) awaitNode(i int) {
 	})
 }
 
-// awaitStored waits until all accepted reports are in the warehouse. It fails on duplicates.
-func (d *demo) awaitStored(accepted []uint64) {
+// awaitNoneMissing waits until all accepted reports are in the warehouse.
+func (d *demo) awaitNoneMissing(accepted []uint64) {
 	d.t.Helper()
 	await(d.t, time.Minute, func(context.Context) error {
 		stored, err := storedReports(d.warehouse())
@@ -248,6 +263,12 @@ func (d *demo) awaitStored(accepted []uint64) {
 		}
 		return nil
 	})
+}
+
+// awaitStored is like awaitNoneMissing, but also fails on duplicates.
+func (d *demo) awaitStored(accepted []uint64) {
+	d.t.Helper()
+	d.awaitNoneMissing(accepted)
 	stored, err := storedReports(d.warehouse())
 	if err != nil {
 		d.t.Fatal(err)
@@ -345,10 +366,12 @@ func startLoad(t *testing.T, url string, rate int) *load {
 	return l
 }
 
-func (l *load) count() int {
+func (l *load) count() int { return len(l.acceptedSoFar()) }
+
+func (l *load) acceptedSoFar() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.accepted)
+	return l.accepted
 }
 
 // await waits until the gateway has accepted more additional reports.
@@ -367,7 +390,5 @@ func (l *load) await(more int) {
 func (l *load) stop() []uint64 {
 	l.cancel()
 	l.wg.Wait()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.accepted
+	return l.acceptedSoFar()
 }

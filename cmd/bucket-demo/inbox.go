@@ -17,7 +17,7 @@ import (
 // first, until ctx is canceled. Files in an inbox are always complete. Names that start with a dot
 // belong to the relay.
 //
-// process must remove the file when it succeeds. If it fails, consumeLoop logs the error,
+// process must remove the file as its last step, because the relay then counts the file as processed. If it fails, consumeLoop logs the error,
 // continues with the other files and retries in the next scan.
 func consumeLoop(ctx context.Context, inboxes []string, process func(path string) error, log *slog.Logger) {
 	var failing errorFilter

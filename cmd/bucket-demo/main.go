@@ -76,6 +76,7 @@ The other commands control a running demo or run a single service.`,
 		Example: `  bucket-demo up                    start the demo at http://127.0.0.1:10092/
   bucket-demo status                list the processes
   bucket-demo stop n2               stop a node, and watch the page
+  bucket-demo destroy n2            lose a node with its directories, and replace it
   bucket-demo logs --follow gateway`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -86,7 +87,7 @@ The other commands control a running demo or run a single service.`,
 		&cobra.Group{ID: groupDemo, Title: "Run the demo:"},
 		&cobra.Group{ID: groupService, Title: "Run a single service:"},
 	)
-	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(), newStopCmd(), newRestartCmd(), newKillCmd(), newLogs())...)
+	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(), newStopCmd(), newRestartCmd(), newKillCmd(), newDestroyCmd(), newLogs())...)
 	root.AddCommand(inGroup(groupService, newSensor(), newGateway(), newVisualize(), newArchive(), newProxy(), newAlive())...)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	return root

@@ -27,6 +27,9 @@ type relay struct {
 func (r *relay) outbox() string { return filepath.Join(r.dir, "out") }
 func (r *relay) inbox() string  { return filepath.Join(r.dir, "in") }
 
+// pauseFile returns the file whose existence makes visualize leave the node's inbox unread.
+func (r *relay) pauseFile() string { return filepath.Join(r.dir, "paused") }
+
 // relayUsage is the help text of the --relay flag.
 const relayUsage = "a node's admin API and the directory with its out/ and in/, as URL=DIR; repeat for each node"
 

@@ -63,6 +63,7 @@ type sensor struct {
 	echo   io.Writer // receives each accepted report as a line
 
 	seq     uint64   // of the last report
+	count   uint64   // of the reports since the start
 	pending [][]byte // not yet accepted by the gateway, oldest first
 	failing bool     // the last attempt failed and was logged
 }
@@ -77,7 +78,8 @@ func (s *sensor) sample(ctx context.Context) {
 	host, _ := os.Hostname() // the host name is optional
 	now := time.Now().UTC()
 	s.seq = max(s.seq+1, uint64(now.UnixMilli())) // based on the clock, so numbers are not reused after a restart
-	report, err := json.Marshal(page.Report{Host: host, Seq: s.seq, Time: now, Load: load})
+	s.count++
+	report, err := json.Marshal(page.Report{Host: host, Seq: s.seq, Time: now, Load: load, Count: s.count})
 	if err != nil {
 		s.log.Error("cannot encode report", "err", err)
 		return

@@ -129,7 +129,7 @@ func up(ctx context.Context, l layout, stdout, logs io.Writer, color bool) (err 
 	}
 	served := make(chan error, 1)
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	go func() { served <- serveOn(serving, listener, managerHandler(m)) }()
+	go func() { served <- serveOn(serving, listener, managerHandler(m, l)) }()
 	defer func() {
 		fmt.Fprintln(stdout, "stopping")
 		m.Close()

@@ -9,6 +9,7 @@ import (
 	"text/template"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
 // The demo's loopback ports. --shift is added to each. A node uses three consecutive ports, and
@@ -40,8 +41,12 @@ func (l layout) url(port int) string          { return "http://" + l.addr(port) 
 func (l layout) nodeName(i int) string        { return fmt.Sprintf("n%d", i+1) }
 func (l layout) nodePort(i int) int           { return portNode + 100*i }
 func (l layout) config(i int) string          { return filepath.Join(l.dir, l.nodeName(i)+".yaml") }
+func (l layout) dataDir(i int) string         { return filepath.Join(l.dir, "data", l.nodeName(i)) }
 func (l layout) warehouse() string            { return filepath.Join(l.dir, "warehouse") }
 func (l layout) share(i int, s string) string { return filepath.Join(l.dir, "spool", l.nodeName(i), s) }
+
+// retainsFiles reports whether the inboxes can have `acknowledge: processed`. They cannot on macOS.
+func (l layout) retainsFiles() bool { return inbox.CheckTags(l.dir) == nil }
 
 // shared lists the directories below spool/NODE that a node shares with the services.
 var shared = []string{"gateway/out", "visualize/in", "visualize/out", "archive/in"}
@@ -63,8 +68,8 @@ uploaders:
   - { name: gateway, spool: {{printf "%q" .GatewayOut}}, nexthop: [ { match: '', cluster: visualize } ] }
   - { name: visualize, spool: {{printf "%q" .VisualizeOut}}, nexthop: [ { match: '', cluster: archive } ] }
 collectors:
-  - { id: visualize_{{.Name}}, cluster: visualize, address: 127.0.0.1, spool: {{printf "%q" .VisualizeIn}} }
-  - { id: archive_{{.Name}}, cluster: archive, address: 127.0.0.1, spool: {{printf "%q" .ArchiveIn}} }
+  - { id: visualize_{{.Name}}, cluster: visualize, address: 127.0.0.1, spool: {{printf "%q" .VisualizeIn}}, acknowledge: {{.Acknowledge}} }
+  - { id: archive_{{.Name}}, cluster: archive, address: 127.0.0.1, spool: {{printf "%q" .ArchiveIn}}, acknowledge: {{.Acknowledge}} }
 `))
 
 // prepare creates the directories and writes the configuration files. The returned lock prevents a
@@ -84,10 +89,8 @@ func (l layout) prepare() (lock *os.File, err error) {
 
 func (l layout) write() error {
 	for i := range l.nodes {
-		for _, sub := range shared {
-			if err := os.MkdirAll(filepath.Join(l.dir, "spool", l.nodeName(i), sub), 0o755); err != nil {
-				return err
-			}
+		if err := l.makeShares(i); err != nil {
+			return err
 		}
 		if err := l.writeConfig(i); err != nil {
 			return err
@@ -99,19 +102,33 @@ func (l layout) write() error {
 	return nil
 }
 
+// makeShares creates the directories that a node shares with the services. It removes a pause file that
+// a killed demo has left behind.
+func (l layout) makeShares(i int) error {
+	for _, sub := range shared {
+		if err := os.MkdirAll(l.share(i, sub), 0o755); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll((&relay{dir: l.share(i, "visualize")}).pauseFile())
+}
+
 func (l layout) staticFile() string { return filepath.Join(l.dir, "static.yaml") }
 
 func (l layout) writeConfig(i int) error {
 	base := l.nodePort(i)
 	values := map[string]any{
-		"Name": l.nodeName(i), "Data": filepath.Join(l.dir, "data", l.nodeName(i)), "Nodes": l.nodes,
+		"Name": l.nodeName(i), "Data": l.dataDir(i), "Nodes": l.nodes,
 		"HTTP": l.addr(base), "Raft": l.addr(base + 1), "Gossip": l.addr(base + 2), "Join": l.seeds(),
-		"Collectors": l.port(portCollectors), "Static": "",
+		"Collectors": l.port(portCollectors), "Static": "", "Acknowledge": "published",
 		"GatewayOut": filepath.Join(l.share(i, "gateway"), "out"), "VisualizeOut": filepath.Join(l.share(i, "visualize"), "out"),
 		"VisualizeIn": filepath.Join(l.share(i, "visualize"), "in"), "ArchiveIn": filepath.Join(l.share(i, "archive"), "in"),
 	}
 	if l.static {
 		values["Static"] = l.staticFile()
+	}
+	if l.retainsFiles() {
+		values["Acknowledge"] = "processed"
 	}
 	var text bytes.Buffer
 	if err := nodeConfig.Execute(&text, values); err != nil {

@@ -116,13 +116,14 @@ Try these in another terminal:
 
   %s  # stop a node; the page shows files taking another route
   %s  # bring the node back
+  %s  # lose a node with its directories; no report stays missing
   %s  # show the output of a process
   %s spools --addr %s
 
 Press Ctrl-C to stop the demo.
 
 `, took.Seconds(), l.url(portPage), strings.Join(nodes, " "), l.warehouse(),
-		l.command("stop n2 "), l.command("start n2"), l.command("logs n2 "), shortPath(l.relay), l.url(portNode))
+		l.command("stop n2   "), l.command("start n2  "), l.command("destroy n2"), l.command("logs n2   "), shortPath(l.relay), l.url(portNode))
 }
 
 // command returns the command line that runs a bucket-demo command against this demo.

@@ -89,13 +89,21 @@ func (v *visualize) ready(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
+var errPaused = errors.New("this inbox is paused")
+
 // process forwards a file and then adds its reports to the chart. In this order, a file that must
 // be retried is not charted early. A crash between the steps is harmless, because the chart is not
 // persistent.
+//
+// The file leaves the inbox only in the rename that forwards it, because its sender deletes its own copy
+// once the file is gone. The file is then on one disk until the outbox has delivered it.
 func (v *visualize) process(path string) error {
 	r := v.out[filepath.Dir(path)]
 	if !r.routable.Load() {
 		return errNoRelay
+	}
+	if isFile(r.pauseFile()) {
+		return errPaused
 	}
 	content, err := os.ReadFile(path)
 	if err != nil {

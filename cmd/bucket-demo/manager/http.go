@@ -131,17 +131,29 @@ func (c *Client) Log(ctx context.Context, name, stream string, follow bool) (io.
 	return c.do(ctx, http.MethodGet, fmt.Sprintf("/processes/%s/%s?follow=%t", url.PathEscape(name), stream, follow))
 }
 
+// Post calls a route that the server offers beside [Manager.Handler], and decodes its JSON response into result.
+func (c *Client) Post(ctx context.Context, path string, result any) error {
+	return c.decode(ctx, http.MethodPost, path, result)
+}
+
 func (c *Client) processes(ctx context.Context, method, path string) ([]Process, error) {
-	body, err := c.do(ctx, method, path)
-	if err != nil {
+	var list processList
+	if err := c.decode(ctx, method, path, &list); err != nil {
 		return nil, err
 	}
-	defer func() { _ = body.Close() }()
-	var list processList
-	if err := json.NewDecoder(body).Decode(&list); err != nil {
-		return nil, fmt.Errorf("%s%s: %w: %w", c.base, path, ErrNotManager, err)
-	}
 	return list.Processes, nil
+}
+
+func (c *Client) decode(ctx context.Context, method, path string, result any) error {
+	body, err := c.do(ctx, method, path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = body.Close() }()
+	if err := json.NewDecoder(body).Decode(result); err != nil {
+		return fmt.Errorf("%s%s: %w: %w", c.base, path, ErrNotManager, err)
+	}
+	return nil
 }
 
 // do sends one request. The caller must close the returned body.

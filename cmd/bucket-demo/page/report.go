@@ -14,6 +14,8 @@ type Report struct {
 	Seq  uint64     `json:"seq"`
 	Time time.Time  `json:"time"`
 	Load [3]float64 `json:"load"`
+	// Count numbers a sensor's reports from 1 since its start, so that the page can count missing reports. It is optional.
+	Count uint64 `json:"count,omitempty"`
 }
 
 // maxLoad is above any real load. The chart cannot show extreme values.

@@ -89,7 +89,22 @@ function ago(ms) {
   return s < 120 ? `${s} s ago` : `${Math.floor(s / 60)} min ago`;
 }
 
+// countMissing counts the reports that are absent between two reports of the same host. A sensor that
+// restarts counts from 1 again, which is no gap.
+function countMissing(points) {
+  const last = new Map();
+  let missing = 0;
+  for (const { host, count } of points) {
+    if (count > last.get(host)) missing += count - last.get(host) - 1;
+    last.set(host, count);
+  }
+  return missing;
+}
+
 function showState(feed) {
+  const missing = countMissing(feed.points);
+  setText($('missing-count'), String(missing));
+  $('missing').className = missing > 0 ? 'waiting' : '';
   setText($('points-count'), String(feed.points.length));
   const last = feed.points.at(-1);
   setText($('data-age'), last ? ago(Date.now() - feed.ahead - Date.parse(last.time)) : 'not yet');
