@@ -2,9 +2,10 @@
 # Runs the demo in containers. It builds the image from scratch and starts
 # deploy/docker-compose.yml. Needs Go, and docker with `docker compose` or docker-compose.
 #
-#   deploy/demo-compose.sh           start, and show the logs until Ctrl-C
-#   DETACH=1 deploy/demo-compose.sh  start, and return when the demo is ready
-#   deploy/demo-compose.sh down      stop, and remove containers, volumes and image
+#   deploy/demo-compose.sh             start, and show the logs until Ctrl-C
+#   DETACH=1 deploy/demo-compose.sh    start, and return when the demo is ready
+#   deploy/demo-compose.sh down        stop, and remove containers, volumes and image
+#   deploy/demo-compose.sh destroy n2  remove a node with its volumes, and replace it
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -92,6 +93,53 @@ await_running() {
   done
 }
 
+# Replaces a node that holds unread files by a node with empty volumes. The services mount the
+# node's volume too, so they are recreated. Only the archive runs until the node's outboxes are
+# empty: a file that has not left its outbox is on one disk, and would be lost.
+destroy() {
+  local node=$1 services=(gateway visualize archive) end=$((SECONDS + 60)) name
+  if [[ $node != n[123] ]]; then
+    echo "demo-compose: cannot destroy '$node'; name n1, n2 or n3" >&2
+    return 2
+  fi
+  for name in n1 n2 n3; do
+    if [[ $(health "$name") != healthy ]]; then
+      echo "demo-compose: $name is not healthy; start it first" >&2
+      return 1
+    fi
+  done
+  echo "stopping visualize, so that $node collects unread files"
+  docker stop visualize >/dev/null
+  sleep 6
+  docker stop gateway >/dev/null # writes its last file; the sensor keeps new reports
+  until sleep 1 && has_delivered "$node"; do
+    if ((SECONDS >= end)); then
+      echo "demo-compose: $node holds files that no other node has; 'docker exec $node /bucket-relay spools' shows why" >&2
+      docker start gateway visualize >/dev/null
+      return 1
+    fi
+  done
+  docker stop archive >/dev/null
+  docker rm --force "$node" "${services[@]}" >/dev/null
+  docker volume rm "bucket-demo_$node-data" "bucket-demo_$node-spool" >/dev/null
+  echo "destroyed $node and its volumes"
+  "${compose[@]}" up --detach --no-recreate "$node" # first: it initializes the shared volume
+  await_up "$node"
+  "${compose[@]}" up --detach --no-recreate "${services[@]}"
+  await_up gateway visualize
+  echo "replaced $node; the other nodes send its unread files again, and the page shows no missing report"
+}
+
+has_delivered() {
+  local spools
+  spools=$(docker exec "$1" /bucket-relay spools --json) && ! grep -Eq '"(queued|in_flight)": *[1-9]' <<<"$spools"
+}
+
+if [[ ${1:-} == destroy ]]; then
+  destroy "${2:-}"
+  exit
+fi
+
 build_image
 [[ -s $secrets/network.key ]] || write_secret network.key docker run --rm bucket-relay:demo key new
 [[ -e $secrets/truck.token ]] || write_secret truck.token true # compose expects every secret file
@@ -110,6 +158,8 @@ cat <<END
 
   docker stop n2          stop a node; files take another route
   docker start n2         restart it; n2 delivers its remaining files
+  deploy/demo-compose.sh destroy n2
+                          remove a node with its volumes; the others refill its replacement
   docker stop proxy       cut off the site "truck"; its reports wait until you start it again
   docker exec n3 /bucket-relay send --to truck /etc/bucket-relay/node.yaml
                           send a file to the site, which has no inbound route

@@ -27,10 +27,17 @@ import (
 const containersVar = "BUCKET_DEMO_CONTAINERS"
 
 // The chart keeps updating while containers are stopped, killed or disconnected. In the end, every
-// accepted report is in the warehouse exactly once.
+// accepted report is in the warehouse. Only the loss of a node's volumes may repeat a report.
 func TestContainersLoseNothing(t *testing.T) {
 	c := startContainers(t)
 	nodes := []string{"n1", "n2", "n3"}
+	c.step("n2 destroyed with its volumes", func() {
+		if _, err := c.run([]string{"../../deploy/demo-compose.sh"}, "destroy", "n2"); err != nil {
+			t.Fatal(err)
+		}
+		c.repeatsUntil = uint64(time.Now().UnixMilli())
+		c.awaitChart(5)
+	})
 	for _, name := range []string{"n1", "the leader"} { // n1 is the services' first choice
 		c.step("kill -9 of "+name, func() {
 			n := name
@@ -93,6 +100,8 @@ type containers struct {
 	accepted []byte          // reports of the load container that the gateway accepted, one per line
 	loading  bool
 	etc      string // mounted as /etc/bucket-relay in the nodes after withOwnConfig
+
+	repeatsUntil uint64 // reports up to this sequence number may be stored twice
 }
 
 func startContainers(t *testing.T) *containers {
@@ -358,8 +367,10 @@ func (c *containers) awaitStored() {
 	})
 	twice := 0
 	for _, seqs := range stored {
-		for _, times := range seqs {
-			twice += times - 1
+		for seq, times := range seqs {
+			if seq > c.repeatsUntil {
+				twice += times - 1
+			}
 		}
 	}
 	c.t.Logf("%d generated reports accepted and stored; duplicates: %d", len(accepted[loadHost]), twice)

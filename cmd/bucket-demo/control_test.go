@@ -45,7 +45,7 @@ func mustManage(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := httptest.NewServer(managerHandler(m))
+	server := httptest.NewServer(managerHandler(m, layout{}))
 	t.Cleanup(server.Close)
 	t.Cleanup(m.Close)
 	return server.URL

@@ -229,7 +229,7 @@ func (d *demo) destroy(name string) {
 	var out bytes.Buffer
 	code := run(d.t.Context(), []string{"destroy", name, "--addr", d.url(portManager)}, &out, &out)
 	if code != 0 || strings.HasSuffix(out.String(), ": 0\n") {
-		d.t.Fatalf("destroy: exit code %d, output %q", code, &out)
+		d.t.Errorf("destroy: exit code %d, output %q", code, &out)
 	}
 }
 

@@ -55,6 +55,19 @@ func TestPageOfTheDemo(t *testing.T) {
 	}
 	b.Want("the node again", nodeIs("n2", "ok"))
 	more()
+	destroyed := make(chan struct{})
+	go func() {
+		defer close(destroyed)
+		d.destroy("n2")
+	}()
+	missing := `Number(document.querySelector('#missing-count').textContent)`
+	b.Want("missing reports", missing+` >= 2`)
+	b.Shot("demo-missing")
+	<-destroyed
+	b.Want("the replacement", nodeIs("n2", "ok"))
+	more()
+	b.Want("no missing report", missing+` === 0`)
+	b.Shot("demo-refilled")
 	b.WantClean(d.url(portPage))
 
 	b.Visit(d.url(d.nodePort(0))+"/", 1280, 800)

@@ -9,7 +9,7 @@ import (
 	"text/template"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
-	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // The demo's loopback ports. --shift is added to each. A node uses three consecutive ports, and
@@ -46,7 +46,7 @@ func (l layout) warehouse() string            { return filepath.Join(l.dir, "war
 func (l layout) share(i int, s string) string { return filepath.Join(l.dir, "spool", l.nodeName(i), s) }
 
 // retainsFiles reports whether the inboxes can have `acknowledge: processed`. They cannot on macOS.
-func (l layout) retainsFiles() bool { return inbox.CheckTags(l.dir) == nil }
+func (l layout) retainsFiles() bool { return config.SupportsProcessed(l.dir) }
 
 // shared lists the directories below spool/NODE that a node shares with the services.
 var shared = []string{"gateway/out", "visualize/in", "visualize/out", "archive/in"}
@@ -120,7 +120,7 @@ func (l layout) writeConfig(i int) error {
 	values := map[string]any{
 		"Name": l.nodeName(i), "Data": l.dataDir(i), "Nodes": l.nodes,
 		"HTTP": l.addr(base), "Raft": l.addr(base + 1), "Gossip": l.addr(base + 2), "Join": l.seeds(),
-		"Collectors": l.port(portCollectors), "Static": "", "Acknowledge": "published",
+		"Collectors": l.port(portCollectors), "Static": "", "Acknowledge": config.AcknowledgePublished,
 		"GatewayOut": filepath.Join(l.share(i, "gateway"), "out"), "VisualizeOut": filepath.Join(l.share(i, "visualize"), "out"),
 		"VisualizeIn": filepath.Join(l.share(i, "visualize"), "in"), "ArchiveIn": filepath.Join(l.share(i, "archive"), "in"),
 	}
@@ -128,7 +128,7 @@ func (l layout) writeConfig(i int) error {
 		values["Static"] = l.staticFile()
 	}
 	if l.retainsFiles() {
-		values["Acknowledge"] = "processed"
+		values["Acknowledge"] = config.AcknowledgeProcessed
 	}
 	var text bytes.Buffer
 	if err := nodeConfig.Execute(&text, values); err != nil {

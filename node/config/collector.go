@@ -69,6 +69,9 @@ const (
 	AcknowledgeProcessed Acknowledge = "processed" // the consumer has finished with the file
 )
 
+// SupportsProcessed reports whether the file system of dir is suitable for [AcknowledgeProcessed].
+func SupportsProcessed(dir string) bool { return inbox.CheckTags(dir) == nil }
+
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
 

@@ -135,6 +135,34 @@ func (g *groupSync) loop(quit chan struct{}) {
 	}
 }
 
+// BenchmarkTrackedBatch measures what the tracking id costs: batches of 64 files of 1 KiB with the usual
+// tag, which has one hop and a sender.
+func BenchmarkTrackedBatch(b *testing.B) {
+	for _, tracked := range []bool{false, true} {
+		b.Run(fmt.Sprint("tracked=", tracked), func(b *testing.B) {
+			in := mustInbox(b, b.TempDir(), func(c *Config) { c.AcknowledgeProcessed = tracked })
+			text, seq := string(make([]byte, 1024)), uint64(0)
+			for b.Loop() {
+				batch := make([]spool.Staging, 64)
+				for i := range batch {
+					seq++
+					a := arrival(testID(seq), fmt.Sprint("f", seq), text)
+					a.Hops, a.From = testSpool.String(), "shop-3"
+					batch[i] = mustBegin(b, in, a)
+					mustFill(b, batch[i], text)
+				}
+				for _, result := range in.PublishAll(batch) {
+					wantErr(b, "publish", result.Err, nil)
+				}
+			}
+			b.ReportMetric(float64(seq)/b.Elapsed().Seconds(), "files/s")
+			st, err := in.dirs.root.Stat("f1")
+			wantErr(b, "stat", err, nil)
+			b.ReportMetric(float64(st.Used), "disk-B/file")
+		})
+	}
+}
+
 // BenchmarkUnread measures a complete scan of 200,000 unread files, and the longest step of the
 // scan.
 func BenchmarkUnread(b *testing.B) {

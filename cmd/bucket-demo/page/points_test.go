@@ -26,7 +26,7 @@ func at(second int, host string, seq uint64) Report {
 
 func TestReportWireFormat(t *testing.T) {
 	t.Parallel()
-	r := Report{"h", 123, time.Date(2026, 11, 26, 6, 45, 1, 123e6, time.UTC), [3]float64{0.1, 0.2, 0.3}}
+	r := Report{"h", 123, time.Date(2026, 11, 26, 6, 45, 1, 123e6, time.UTC), [3]float64{0.1, 0.2, 0.3}, 0}
 	raw, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,137 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+// retainingPair is a sender with the outbox "out" and a collector with the inbox "in", on two nodes.
+type retainingPair struct{ sender, collector *twoRelays }
+
+// newRetainingPair returns a pair whose collector has the unread files a and b, which the sender retains.
+func newRetainingPair(t *testing.T) retainingPair {
+	t.Helper()
+	p := retainingPair{&twoRelays{t: t, dir: t.TempDir()}, &twoRelays{t: t, dir: t.TempDir()}}
+	if !config.SupportsProcessed(p.collector.dir) {
+		t.Skip("the file system has no extended attributes")
+	}
+	p.sender.must(errors.Join(os.Mkdir(p.sender.path("out"), 0o750), os.Mkdir(p.collector.path("in"), 0o750)))
+	table := fmt.Sprintf("clusters: { c: [ { id: in, address: 127.0.0.1, port: %d } ] }\n", nodetest.FreePort(t))
+	nodetest.MustWrite(t, p.sender.path("static.yaml"), table)
+	nodetest.MustWrite(t, p.collector.path("static.yaml"), table)
+	nodetest.MustWrite(t, p.sender.path("relay.yaml"), staticNodeSettings+`uploaders: [ { spool: out, name: out, nexthop: '"c"' } ]`)
+	p.configure(config.AcknowledgeProcessed)
+	p.collector.start()
+	p.sender.start()
+	p.send("a")
+	p.send("b")
+	p.awaitRetained(2)
+	return p
+}
+
+const staticNodeSettings = "data_dir: data\nhttp: 127.0.0.1:0\nnetwork: { static: static.yaml }\n"
+
+func (p retainingPair) configure(setting config.Acknowledge) {
+	nodetest.MustWrite(p.collector.t, p.collector.path("relay.yaml"),
+		fmt.Sprintf("%scollectors: [ { spool: in, id: in, cluster: c, acknowledge: %s } ]\n", staticNodeSettings, setting))
+}
+
+// send waits until a new file is in the inbox.
+func (p retainingPair) send(name string) {
+	p.sender.t.Helper()
+	nodetest.MustWrite(p.sender.t, p.sender.path(name), name)
+	p.sender.must(os.Rename(p.sender.path(name), p.sender.path("out/"+name)))
+	p.awaitFiles(name)
+}
+
+func (p retainingPair) awaitFiles(names ...string) {
+	p.sender.t.Helper()
+	for _, name := range names {
+		awaitFile(p.sender.t, p.sender.Node, p.collector.path("in/"+name), name)
+	}
+}
+
+// awaitRetained waits until the sender has delivered all its files and retains n of them.
+func (p retainingPair) awaitRetained(n int) {
+	p.sender.t.Helper()
+	nodetest.Eventually(p.sender.t, fmt.Sprint(n, " retained files"), func() (bool, string) {
+		s := p.sender.Spools().Spools[0]
+		return s.Retained.Files == n && s.Queued+s.InFlight == 0, fmt.Sprintf("%+v", s)
+	})
+}
+
+// wantOnly checks that the inbox has no other files, such as a duplicate a~2.
+func (p retainingPair) wantOnly(names string) {
+	p.sender.t.Helper()
+	entries, err := os.ReadDir(p.collector.path("in"))
+	p.sender.must(err)
+	var got []string
+	for _, e := range entries[1:] { // .relay sorts first
+		got = append(got, e.Name())
+	}
+	if strings.Join(got, " ") != names {
+		p.sender.t.Errorf("the inbox has %q, want %q", got, names)
+	}
+}
+
+// processA removes the file a as a consumer would. The sender must finish that file and keep b.
+func (p retainingPair) processA() {
+	p.sender.t.Helper()
+	p.sender.must(os.Remove(p.collector.path("in/a")))
+	p.awaitRetained(1)
+	p.wantOnly("b")
+}
+
+func TestReplacedInboxOfARunningNodeIsRefilled(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	in := p.collector.path("in")
+	p.sender.must(errors.Join(os.Rename(in, in+".old"), os.RemoveAll(in+".old"), os.Mkdir(in, 0o750)))
+	p.awaitFiles("a", "b")
+	p.awaitRetained(2)
+	p.processA()
+}
+
+func TestRebootedCollectorGetsNoDuplicates(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	p.collector.must(p.collector.Close())
+	p.collector.start()
+	p.processA()
+	if counts := p.collector.Spools().Spools[0].Inbox; counts.Published+counts.Duplicates != 0 {
+		t.Errorf("the sender repeated files: %+v", counts)
+	}
+}
+
+func TestHungOrMissingInboxFinishesNoFile(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	in := p.collector.path("in")
+	release := stall(p.collector.inboxes.Monitor(in))
+	p.collector.reports("in", httpapi.StatusStuck, "the disk does not respond", "")
+	p.sender.must(os.Rename(in, in+".away"))
+	release()
+	p.collector.reports("in", httpapi.StatusStuck, "no longer at its path", "")
+	p.sender.must(os.Rename(in+".away", in))
+	p.processA()
+}
+
+func TestReloadTurnsAcknowledgeOffAndOn(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	p.configure(config.AcknowledgePublished)
+	p.collector.reloadFails(0)
+	p.awaitRetained(0)
+	p.configure(config.AcknowledgeProcessed)
+	p.collector.reloadFails(0)
+	p.send("c")
+	p.awaitRetained(1)
+	p.wantOnly("a b c")
+}
