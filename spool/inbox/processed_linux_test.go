@@ -232,7 +232,7 @@ func TestPreparedFileIsNotProcessed(t *testing.T) {
 func awaitBlockedOrDone(done <-chan struct{}) {
 	for stacks := make([]byte, 4<<20); ; runtime.Gosched() {
 		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-			if strings.Contains(stack, "[sync.Mutex.Lock") && strings.Contains(stack, ").findPublished") {
+			if strings.Contains(stack, "[sync.Mutex.Lock") && strings.Contains(stack, ").States(") {
 				return
 			}
 		}
@@ -273,6 +273,8 @@ func TestLostDirectoryIsRefilled(t *testing.T) {
 			wantErr(t, "lose", lose(dir), nil)
 			_, err := in.States([]string{testID(2), "their key"})
 			wantErr(t, "before the inbox has followed", err, spool.ErrUnavailable)
+			_, err = put(in, arrival(testID(3), "d", "four"), "four") // stops the inbox while c is still PREPARED
+			wantErr(t, "upload before the inbox has followed", err, spool.ErrUnavailable)
 			wantRefilled(t, mustFollow(t, in))
 		})
 	}
