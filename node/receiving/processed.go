@@ -2,10 +2,13 @@ package receiving
 
 import (
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -32,6 +35,28 @@ func (in *Inboxes) AcknowledgingProcessed() map[fsm.CollectorID]bool {
 		}
 	}
 	return ids
+}
+
+// trackingIssues returns the issues of `bucket-relay each` that make senders retain files for good.
+func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []health.Issue) {
+	if s.WithoutNotes {
+		c := spool.Stuck("an older `bucket-relay each` does not record which files have failed, so no file is reported as processed",
+			fmt.Sprintf("upgrade `bucket-relay each` and restart it for %s", path))
+		all = append(all, subject.Issue("each-without-notes", c))
+	}
+	if s.Chain.Lost > 0 {
+		c := spool.Stuck("`bucket-relay each` cannot tell whether outputs were delivered, because their outbox was removed, replaced or copied", each.LostRemedy)
+		all = append(all, subject.Issue("each-outputs-lost", c).Affecting(s.Chain.Lost, time.Time{}))
+	}
+	return all
+}
+
+// trackingWarnings explains why the protection of files ends at `bucket-relay each --out`, if it does.
+func (s EachStatus) trackingWarnings() []string {
+	if s.Chain.Unprotected == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("`bucket-relay each` reports files as processed before their outputs are delivered: %s; %s", s.Chain.Unprotected, each.UnprotectedRemedy)}
 }
 
 // trackingInbox is the inbox of a collector with `acknowledge: processed`.

@@ -2,6 +2,7 @@ package receiving
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -28,6 +30,21 @@ func TestInboxThatCannotAnswerKeepsItsSetting(t *testing.T) {
 				t.Errorf("%s, stalled %t: acknowledges %t, States: %v, Knows: %v", setting, stalled, box.AcknowledgesProcessed(), statesErr, knowsErr)
 			}
 		}
+	}
+}
+
+func TestEachThatCannotTrackFilesIsReportedOnlyWithTheSetting(t *testing.T) {
+	in := mustOpen(t, "a")
+	r := in.all()[0]
+	r.each.status.Store(&EachStatus{Counts: each.Counts{WithoutNotes: true, Chain: each.ChainStatus{Lost: 2, Unprotected: "no hard links"}}})
+	if s := in.Statuses()[0]; len(s.Issues)+len(s.Warnings) > 0 {
+		t.Errorf("without the setting: %+v, %q", s.Issues, s.Warnings)
+	}
+	r.cfg.Acknowledge = config.AcknowledgeProcessed
+	s := in.Statuses()[0]
+	if len(s.Issues) != 2 || !strings.Contains(s.Issues[0].Remedy, "upgrade") || s.Issues[1].Files != 2 ||
+		len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "no hard links") {
+		t.Errorf("with the setting: %+v, %q", s.Issues, s.Warnings)
 	}
 }
 

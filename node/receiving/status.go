@@ -41,6 +41,10 @@ func (in *Inboxes) Statuses() (all []Status) {
 			s.Contacted = time.Unix(at, 0)
 		}
 		s.Issues = append(r.issues(), s.Each.issues(r.subject(), r.cfg.Spool)...)
+		if r.acknowledgesProcessed() {
+			s.Issues = append(s.Issues, s.Each.trackingIssues(r.subject(), r.cfg.Spool)...)
+			s.Warnings = append(s.Warnings, s.Each.trackingWarnings()...)
+		}
 		all = append(all, s)
 	}
 	return all
