@@ -3,11 +3,13 @@ package node
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -94,6 +96,7 @@ func TestReplacedInboxOfARunningNodeIsRefilled(t *testing.T) {
 	p := newRetainingPair(t)
 	in := p.collector.path("in")
 	p.sender.must(errors.Join(os.Rename(in, in+".old"), os.RemoveAll(in+".old"), os.Mkdir(in, 0o750)))
+	p.collector.inboxes.Check(t.Context())
 	p.awaitFiles("a", "b")
 	p.awaitRetained(2)
 	p.processA()
@@ -110,15 +113,24 @@ func TestRebootedCollectorGetsNoDuplicates(t *testing.T) {
 	}
 }
 
-func TestHungOrMissingInboxFinishesNoFile(t *testing.T) {
+func TestHungOrMissingInboxFailsQueries(t *testing.T) {
 	t.Parallel()
 	p := newRetainingPair(t)
-	in := p.collector.path("in")
-	release := stall(p.collector.inboxes.Monitor(in))
-	p.collector.reports("in", httpapi.StatusStuck, "the disk does not respond", "")
-	p.sender.must(os.Rename(in, in+".away"))
+	in, inboxes := p.collector.path("in"), p.collector.inboxes
+	wantUnavailable := func(why string) {
+		t.Helper()
+		client := transfer.NewClient(transfer.ClientConfig{})
+		defer client.Close()
+		states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Address}, "c", []string{"a"})
+		if e, ok := errors.AsType[*link.Error](err); !ok || e.Status != http.StatusServiceUnavailable {
+			t.Errorf("%s: got %v, %v", why, states, err)
+		}
+	}
+	release := stall(inboxes.Monitor(in))
+	wantUnavailable("hung")
 	release()
-	p.collector.reports("in", httpapi.StatusStuck, "no longer at its path", "")
+	p.sender.must(os.Rename(in, in+".away"))
+	wantUnavailable("missing")
 	p.sender.must(os.Rename(in+".away", in))
 	p.processA()
 }

@@ -26,6 +26,8 @@ const (
 	collectLimit = 12 * time.Second
 	// drainLimit is how long the outboxes of a node may take to deliver their files.
 	drainLimit = 30 * time.Second
+	// requestLimit is how long a node may take to respond.
+	requestLimit = 5 * time.Second
 )
 
 func newDestroyCmd() *cobra.Command {
@@ -38,7 +40,7 @@ func newDestroyCmd() *cobra.Command {
   2. The node's outboxes deliver their files. A file that has not left its outbox
      is on one disk, and would be lost. The gateway stops for this moment.
   3. The node is killed. Its data directory, outboxes and inboxes are deleted.
-  4. A node with the same name and empty directories starts.
+  4. A node with the same name and empty directories starts, and takes its place.
 
 The inboxes have 'acknowledge: processed', so the other nodes have retained the
 unread files. They send them again, and no report is missing. A report that was
@@ -52,12 +54,12 @@ its files to the other nodes.`,
 	}
 	return managerCommand(cmd, func(cmd *cobra.Command, c *manager.Client, args []string) error {
 		name := args[0]
-		fmt.Fprintf(cmd.OutOrStdout(), "waiting until %s holds unread files; watch the demo page\n", name)
+		fmt.Fprintln(cmd.OutOrStdout(), "this takes about 20 s; watch the demo page")
 		var result destroyResult
 		if err := c.Post(cmd.Context(), "/nodes/"+url.PathEscape(name)+"/destroy", &result); err != nil {
 			return err
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "destroyed %s and started its replacement; unread files that the other nodes send again: %d\n", name, result.Unread)
+		fmt.Fprintf(cmd.OutOrStdout(), "destroyed and replaced %s; unread files that the other nodes send again: %d\n", name, result.Unread)
 		return nil
 	})
 }
@@ -105,6 +107,19 @@ func (d *destroyer) destroy(ctx context.Context, name string) (result destroyRes
 	if err := ctx.Err(); err != nil {
 		return result, err
 	}
+	if result, err = d.replace(ctx, i); err != nil {
+		return result, err
+	}
+	var reason string
+	if !waitUntil(ctx, readyLimit, func() bool { reason = d.notReady(ctx, i); return reason == "" }) {
+		return result, fmt.Errorf("%w: the replacement of %s is not ready (%s); see '%s'", httpapi.ErrConflict, name, reason, d.command("logs "+name))
+	}
+	return result, nil
+}
+
+// replace lets a node deliver its files, kills it, deletes its directories and starts it again.
+func (d *destroyer) replace(ctx context.Context, i int) (result destroyResult, err error) {
+	name := d.nodeName(i)
 	// The gateway has the node's outbox open. It writes its last file when it stops, and the sensor keeps new reports.
 	if err := d.change("gateway", manager.Stop); err != nil {
 		return result, err
@@ -136,14 +151,19 @@ func (d *destroyer) checkDestroyable(ctx context.Context, name string) (index in
 		return 0, fmt.Errorf("%w: the demo runs without 'acknowledge: processed', which needs extended attributes on Linux; "+
 			"start it with --dir on a file system that has them", httpapi.ErrConflict)
 	}
-	ctx, cancel := context.WithTimeout(ctx, drainLimit)
-	defer cancel()
 	for i, other := range names {
-		if reason := nodeNotReadyReason(ctx, d.url(d.nodePort(i))); reason != "" {
+		if reason := d.notReady(ctx, i); reason != "" {
 			return 0, fmt.Errorf("%w: %s is not ready (%s); start it first", httpapi.ErrConflict, other, reason)
 		}
 	}
 	return index, nil
+}
+
+// notReady returns why a node is not ready, or "" if it is.
+func (d *destroyer) notReady(ctx context.Context, i int) string {
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	defer cancel()
+	return nodeNotReadyReason(ctx, d.url(d.nodePort(i)))
 }
 
 // hasDelivered reports whether every file in the outboxes of a node has reached a collector.
@@ -156,7 +176,7 @@ func (d *destroyer) hasDelivered(ctx context.Context, i int) bool {
 		return false
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, requestLimit)
 	defer cancel()
 	list, err := client.Spools(ctx)
 	for _, s := range list.Spools {

@@ -25,8 +25,7 @@ import (
 )
 
 // Every accepted report reaches the warehouse exactly once, although each node and then each
-// service except the sensor is killed under load. No report is lost when a node is then destroyed with
-// unread files.
+// service except the sensor is killed under load.
 func TestDemoLosesNothing(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, false)
@@ -40,22 +39,25 @@ func TestDemoLosesNothing(t *testing.T) {
 		d.kill(service)
 		load.await(20)
 	}
-	d.awaitStored(load.acceptedSoFar())
-	if d.retainsFiles() {
-		d.destroy("n2")
-		load.await(1)
-		d.awaitNoneMissing(load.stop())
-	}
+	accepted := load.stop()
+	d.awaitStored(accepted)
 	d.stop()
 }
 
+// No report is lost when a node is killed, or destroyed with unread files. A static network accepts the
+// replacement at once. TestPageOfTheDemo destroys a node of a raft network.
 func TestDemoInAStaticNetwork(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, true)
 	load := startLoad(t, d.url(portGateway)+"/report", 20)
 	d.kill("n1")
 	load.await(40) // with two nodes
-	d.awaitStored(load.stop())
+	d.awaitStored(load.acceptedSoFar())
+	if d.retainsFiles() {
+		d.awaitNode(0)
+		d.destroy("n2")
+		d.awaitNoneMissing(load.stop())
+	}
 }
 
 // Ctrl-C leaves no process, listener or directory behind, and a followed log is complete.
