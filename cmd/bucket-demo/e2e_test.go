@@ -45,7 +45,7 @@ func TestDemoLosesNothing(t *testing.T) {
 }
 
 // No report is lost when a node is killed, or destroyed with unread files. A static network accepts the
-// replacement at once. TestPageOfTheDemo destroys a node of a raft network.
+// replacement at once. A test of the page destroys a node of a raft network.
 func TestDemoInAStaticNetwork(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t, true)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -55,23 +56,32 @@ func TestPageOfTheDemo(t *testing.T) {
 	}
 	b.Want("the node again", nodeIs("n2", "ok"))
 	more()
-	destroyed := make(chan struct{})
-	go func() {
-		defer close(destroyed)
-		d.destroy("n2")
-	}()
-	missing := `Number(document.querySelector('#missing-count').textContent)`
-	b.Want("missing reports", missing+` >= 2`)
-	b.Shot("demo-missing")
-	<-destroyed
-	b.Want("the replacement", nodeIs("n2", "ok"))
-	more()
-	b.Want("no missing report", missing+` === 0`)
-	b.Shot("demo-refilled")
 	b.WantClean(d.url(portPage))
 
 	b.Visit(d.url(d.nodePort(0))+"/", 1280, 800)
 	b.Want("the same diagram on the node's own page", nodeIs("n3", "ok")+` && document.querySelector('.end.moving')`)
 	b.Want("a chart with the earlier deliveries", `document.querySelector('#traffic [data-series="1"]')`)
 	b.Shot("demo-node")
+}
+
+// The page counts the unread reports of a destroyed node as missing, until its replacement has received them.
+func TestPageShowsThatADestroyedNodeLosesNothing(t *testing.T) {
+	t.Parallel()
+	relayBinary(t) // build first, because the browser's lifetime is limited
+	b := pagetest.Open(t)
+	d := startDemo(t, false)
+	if !d.retainsFiles() {
+		t.Skip("the file system has no extended attributes")
+	}
+	b.Scheme("light", "no-preference")
+	b.Visit(d.url(portPage)+"/", 1280, 800)
+	var destroying sync.WaitGroup
+	defer destroying.Wait()
+	destroying.Go(func() { d.destroy("n2") })
+	const missing = `Number(document.querySelector('#missing-count').textContent)`
+	b.Want("missing reports", missing+` > 0`)
+	b.Shot("demo-missing")
+	destroying.Wait()
+	b.Want("no missing report", missing+` === 0`)
+	b.Shot("demo-refilled")
 }

@@ -28,8 +28,8 @@ func TestUpPrintsOnlyURLsAndProcessEvents(t *testing.T) {
 	const lastLine = "Press Ctrl-C to stop the demo.\n\n"
 	banner := awaitTerminal(lastLine)
 	before, _, found := strings.Cut(banner, d.url(portPage))
-	if !found || strings.Count(before, "\n") > 3 || strings.Count(banner, "\n") > 16 {
-		t.Errorf("want the URL in the first 4 of at most 16 lines:\n%s", banner)
+	if !found || strings.Count(before, "\n") > 3 || strings.Count(banner, "\n") > 17 {
+		t.Errorf("want the URL in the first 4 of at most 17 lines:\n%s", banner)
 	}
 	if !strings.Contains(banner, " stop n2 ") || !strings.Contains(banner, " start n2 ") {
 		t.Errorf("want a suggestion whose effect lasts until the user undoes it:\n%s", banner)

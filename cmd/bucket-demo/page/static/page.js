@@ -8,6 +8,7 @@ import { drawFlow } from './relay/page/flow.js';
 
 const RELAY_REFRESH = 500; // ms between two updates of the diagram
 const QUIET = 3000; // ms without a report before the banner appears
+const GAP = 1900; // ms between two reports that interrupt the line: one report is missing
 const RECONNECT_AFTER = 15000; // ms without a report before the stream is reopened
 
 const nameOf = (report) => JSON.stringify([report.host, report.seq]);
@@ -129,7 +130,7 @@ let drawn = '';
 const feed = new Feed('events', () => queueMicrotask(() => {
   showState(feed);
   const now = feed.points.map(nameOf).join();
-  if (now !== drawn) chart.show(feed.points.map((p) => ({ t: Date.parse(p.time), values: p.load })), { gap: 4000, span: 30000 });
+  if (now !== drawn) chart.show(feed.points.map((p) => ({ t: Date.parse(p.time), values: p.load })), { gap: GAP, span: 30000 });
   drawn = now;
 }));
 
