@@ -14,7 +14,7 @@ import (
 func TestNodeRetainsFilesForItsOwnCollectorAndSaysSo(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cfg := relayConfig(t, dir, "c")
+	cfg := relayConfig(t, dir, `'"c"'`)
 	cfg.Collectors[0].Acknowledge = config.AcknowledgeProcessed
 	n := mustOpen(t, cfg)
 	awaitRetained := func(files int) {

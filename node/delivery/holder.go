@@ -24,6 +24,8 @@ type holder struct {
 	round    uint32    // counts the rounds of queries; see query.go
 	queryAt  time.Time // when the next query is due
 	backoff  retry.Backoff
+	// quickRetries is how many more failed queries are repeated within seconds, because the collector has just returned.
+	quickRetries int
 	// recoveries counts how often the receipts were forgotten since the collector last knew all files of a query.
 	recoveries int
 }
@@ -80,7 +82,8 @@ func (q *queue) queryTarget() queryTarget {
 // rebooting. A collector that has returned is asked at once, because its inbox may be new.
 func (h *holder) setTarget(t queryTarget, now time.Time) {
 	if t.returns != h.target.returns && h.target.listed {
-		h.queryAt = now
+		h.queryAt, h.quickRetries = now, retriesAfterReturn
+		h.backoff.Reset()
 	}
 	if h.target = t; !t.listed && len(h.files) > 0 {
 		h.distrust = causeUnlisted

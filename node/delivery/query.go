@@ -21,6 +21,8 @@ const (
 	distantSample = 64
 	// followersPerLead is how many later files a query asks for, per file whose state has changed.
 	followersPerLead = 4
+	// retriesAfterReturn covers about 20 s, in which a collector that the table lists may not be listening yet.
+	retriesAfterReturn = 8
 	// maxFinishBatch limits the files that are removed together. An ordered queue can finish all its files at once.
 	maxFinishBatch = link.MaxAsk
 )
@@ -67,6 +69,9 @@ func (h *holder) nextPause() time.Duration {
 	switch near, e := h.target.link.Path().Near, h.failure; {
 	case e != nil && e.Code == link.CodeUnreachable && (near || e.Cost == link.CostNone):
 		return h.backoff.Next(retry.Poll) // it may return with an empty inbox
+	case e != nil && h.quickRetries > 0:
+		h.quickRetries--
+		return h.backoff.Next(retry.Unavailable)
 	case near:
 		return h.backoff.Next(retry.Await)
 	}
@@ -182,7 +187,7 @@ func (h *holder) recordFailure(e *link.Error, now time.Time) {
 // recordStatesLocked records the states in a response, and returns those that have changed.
 func (qu *query) recordStatesLocked(states []spool.Processing, now time.Time) (changes []change) {
 	h, rt := qu.holder, &qu.holder.from.retention
-	h.failure, h.failures = nil, 0
+	h.failure, h.failures, h.quickRetries = nil, 0, 0
 	for i, f := range qu.files {
 		was, is := f.state(), states[i]
 		if is.State == spool.ProcessingUnknown {

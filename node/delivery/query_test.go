@@ -104,6 +104,23 @@ func TestDistantStoppedConsumerGetsFewQueries(t *testing.T) {
 	})
 }
 
+func TestDistantReplacementIsRefilledSoonAfterItStartsListening(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.distant = true
+		b.start()
+		b.deliver("f1")
+		b.change("a", func(in *fakeInbox) { in.down = true })
+		b.advance(24 * time.Hour)
+		handedOver := cluster("c", fsm.ModeOne, "a")
+		handedOver.Collectors[0].Token = "new"
+		b.routes(to("c"), handedOver)
+		b.advance(time.Second)
+		b.replace("a")
+		b.advance(5 * time.Second)
+		b.wantPublished("a", "f1?")
+	})
+}
+
 func TestQueriesObeyTheSendWindow(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		var err error
