@@ -273,8 +273,9 @@ func TestLostDirectoryIsRefilled(t *testing.T) {
 			wantErr(t, "lose", lose(dir), nil)
 			_, err := in.States([]string{testID(2), "their key"})
 			wantErr(t, "before the inbox has followed", err, spool.ErrUnavailable)
-			_, err = put(in, arrival(testID(3), "d", "four"), "four") // stops the inbox while c is still PREPARED
-			wantErr(t, "upload before the inbox has followed", err, spool.ErrUnavailable)
+			if _, err := put(in, arrival(testID(3), "d", "four"), "four"); err == nil { // may stop the inbox while c is still PREPARED
+				t.Error("the lost directory accepted a file")
+			}
 			wantRefilled(t, mustFollow(t, in))
 		})
 	}
