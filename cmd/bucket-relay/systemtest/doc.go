@@ -14,6 +14,8 @@
 //   - A producer (harness_producer_test.go) writes sample files whose names determine their content.
 //   - A reader (harness_reader_test.go) is the consumer of an inbox. It checks that no file was
 //     lost, duplicated or truncated.
+//   - A chain (harness_chain_linux_test.go) consists of machines that pass files on with each. A test can
+//     destroy a machine with all its directories. The chain's oracle reports lost files and unflagged repeats.
 //   - The other harness files provide steady traffic, faulty proxies and, for root, disks whose power
 //     can be cut and hosts in network namespaces.
 //
