@@ -222,6 +222,7 @@ func TestRebootsCauseNoRepeat(t *testing.T) {
 }
 
 // New files wait while the machine is missing. They must not reach the new inbox before the lost files.
+// Queries fail until then, so only the upload of a new file can reveal the loss.
 func TestOrderedConsumerSeesAnUnbrokenSequenceAfterAReplacement(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"middle", "end"} {
@@ -234,11 +235,12 @@ func TestOrderedConsumerSeesAnUnbrokenSequenceAfterAReplacement(t *testing.T) {
 			middle := c.add(c.node("middle", inbox("middle"), outbox("end")), origin)
 			end := c.add(c.node("end", inbox("end")), middle)
 			middle.eachArgs, end.eachArgs = []string{"--ordered"}, []string{"--ordered"}
+			lost := map[string]*machine{"middle": middle, "end": end}[name]
+			proxy := newFaultProxy(t, lost.in, failQueries)
 			c.start()
 			c.produce(10)
 			c.awaitProcessed()
 
-			lost := map[string]*machine{"middle": middle, "end": end}[name]
 			lost.leaveUnread()
 			lost.destroy()
 			waiting := c.produce(10)
@@ -246,12 +248,23 @@ func TestOrderedConsumerSeesAnUnbrokenSequenceAfterAReplacement(t *testing.T) {
 				middle.awaitRuns(waiting)
 			}
 			c.boot(lost)
+			lost.awaitRuns(waiting)
+			proxy.repair()
 			c.produce(10)
 			c.check()
 			middle.checkSequence()
 			end.checkSequence()
 		})
 	}
+}
+
+// failQueries is a fault that forwards every request except the queries for processing states.
+func failQueries(f *faultProxy, w http.ResponseWriter, r *http.Request) {
+	if r.Method == "RELAY-ASK" {
+		http.Error(w, "later", http.StatusServiceUnavailable)
+		return
+	}
+	f.proxy.ServeHTTP(w, r)
 }
 
 // checkSequence fails the test if the machine's command has skipped a file. A repeat may start at any
