@@ -228,7 +228,7 @@ func (n *node) writeConfig() string {
 		b.WriteString(n.net.yaml())
 	} else {
 		static := filepath.Join(n.w.dir, n.name+"-static.yaml")
-		table := n.w.table()
+		table := n.w.table(n.inboxes...)
 		if len(n.outboxes) == 0 {
 			table = n.ownTable()
 		}
@@ -279,14 +279,19 @@ func (n *node) ownTable() string {
 	return own.table()
 }
 
-// table renders the static file.
-func (w *world) table() string {
+// table renders the static file. It lists a node's own inboxes with the ports on which they listen, and never
+// with the port of a proxy.
+func (w *world) table(own ...*inbox) string {
 	var b strings.Builder
 	b.WriteString("clusters:\n")
 	for _, c := range w.clusters {
 		fmt.Fprintf(&b, "  %s:\n%s    collectors:\n", c.name, indent(c.options))
 		for _, m := range c.members {
-			fmt.Fprintf(&b, "      - { id: %s, address: %s, port: %d }\n", m.id, m.address, m.port)
+			port := m.port
+			if i := slices.IndexFunc(own, func(in *inbox) bool { return in.listed == m }); i >= 0 {
+				port = own[i].port
+			}
+			fmt.Fprintf(&b, "      - { id: %s, address: %s, port: %d }\n", m.id, m.address, port)
 		}
 	}
 	return b.String()
