@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -35,9 +36,10 @@ func NewCollectorNames(table fsm.Table, nodes map[string]string) CollectorNames 
 	return b.CollectorNames
 }
 
-// CollectorNames is NewCollectorNames for the wire format of a table.
+// CollectorNames is NewCollectorNames for the wire format of a table, which may have names itself.
 func (c Clusters) CollectorNames(nodes map[string]string) CollectorNames {
-	b := namesBuilder{nodes: nodes}
+	b := namesBuilder{nodes: c.NodeNames()}
+	maps.Copy(b.nodes, nodes)
 	for name, cluster := range c.Clusters {
 		for _, m := range cluster.Collectors {
 			b.add(name, m.ID, m.Node)
@@ -295,4 +297,26 @@ func (n CollectorNames) replace(mention string, inCommand bool) string {
 		return mention
 	}
 	return before + n.Argument(id) + colon
+}
+
+// WithNodeNames returns a copy of a cluster whose collectors have the names of their nodes. nodes maps ids to names.
+func (c Cluster) WithNodeNames(nodes map[string]string) Cluster {
+	c.Collectors = slices.Clone(c.Collectors)
+	for i, m := range c.Collectors {
+		c.Collectors[i].NodeName = nodes[m.Node]
+	}
+	return c
+}
+
+// NodeNames returns the valid node names in the table, by node id.
+func (c Clusters) NodeNames() map[string]string {
+	nodes := map[string]string{}
+	for _, cluster := range c.Clusters {
+		for _, m := range cluster.Collectors {
+			if m.NodeName != "" && fsm.CheckIdent(m.NodeName) == nil {
+				nodes[m.Node] = m.NodeName
+			}
+		}
+	}
+	return nodes
 }

@@ -43,12 +43,14 @@ type Cluster struct {
 
 // ClusterCollector is one collector of a cluster.
 type ClusterCollector struct {
-	ID      string    `json:"id"`
-	Node    string    `json:"node"` // id of the node that runs the collector; empty if no node does
-	Address string    `json:"address"`
-	Port    int       `json:"port"`
-	State   fsm.State `json:"state"`
-	Alive   bool      `json:"alive"` // a hint from gossip; true if no hint is available
+	ID   string `json:"id"`
+	Node string `json:"node"` // id of the node that runs the collector; empty if no node does
+	// NodeName is set only in the table of a client node, for the collectors that it may send to.
+	NodeName string    `json:"node_name,omitempty"`
+	Address  string    `json:"address"`
+	Port     int       `json:"port"`
+	State    fsm.State `json:"state"`
+	Alive    bool      `json:"alive"` // a hint from gossip; true if no hint is available
 	// External is set for a collector that no member of the network runs.
 	External bool `json:"external,omitempty"`
 	// AbsentSince is the time, in UTC, of the last heartbeat of an external collector that has

@@ -62,7 +62,7 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
-	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.network.RecordContact})
+	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.network.RecordContact, NodeNames: n.network.CollectorNodes})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	if !static {
 		scraped.Polls = table.Waiting

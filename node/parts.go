@@ -135,7 +135,8 @@ func accessSettings(c config.Config) access.Settings {
 
 // nodeNames returns the names of the known nodes by id.
 func (n *Node) nodeNames() map[string]string {
-	names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
+	names := n.network.ReceivedNames()
+	names[n.id.Get().NodeID] = n.cfg.Name
 	for _, s := range n.network.Sites() {
 		names[s.NodeID] = s.Name
 	}

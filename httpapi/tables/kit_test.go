@@ -32,6 +32,7 @@ type fakeNetwork struct {
 	beats       []string
 	absents     uint64
 	confirm     func() error
+	names       map[string]string // of nodes; set before the first poll
 }
 
 // newFakeNetwork returns a table with index 7. Its cluster "shops" has the given number of collectors.
@@ -102,7 +103,7 @@ func (f *fakeNetwork) markAbsent(path string) {
 }
 
 func (f *fakeNetwork) server() *Server {
-	return New(Config{Network: f, RecordContact: f.RecordContact})
+	return New(Config{Network: f, RecordContact: f.RecordContact, NodeNames: func() map[string]string { return f.names }})
 }
 
 func (f *fakeNetwork) admin(authorize httpapi.Authorize) http.Handler {

@@ -33,6 +33,8 @@ type Config struct {
 	// RecordContact records a poll of a site, and reports whether the site must send its report. It is
 	// required unless Static is set.
 	RecordContact func(httpapi.SiteContact) (wantsReport bool)
+	// NodeNames returns the names of the nodes that have collectors, by id. It may be nil.
+	NodeNames func() map[string]string
 }
 
 // Server serves the table. Safe for concurrent use.
@@ -43,7 +45,9 @@ type Server struct {
 }
 
 // New returns a Server.
-func New(cfg Config) *Server { return &Server{cfg: cfg} }
+func New(cfg Config) *Server {
+	return &Server{cfg: cfg, snapshots: snapshots{nodeNames: cfg.NodeNames}}
+}
 
 // Waiting returns the number of long polls that wait for a change.
 func (s *Server) Waiting() int64 { return s.waiting.Load() }

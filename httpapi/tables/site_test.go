@@ -205,3 +205,19 @@ func TestPollsShareTheSnapshotOfAnUnchangedTable(t *testing.T) {
 		t.Errorf("the table was copied again: %v", err)
 	}
 }
+
+func TestSiteGetsOnlyTheNamesOfNodesThatItMaySendTo(t *testing.T) {
+	t.Parallel()
+	for scopes, want := range map[string]map[string]string{
+		"send:centre collect:other": {"hub": "hq"},
+		"send:*":                    {"hub": "hq", "x": "shop-x"},
+		"collect:*":                 {},
+	} {
+		f, c := newFleet(t, strings.Fields(scopes)...)
+		f.put("other", "x", 2)
+		f.names = map[string]string{"hub": "hq", "x": "shop-x"}
+		if diff := cmp.Diff(want, mustWatch(t, c, &httpapi.Watch{Site: "s0"}).Table.NodeNames()); diff != "" {
+			t.Errorf("%s: -want +got:\n%s", scopes, diff)
+		}
+	}
+}

@@ -46,6 +46,26 @@ type snapshot struct {
 	collectors map[string]digest // by id
 	owned      map[clusterNode][]httpapi.ClusterCollector
 	encoded    func() (*admin.Encoded, error) // the whole table
+	named      func() map[string]namedCluster // nil if the node knows no names
+}
+
+// namedCluster is a cluster with the names of its collectors' nodes, and the digest of those names.
+type namedCluster struct {
+	httpapi.Cluster
+	names digest
+}
+
+func nameClusters(clusters map[string]httpapi.Cluster, nodes map[string]string) map[string]namedCluster {
+	named := make(map[string]namedCluster, len(clusters))
+	for name, c := range clusters {
+		c = c.WithNodeNames(nodes)
+		var names []byte
+		for _, one := range c.Collectors {
+			names = append(append(names, one.NodeName...), 0)
+		}
+		named[name] = namedCluster{c, digestOf(names)}
+	}
+	return named
 }
 
 type clusterNode struct{ cluster, node string }
@@ -109,6 +129,8 @@ func (s *snapshot) digestWith(cluster string, collectors []httpapi.ClusterCollec
 
 // snapshots holds the recent snapshots. The zero value is empty. Safe for concurrent use.
 type snapshots struct {
+	nodeNames func() map[string]string // may be nil
+
 	mu      sync.Mutex
 	recent  []*snapshot // the newest first; neighbors differ in more than the index
 	checked time.Time   // when the newest was last compared with the table
@@ -131,6 +153,9 @@ func (s *snapshots) current(from Network, maxAge time.Duration) ([]*snapshot, er
 	next, err := newSnapshot(table, s.grants, changed)
 	if err != nil {
 		return nil, err
+	}
+	if s.nodeNames != nil {
+		next.named = sync.OnceValue(func() map[string]namedCluster { return nameClusters(table.Clusters, s.nodeNames()) })
 	}
 	older := s.recent
 	if s.checked = time.Now(); len(older) > 0 && older[0].whole == next.whole && older[0].grants == next.grants {

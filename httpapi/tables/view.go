@@ -19,6 +19,7 @@ type scope struct {
 	complete map[string]bool
 
 	isMember bool
+	sendsAll bool           // a site may send to every cluster
 	caller   httpapi.Caller // set only for a site
 	collects []string       // see collectedBy
 }
@@ -30,6 +31,7 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 	if site != "" {
 		sc.caller = r.Caller()
 		sc.collects = collectedBy(sc.caller)
+		sc.sendsAll = err == nil && r.Authorize(httpapi.RightDeliver, httpapi.EveryCluster) == nil
 	}
 	sc.isMember = err == nil && site == "" && r.Authorize(httpapi.RightMember, "") == nil
 	if sc.all = err == nil; !errors.Is(err, httpapi.ErrForbidden) {
@@ -78,6 +80,9 @@ func (s *snapshot) viewOf(sc scope) view {
 		}
 		v.table.Clusters[name], sum = cluster, digestOf(sum[:], next[:])
 	}
+	if sc.site != "" && s.named != nil {
+		sum = v.addNames(sc, sum)
+	}
 	if visible := s.grants.visibleTo(sc); len(visible.grants) > 0 {
 		v.table.Grants, v.isWhole, sum = visible.grants, false, digestOf(sum[:], visible.sum[:])
 	}
@@ -89,6 +94,20 @@ func (s *snapshot) viewOf(sc scope) view {
 	}
 	v.tag = prefix + base64.RawURLEncoding.EncodeToString(sum[:9])
 	return v
+}
+
+// addNames names the nodes in the clusters that a site may send to, and extends the view's digest.
+func (v *view) addNames(sc scope, sum digest) digest {
+	if sc.sendsAll {
+		v.table.Clusters, v.isWhole = maps.Clone(v.table.Clusters), false
+	}
+	for _, name := range slices.Sorted(maps.Keys(v.table.Clusters)) {
+		if sc.sendsAll || sc.complete[name] {
+			named := v.of.named()[name]
+			v.table.Clusters[name], sum = named.Cluster, digestOf(sum[:], named.names[:])
+		}
+	}
+	return sum
 }
 
 // encode returns the view as a complete table.

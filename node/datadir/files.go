@@ -49,6 +49,10 @@ const (
 	//
 	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
 	FormerCollectorsFile = "former-collectors.json"
+	// NodeNamesFile is a client node's Index of the nodes that it may send to:
+	//
+	//	{"version":1,"nodes":{"83a64e97-…":"hub"}}
+	NodeNamesFile = "node-names.json"
 	// PausesFile is the Index of pauses set by operators, by kind and name:
 	//
 	//	{"version":1,"pauses":{"outbox gateway":{"kind":"outbox","name":"gateway","by":"ops","since":"…"}}}

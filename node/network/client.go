@@ -25,6 +25,7 @@ import (
 // balancer in front of members, or a legacy network server.
 type client struct {
 	deps
+	names    *datadir.Index[string] // of the nodes that it may send to, by id; may be nil
 	servers  *site.Servers
 	follower *follower
 	stop     context.CancelFunc
@@ -37,6 +38,7 @@ type client struct {
 // openClient starts to follow the table.
 func openClient(s deps) *client {
 	c := newClient(s)
+	c.keepNames()
 	c.start()
 	return c
 }

@@ -33,7 +33,8 @@ type follower struct {
 	checkNetwork func(networkID string) error
 	// onForeign, if not nil, is called for a server that does not speak this API.
 	onForeign func(ctx context.Context, server *httpapi.Client) error
-	onNative  func(server string) // if not nil, called for a server that speaks this API
+	onNative  func(server string)     // if not nil, called for a server that speaks this API
+	onTable   func(*httpapi.Clusters) // if not nil, called for each accepted table
 	// poller is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
 	poller *site.Poller
 
@@ -206,6 +207,9 @@ func (f *follower) poll(ctx context.Context) error {
 		f.tables.refresh(table)
 	}
 	f.tables.setAbsent(doc.Absent())
+	if f.onTable != nil {
+		f.onTable(doc)
+	}
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"log/slog"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -31,14 +30,8 @@ type formerCollectors struct {
 	*datadir.Index[FormerCollector]
 }
 
-// openFormerCollectors discards an unreadable file with a warning, because only messages depend on it.
 func openFormerCollectors(dir string, backlog *datadir.Backlog, log *slog.Logger) (formerCollectors, error) {
-	path := filepath.Join(dir, datadir.FormerCollectorsFile)
-	index, err := datadir.OpenDeferredIndex[FormerCollector](path, "collectors", backlog)
-	if err != nil && os.Remove(path) == nil {
-		log.Warn("cannot read the names of removed collectors; messages show their ids", "err", err)
-		index, err = datadir.OpenDeferredIndex[FormerCollector](path, "collectors", backlog)
-	}
+	index, err := openNames[FormerCollector](filepath.Join(dir, datadir.FormerCollectorsFile), "collectors", backlog, log)
 	return formerCollectors{index}, err
 }
 
@@ -100,12 +93,7 @@ func (m *member) formerLoop(previous fsm.Table) {
 	members := map[string]string{} // only grows, because a member leaves together with its collectors
 	for {
 		table, changed := m.tables.get()
-		for _, one := range m.pool.Members() {
-			members[one.NodeID] = one.Name
-		}
-		for _, one := range m.peer.FSM().View().Nodes { // gossip may not know a stopped member
-			members[one.ID] = one.Name
-		}
+		maps.Copy(members, m.memberNames())
 		err := m.former.update(previous, table, func() map[string]string {
 			names := maps.Clone(members)
 			for _, s := range m.sites.List() {

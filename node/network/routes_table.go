@@ -132,6 +132,7 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 	table := n.Clusters()
 	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y httpapi.ClusterCollector) bool {
 		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
+		x.NodeName = y.NodeName                         // only a client node has it
 		return x == y
 	}) {
 		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")

@@ -35,6 +35,11 @@ func (n *Network) Clusters() httpapi.Clusters {
 	out := httpapi.NewClusters(table, n.alive())
 	out.MarkAbsent(n.tables.absentees())
 	out.NetworkID = n.ID()
+	if names := n.ReceivedNames(); len(names) > 0 {
+		for name, cluster := range out.Clusters {
+			out.Clusters[name] = cluster.WithNodeNames(names)
+		}
+	}
 	if m, _ := n.parts(); m != nil {
 		current := m.leaderName() != ""
 		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
