@@ -77,10 +77,16 @@ func (n *Network) presentedToken(ctx context.Context, reg httpapi.Registration) 
 	}
 	const level = fsm.LevelCollectorTokens
 	m, err := n.asMember()
-	if err != nil || m.checkLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || m.peer.Status().Role.InRaft() && !m.peer.FSM().View().HasToken(id) {
+	if err != nil || m.checkLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || m.peer.Status().Role.InRaft() && lacksToken(m.peer.FSM().View(), n.tables.index(), id) {
 		return ""
 	}
 	return id
+}
+
+// lacksToken reports whether raft has no record of a token. A view that is behind the member's saved table is still
+// replaying the log and cannot tell. A site that registers then must not lose the token id of its collector.
+func lacksToken(view fsm.View, tableIndex uint64, id string) bool {
+	return view.Table.Index >= tableIndex && !view.HasToken(id)
 }
 
 // checkLeaderLevel returns ErrOutdated if the leader's command level is below level. Such a leader cannot
