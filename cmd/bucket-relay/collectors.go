@@ -84,7 +84,7 @@ func newCollectorsReport(table httpapi.Clusters, members httpapi.Members) collec
 	for name, cluster := range table.Clusters {
 		collectors := make([]namedCollector, len(cluster.Collectors))
 		for i, m := range cluster.Collectors {
-			collectors[i] = namedCollector{m, names[m.Node]}
+			collectors[i] = namedCollector{m, cmp.Or(names[m.Node], m.NodeName)}
 		}
 		report.Named[name] = namedCluster{cluster, collectors}
 	}
