@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -8,10 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // retainingPair is a sender with the outbox "out" and a collector with the inbox "in", on two nodes.
@@ -100,6 +104,39 @@ func TestReplacedInboxOfARunningNodeIsRefilled(t *testing.T) {
 	p.awaitFiles("a", "b")
 	p.awaitRetained(2)
 	p.processA()
+}
+
+func TestRetriedLostOutputIsDeliveredAgain(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	next := p.collector.path("next")
+	p.sender.must(os.MkdirAll(next+"/.relay/queues", 0o750)) // looks like the outbox of a node
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	cfg := each.Config{Inbox: p.collector.path("in"), Out: next, Command: []string{"cat"}, Parallel: 1, Tries: 1}
+	ended := make(chan error, 1)
+	go func() { ended <- each.Run(ctx, t.Context(), cfg) }()
+	awaitFile(t, p.sender.Node, next+"/a", "a")
+	awaitFile(t, p.sender.Node, next+"/b", "b")
+	stop()
+	p.sender.must(<-ended)
+
+	p.sender.must(errors.Join(os.RemoveAll(next), os.MkdirAll(next+"/.relay/queues", 0o750)))
+	ctx, stop = context.WithCancel(t.Context())
+	go func() { ended <- each.Run(ctx, t.Context(), cfg) }()
+	defer func() { stop(); p.sender.must(<-ended) }()
+	dead := p.collector.inboxes.DeadLetters(func(outbox.DeadEntry) bool { return true })[0]
+	nodetest.Eventually(t, "the dead letter", func() (found bool, _ string) {
+		p.sender.must(dead.Retry(ctx, func(d httpapi.DeadFile) bool {
+			found = found || d.Name == "a"
+			return d.Name == "a"
+		}))
+		return found, ""
+	})
+	awaitFile(t, p.sender.Node, next+"/a", "a")
+	if _, err := os.Stat(next + "/b"); err == nil {
+		t.Error("the file b was not retried, but was processed again")
+	}
 }
 
 func TestRebootedCollectorGetsNoDuplicates(t *testing.T) {

@@ -104,7 +104,7 @@ func checkBatch(offers []link.Offer) error {
 			return fmt.Errorf("%s has no digest or is larger than %d bytes", o.Name, maxBatchPartBytes)
 		}
 		if o.After != offers[0].After {
-			return errors.New("the files must follow different earlier files")
+			return errors.New("the files of a batch must all follow the same earlier file")
 		}
 	}
 	return nil

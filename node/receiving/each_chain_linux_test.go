@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -61,7 +62,8 @@ func (o *queuedOutput) deadLetter(i int) {
 	mustPass(o.t, err)
 }
 
-func TestInputIsProcessedWhenItsOutputHasLeft(t *testing.T) {
+// `each` reports an input as processed when its link is the last name of the output.
+func TestLinkCountShowsWhenAnOutputHasLeft(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		queues  int
@@ -89,20 +91,20 @@ func TestInputIsProcessedWhenItsOutputHasLeft(t *testing.T) {
 			o, err := outbox.Open(t.Context(), cfg)
 			mustPass(t, err)
 			defer func() { mustPass(t, o.Close()) }()
-			stateOfInput := passTrackedFile(t, in, cfg.Dir)
+			links := passTrackedFile(t, in, cfg.Dir)
 			out := claimOutput(t, o, c.queues)
 			if c.stays != nil {
 				c.stays(out)
 			}
-			if got := stateOfInput(); got != spool.ProcessingPending {
-				t.Errorf("while the output is in the outbox: %s", got)
+			if got := links(); got < 2 {
+				t.Errorf("while the output is in the outbox: %d links", got)
 			}
 			if c.leaves == nil {
 				return
 			}
 			c.leaves(out)
-			if got := stateOfInput(); got != spool.ProcessingDone {
-				t.Errorf("after the output has left: %s", got)
+			if got := links(); got != 1 {
+				t.Errorf("after the output has left: %d links", got)
 			}
 			if text, err := os.ReadFile(filepath.Join(archive, "a")); c.archive && string(text) != "content" {
 				t.Errorf("archived file: %q, %v", text, err)
@@ -111,8 +113,8 @@ func TestInputIsProcessedWhenItsOutputHasLeft(t *testing.T) {
 	}
 }
 
-// passTrackedFile runs `each --out` for one tracked file. The returned function queries the state of that file.
-func passTrackedFile(t *testing.T, in, out string) func() spool.ProcessingState {
+// passTrackedFile runs `each --out` for one tracked file. The returned function returns the link count of its output.
+func passTrackedFile(t *testing.T, in, out string) func() int {
 	f := each.Tracked{Path: "a", ID: spool.NewTrackingID(nil)}
 	root, err := disk.Open(in)
 	mustPass(t, err)
@@ -130,10 +132,14 @@ func passTrackedFile(t *testing.T, in, out string) func() spool.ProcessingState 
 	mustPass(t, each.Run(ctx, t.Context(), each.Config{
 		Inbox: in, Out: out, Command: []string{"cat"}, Parallel: 1, Tries: 1, Report: func(each.Result) { stop() },
 	}))
-	return func() spool.ProcessingState {
-		states, err := each.States(root, []each.Tracked{f})
-		mustPass(t, err)
-		return states[0].State
+	return func() int {
+		links, err := filepath.Glob(filepath.Join(out, ".each", "*", string(f.ID)+".sent"))
+		if err != nil || len(links) != 1 {
+			t.Fatalf("links: %q, %v", links, err)
+		}
+		var st syscall.Stat_t
+		mustPass(t, syscall.Stat(links[0], &st))
+		return int(st.Nlink)
 	}
 }
 

@@ -44,9 +44,10 @@ func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []h
 			fmt.Sprintf("upgrade `bucket-relay each` and restart it for %s", path))
 		all = append(all, subject.Issue("each-without-notes", c))
 	}
-	if s.Chain.Lost > 0 {
-		c := spool.Stuck("`bucket-relay each` cannot tell whether outputs were delivered, because their outbox was removed, replaced or copied", each.LostRemedy)
-		all = append(all, subject.Issue("each-outputs-lost", c).Affecting(s.Chain.Lost, time.Time{}))
+	if s.Outputs > 0 {
+		c := spool.Waiting("senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
+			fmt.Sprintf("start `bucket-relay each` for %s", path))
+		all = append(all, subject.Issue("each-outputs-unchecked", c).Affecting(s.Outputs, time.Time{}))
 	}
 	return all
 }
@@ -77,6 +78,12 @@ func (t trackingInbox) States(keys []string) ([]spool.Processing, error) {
 // Knows is like [inbox.Inbox.Knows], but stops waiting for a disk that hangs.
 func (t trackingInbox) Knows(key string) (bool, error) {
 	return unlessStalled(t.monitor, func() (bool, error) { return t.Inbox.Knows(key) })
+}
+
+// forget is like [inbox.Inbox.Forget], but stops waiting for a disk that hangs.
+func (r *role) forget(ids []spool.TrackingID) error {
+	_, err := unlessStalled(&r.monitor, func() (struct{}, error) { return struct{}{}, r.inbox.Load().Forget(ids) })
+	return err
 }
 
 // unlessStalled returns the results of read, or errInboxStalled. It monitors read as a whole, because the

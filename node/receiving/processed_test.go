@@ -36,7 +36,7 @@ func TestInboxThatCannotAnswerKeepsItsSetting(t *testing.T) {
 func TestEachThatCannotTrackFilesIsReportedOnlyWithTheSetting(t *testing.T) {
 	in := mustOpen(t, "a")
 	r := in.all()[0]
-	r.each.status.Store(&EachStatus{Counts: each.Counts{WithoutNotes: true, Chain: each.ChainStatus{Lost: 2, Unprotected: "no hard links"}}})
+	r.each.status.Store(&EachStatus{Counts: each.Counts{WithoutNotes: true, Outputs: 2, Chain: each.ChainStatus{Unprotected: "no hard links"}}})
 	if s := in.Statuses()[0]; len(s.Issues)+len(s.Warnings) > 0 {
 		t.Errorf("without the setting: %+v, %q", s.Issues, s.Warnings)
 	}

@@ -156,7 +156,7 @@ func (r *runner) runFor(t *input, log *outputLog, res *Result) (decision, comman
 
 // begin makes an attempt durable before it starts, and creates the file for its output.
 func (r *runner) begin(t *input) (*output, error) {
-	if err := t.protect(); err != nil {
+	if err := t.saveTag(); err != nil {
 		return nil, err
 	}
 	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
@@ -202,7 +202,7 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 		return "", err
 	}
 	t.successNote = out.note()
-	if !r.retryUntilDone(func() error { return r.store.noteSuccessOf(t) }) || !r.retryUntilDone(t.removeInputDurably) {
+	if !r.retryUntilDone(func() error { return r.store.recordSuccess(t) }) || !r.retryUntilDone(t.removeInputDurably) {
 		return "", nil
 	}
 	r.retryUntilDone(func() error {
@@ -241,7 +241,7 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	} else if r.cfg.Ordered { // otherwise a power cut could repeat the file after its successors
 		remove = t.removeInputDurably
 	}
-	if move == nil && !r.retryUntilDone(func() error { return r.store.noteSuccessOf(t) }) {
+	if move == nil && !r.retryUntilDone(func() error { return r.store.recordSuccess(t) }) {
 		return false
 	}
 	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
@@ -258,7 +258,7 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 			kept, err = r.store.discard(t)
 		}
 		res.Leftovers = cmp.Or(kept, res.Leftovers)
-		return errors.Join(err, t.removeSavedTag())
+		return err
 	})
 	return true
 }

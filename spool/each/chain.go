@@ -21,16 +21,10 @@ const chainBatchLinks = 256
 type ChainStatus struct {
 	// Unprotected says why inputs count as processed before their outputs have been delivered, or is "".
 	Unprotected string `json:"unprotected,omitempty"`
-	// Lost counts the outputs that may have vanished from the outbox. Their senders retain the inputs.
-	Lost int `json:"lost,omitempty"`
 }
 
-// The remedies for a ChainStatus.
-const (
-	UnprotectedRemedy = "to protect the outputs too, set --out to an outbox on a local Linux file system"
-	LostRemedy        = "mount or restore the outbox with its hard links; otherwise copy the failed files from their senders' queues and send them again, " +
-		"and then delete the files in .relay/each/notes of the inbox that begin with the word `lost`"
-)
+// UnprotectedRemedy is the remedy for [ChainStatus.Unprotected].
+const UnprotectedRemedy = "to protect the outputs too, set --out to an outbox on a local Linux file system"
 
 // chain follows outputs until they have left their outbox, and then removes the notes of their inputs.
 // It is safe for concurrent use, except that only one goroutine may check links.
@@ -40,12 +34,13 @@ type chain struct {
 	reportError func(error)
 	added       chan struct{} // capacity 1; wakes followLoop
 
-	mu        sync.Mutex
-	queue     []followed // guarded by mu, like what follows; the next link to check is first
-	status    ChainStatus
-	published ChainStatus // the content of the file chain
+	mu     sync.Mutex
+	queue  []followed  // guarded by mu, like status; the next link to check is first
+	status ChainStatus // the content of the file chain
 
-	isOverdue bool // a long wait has been reported; owned by the goroutine that checks links
+	// The goroutine that checks links owns these fields.
+	isOverdue      bool // a long wait has been reported
+	isLossReported bool // a lost output has been reported, and no output has left since
 }
 
 // followed is an output that has not left its outbox.
@@ -59,40 +54,26 @@ func (c *chain) add(id spool.TrackingID, n note) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.queue = append(c.queue, followed{id, n, time.Now()})
-	if n.kind == noteLost {
-		c.status.Lost++
-	}
 	select {
 	case c.added <- struct{}{}:
 	default:
 	}
 }
 
-// follow records a published output of a tracked input.
+// follow records a published output of a tracked input. It tells the operator and the node if the output is not protected.
 func (c *chain) follow(o *output) {
 	if o.id != "" {
 		c.add(o.id, o.note())
 	}
-	c.updateStatus(func(s *ChainStatus) { s.Unprotected = o.unprotected })
-}
-
-// updateStatus changes the status, and reports new problems to the operator and to the node.
-func (c *chain) updateStatus(change func(*ChainStatus)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	change(&c.status)
-	was, now := c.published, c.status
-	if now == was {
+	if c.status.Unprotected == o.unprotected {
 		return
 	}
-	if now.Unprotected != "" && now.Unprotected != was.Unprotected {
-		c.reportError(fmt.Errorf("senders delete a file as soon as its output is written, because %s; %s", now.Unprotected, UnprotectedRemedy))
+	if c.status.Unprotected = o.unprotected; o.unprotected != "" {
+		c.reportError(fmt.Errorf("senders delete a file as soon as its output is written, because %s; %s", o.unprotected, UnprotectedRemedy))
 	}
-	if now.Lost > 0 && was.Lost == 0 {
-		c.reportError(errors.New("cannot tell whether outputs were delivered, because their outbox was removed, replaced or copied; " + LostRemedy))
-	}
-	c.published = now
-	if err := sidecar.WriteReport(c.store.each, chainFile, now); err != nil {
+	if err := sidecar.WriteReport(c.store.each, chainFile, c.status); err != nil {
 		c.reportError(fmt.Errorf("cannot report the state of the outputs to the node: %w", err))
 	}
 }
@@ -127,26 +108,15 @@ func (c *chain) checkSome(ctx context.Context) (hasMore bool, err error) {
 		c.queue = c.queue[n:]
 		c.mu.Unlock()
 
-		lost := countLost(batch)
 		waiting, err := c.check(batch)
-		c.updateStatus(func(s *ChainStatus) {
-			c.queue = append(c.queue, waiting...)
-			s.Lost += countLost(waiting) - lost
-			hasMore = len(c.queue) > 0
-		})
+		c.mu.Lock()
+		c.queue = append(c.queue, waiting...)
+		hasMore = len(c.queue) > 0
+		c.mu.Unlock()
 		if err != nil || ctx.Err() != nil || n-len(waiting) < chainBatchLinks/4 {
 			return hasMore, err
 		}
 	}
-}
-
-func countLost(outputs []followed) (n int) {
-	for _, f := range outputs {
-		if f.note.kind == noteLost {
-			n++
-		}
-	}
-	return n
 }
 
 // check removes the notes and then the links of the outputs that have left, and returns the other outputs.
@@ -183,8 +153,8 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 	return waiting, err
 }
 
-// updateNote makes the note of an output match its state. isCurrent is false if an operator has
-// removed the note, or if the note now belongs to a second publication of the input.
+// updateNote makes the note and the placeholder of an output match its state. isCurrent is false if an operator
+// has retried or removed the placeholder, or if the note now belongs to a second publication of the input.
 func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err error) {
 	if state == outputWaiting && f.note.kind == noteOutput {
 		c.reportIfOverdue(*f)
@@ -197,16 +167,41 @@ func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err 
 	if err != nil {
 		return true, err
 	}
+	if state == outputLost {
+		return true, c.recordLoss(f, n)
+	}
+	if n.kind == noteLost { // the outbox has returned
+		if err := c.store.removePlaceholder(f.id, n.path); err != nil {
+			return true, err
+		}
+	}
 	if state == outputLeft {
+		c.isLossReported = false
 		return true, disk.RemoveIfExists(c.store.notes, string(f.id))
 	}
-	if f.note.kind = noteOutput; state == outputLost {
-		f.note.kind = noteLost
+	if n.kind == noteLost {
+		n.kind = noteOutput
+		if err := writeNote(c.store.notes, string(f.id), n); err != nil {
+			return true, err
+		}
 	}
-	if n == f.note {
-		return true, nil
+	f.note = n
+	return true, nil
+}
+
+// recordLoss turns the input of a lost output into a dead letter. n is its current note.
+func (c *chain) recordLoss(f *followed, n note) error {
+	if f.note.kind = noteLost; n.kind != noteLost {
+		n.kind = noteLost
+		if err := writeNote(c.store.notes, string(f.id), n); err != nil {
+			return err
+		}
 	}
-	return true, writeNote(c.store.notes, string(f.id), f.note)
+	if !c.isLossReported {
+		c.isLossReported = true
+		c.reportError(fmt.Errorf("%q is a dead letter, and `bucket-relay dead ls` lists any others: %s", n.path, whyOutputLost.Reason))
+	}
+	return c.store.addPlaceholder(spool.TrackingTag+string(f.id), n.path, whyOutputLost)
 }
 
 func (c *chain) reportIfOverdue(f followed) {

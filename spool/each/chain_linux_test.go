@@ -20,7 +20,7 @@ func (w *fixture) useOutbox() {
 	mustSucceed(w.t, os.MkdirAll(filepath.Join(w.out, queuesPath), 0o755))
 }
 
-func TestChainEndsWithoutARunnerAndAfterAChangeOfTheOutbox(t *testing.T) {
+func TestChainWaitsForARunnerAndSurvivesAChangeOfTheOutbox(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "cat")
 	w.useOutbox()
@@ -28,10 +28,15 @@ func TestChainEndsWithoutARunnerAndAfterAChangeOfTheOutbox(t *testing.T) {
 	a, b := w.track("a"), w.track(long)
 	w.runUntil("a done", long+" done")
 	w.deliverOutput("a")
-	w.wantState(a, "processed")
-	w.wantState(b, "pending")
+	w.wantState(a, "pending") // a query must not read the outbox, whose disk may hang
+	nodetest.Eventually(t, "the count", func() (bool, string) { c := w.counts(); return c.Outputs == 2, fmt.Sprint(c) })
 	w.cfg.Out = ""
 	w.start()
+	w.awaitState(a, "processed")
+	w.wantState(b, "pending")
+	if c := w.counts(); c.Outputs != 0 {
+		t.Errorf("counts: %+v", c)
+	}
 	w.deliverOutput(long)
 	w.awaitNoNotes()
 	w.wantState(b, "processed")
@@ -99,20 +104,12 @@ func TestOutputOfAMissingOutboxIsLostUntilTheOutboxReturns(t *testing.T) {
 	f := w.track("a")
 	w.start()
 	w.await("a done")
-	awaitLost := func(n int) {
-		nodetest.Eventually(t, "the status", func() (bool, string) { c := w.counts().Chain; return c.Lost == n, fmt.Sprint(c) })
-	}
 	mustSucceed(t, os.Rename(w.out, w.beside("unmounted")))
-	w.awaitState(f, "failed: output lost")
-	awaitLost(1)
+	w.awaitDead("a " + codeOutputLost)
+	w.wantState(f, "failed: output lost")
 	mustSucceed(t, os.Rename(w.beside("unmounted"), w.out))
 	w.awaitState(f, "pending")
-	awaitLost(0)
-	mustSucceed(t, os.RemoveAll(w.out))
-	awaitLost(1)
-	mustSucceed(t, os.Remove(w.inJournal(notesDir, string(f.ID))))
-	awaitLost(0)
-	w.wantState(f, "processed")
+	wantFiles(t, "dead letters", glob(w.inJournal(deadDir, "*")))
 }
 
 // A copy with rsync -a turns each hard link into a file of its own.
@@ -147,7 +144,7 @@ func TestCheckOfManyLinksIsBoundedUnlessOutputsLeave(t *testing.T) {
 		return &beforeStat{d, func() { reads++ }}, err
 	}}}
 	for i := range outputs {
-		id, n := spool.NewTrackingID(fmt.Append(nil, i)), note{noteOutput, w.out}
+		id, n := spool.NewTrackingID(fmt.Append(nil, i)), note{noteOutput, w.out, "a"}
 		mustSucceed(t, os.Link(w.beside("output"), filepath.Join(w.out, sentName(id))), writeNote(s.notes, string(id), n))
 		c.add(id, n)
 	}

@@ -17,7 +17,7 @@ import (
 
 // Why records why a file became a dead letter. It is stored beside the file as JSON.
 type Why struct {
-	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open, crash or a Cause
+	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open, crash, input-lost, output-lost or a Cause
 	Reason string    `json:"reason"` // ends with the last line that the command printed
 	Tries  int       `json:"tries"`
 	At     time.Time `json:"at"` // UTC
@@ -27,12 +27,14 @@ type Why struct {
 	Path string `json:"path,omitempty"`
 }
 
-// Dead is a dead letter: a file that the command could not process.
+// Dead is a dead letter: a file that the command could not process. The dead letter of a lost file has no content.
 type Dead struct {
 	ID   spool.ID
 	Name string
 	Size int64
 	Why
+
+	lost spool.TrackingID // set if the dead letter is a placeholder
 }
 
 // label returns the name in a dead letter's directory entries: its path, or a hash of a long path.
@@ -67,14 +69,7 @@ const (
 func (s *store) setAside(t *input, why Why, printed string) error {
 	why.At = time.Now().UTC()
 	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
-	if !fitsInEntry(t.path) {
-		why.Path = t.path
-	}
-	text, err := json.MarshalIndent(why, "", "  ")
-	if err != nil {
-		return err
-	}
-	if err := s.writeNoteOf(t, note{noteFailed, why.Code}); err != nil {
+	if err := s.writeNoteOf(t, note{kind: noteFailed, detail: why.Code}); err != nil {
 		return err
 	}
 	id := spool.ID{Spool: s.id, Seq: uint64(why.At.UnixMicro())}
@@ -84,7 +79,7 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 				return err
 			}
 		}
-		if err := disk.ReplaceFile(s.dead, sidecarName(id, reasonInfix, t.path), append(text, '\n'), 0o640); err != nil {
+		if err := s.writeWhy(id, t.path, why); err != nil {
 			return err
 		}
 		err := t.dir.RenameNew(t.name, s.dead, id.FileName(label(t.path)))
@@ -96,6 +91,18 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 		}
 		return s.dead.Sync()
 	}
+}
+
+// writeWhy durably writes the reason file of a dead letter.
+func (s *store) writeWhy(id spool.ID, path string, why Why) error {
+	if !fitsInEntry(path) {
+		why.Path = path
+	}
+	text, err := json.MarshalIndent(why, "", "  ")
+	if err != nil {
+		return err
+	}
+	return disk.ReplaceFile(s.dead, sidecarName(id, reasonInfix, path), append(text, '\n'), 0o640)
 }
 
 // removeSidecars removes the reason and the output of a dead letter that no longer exists.
@@ -112,6 +119,9 @@ type DeadLetters struct {
 	// what the directory entry reveals. The entry of a long path holds a hash instead of the name, so name
 	// is "" for any entry that looks like such a hash. A nil function selects all dead letters.
 	Select func(id spool.ID, name string) bool
+	// Forget makes the inbox forget that it has published the files, so that their senders deliver them again.
+	// Retry needs it for lost files.
+	Forget func([]spool.TrackingID) error
 
 	openDir func(path string) (disk.Dir, error) // nil: disk.Open
 }
@@ -190,6 +200,10 @@ func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error
 			return ctx.Err()
 		}
 		one.Size, one.Why = st.Size, readWhy(d.dead, one.ID, name)
+		if st.Mode.Type() == fs.ModeSymlink {
+			target, _ := d.dead.Readlink(e.Name) // format version 1 allows other links
+			one.Size, one.lost = 0, spool.TrackingIDOf(target)
+		}
 		if workName(one.Path) == name {
 			one.Name = one.Path
 		}
@@ -218,12 +232,26 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 }
 
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
-// is taken, a number is added to it.
+// is taken, a number is added to it. A lost file is requested from its sender instead.
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
-	return a.change(ctx, match, notePending, func(d asideDirs, one Dead) error {
+	lost := map[spool.TrackingID]Dead{}
+	hasContent := func(one Dead) bool {
+		if one.lost != "" && match(one) {
+			lost[one.lost] = one
+		}
+		return one.lost == "" && match(one)
+	}
+	err := a.change(ctx, hasContent, notePending, func(d asideDirs, one Dead) error {
 		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
 		return err
 	})
+	if len(lost) == 0 {
+		return err
+	}
+	if requestErr := a.requestAgain(lost); requestErr != nil {
+		err = errors.Join(err, fmt.Errorf("request lost files from their senders: %w", requestErr))
+	}
+	return err
 }
 
 // Remove deletes the matching dead letters. A sender that retains such a file learns that it was discarded.
@@ -235,7 +263,7 @@ func (a DeadLetters) Remove(ctx context.Context, match func(Dead) bool) error {
 
 // withNote gives a tracked dead letter a note of the given kind and then calls do. If do fails, the note is restored.
 func (d asideDirs) withNote(one Dead, kind noteKind, do func(asideDirs, Dead) error) error {
-	tag, _ := readTag(d.dead, one.entry()) // the runner corrects the note of an unreadable dead letter
+	tag, _ := readTagOrPlaceholder(d.dead, one.entry()) // the runner corrects the note of an unreadable dead letter
 	name := string(spool.TrackingIDOf(tag))
 	if name == "" {
 		return do(d, one)
@@ -253,7 +281,7 @@ func (d asideDirs) withNote(one Dead, kind noteKind, do func(asideDirs, Dead) er
 		return errors.New("record the change for the sender of " + one.Name + ": " + withPermissionRemedy(err).Error())
 	}
 	if err = do(d, one); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, writeNote(notes, name, note{noteFailed, one.Code}))
+		return errors.Join(err, writeNote(notes, name, note{kind: noteFailed, detail: one.Code}))
 	}
 	return err
 }

@@ -17,6 +17,7 @@
 // A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
 // [States] tells a node the state of such a file. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
+// lost.go turns a file that only its sender still has into a dead letter.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
 //
@@ -38,9 +39,9 @@
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
-//	  try/<n>/.tag.<hash>         a symbolic link whose target is the tag of a command's tracked input
+//	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
-//	  dead/<id>.<name>            a dead letter
+//	  dead/<id>.<name>            a dead letter; for a lost file, a symbolic link whose target is its tag
 //	  dead/<id>-why.<name>        the reason, as JSON
 //	  dead/<id>-out.<name>        the command's output, if it was long
 //	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
@@ -90,6 +91,9 @@
 //	discarded            durable before a dead letter is removed; expires after 30 days
 //	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1
 //	lost <directory>     the same, but failed for as long as that link is missing
+//	requested            pending; durable before the inbox forgets a lost file, so that its sender delivers it again
+//
+// A NUL byte and the name of the output follow <directory>.
 //
 // Before step 5, the runner durably removes the input's note. If the output can be followed, step 4
 // also creates the link, and the note becomes "output" instead. After the output has left, the runner

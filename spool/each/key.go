@@ -51,7 +51,7 @@ func (k keyRule) parse(name, sender string) (f numberedFile, ok bool) {
 func (k keyRule) read(dir disk.Dir, entry, name string) (f numberedFile, ok bool, err error) {
 	var tag string
 	if isNumbered(name) && k.bySender {
-		if tag, err = readTag(dir, entry); errors.Is(err, fs.ErrNotExist) {
+		if tag, err = readTagOrPlaceholder(dir, entry); errors.Is(err, fs.ErrNotExist) {
 			return f, false, nil
 		} else if err != nil {
 			return f, false, fmt.Errorf("read the sender of %s: %w", name, err)

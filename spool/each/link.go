@@ -157,7 +157,7 @@ func (o *output) note() note {
 	if o.id == "" {
 		return note{}
 	}
-	return note{noteOutput, o.Stage.Path()}
+	return note{noteOutput, o.Stage.Path(), publicName(o.path, o.ordered)}
 }
 
 // recoverNote completes the link of a complete output and the note of its input.
@@ -166,16 +166,16 @@ func (s *store) recoverNote(t *input, o *output) error {
 	if err != nil {
 		return err
 	}
-	if o.id = spool.TrackingIDOf(tag); o.id == "" {
-		if err := t.recoverTag(); err != nil {
-			return err
-		}
-		return s.noteSuccessOf(t)
-	}
-	if err := errors.Join(o.link(), o.Stage.Sync()); err != nil {
+	if err := t.recoverTag(); err != nil {
 		return err
 	}
-	return writeNote(s.notes, string(o.id), o.note())
+	if o.id = spool.TrackingIDOf(tag); o.id != "" {
+		if err := errors.Join(o.link(), o.Stage.Sync()); err != nil {
+			return err
+		}
+		t.tag, t.successNote = tag, o.note() // the input may be gone
+	}
+	return s.recordSuccess(t)
 }
 
 // removeStaleLink removes a link that no note refers to. A crash leaves such a link after its note was
@@ -242,13 +242,6 @@ func (s *stageDirs) stateOf(path string, id spool.TrackingID) (outputState, erro
 		return outputLost, nil
 	}
 	return outputLeft, nil
-}
-
-// hasLeft reports whether an output is known to have left. It lets a node finish a chain while no runner is
-// active. A node that cannot reach the outbox waits for the runner to remove the note.
-func (s *stageDirs) hasLeft(path string, id spool.TrackingID) bool {
-	state, _ := s.stateOf(path, id) // the runner reports errors
-	return state == outputLeft
 }
 
 func (s *stageDirs) close() error {

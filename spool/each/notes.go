@@ -19,16 +19,18 @@ const (
 	noteDiscarded noteKind = "discarded" // the file was removed without a successful attempt
 	noteOutput    noteKind = "output"    // the input is done, and its output is in an outbox
 	noteLost      noteKind = "lost"      // like noteOutput, but the link to the output is missing
+	noteRequested noteKind = "requested" // the file was lost, and its sender is to deliver it again
 )
 
-// maxNoteBytes exceeds the size of a note with the longest path.
-const maxNoteBytes = 1 << 13
+// maxNoteBytes exceeds the size of a note with the longest paths.
+const maxNoteBytes = 1 << 14
 
 // note tells a node the state of a tracked file that is neither in the inbox nor in try/1.
 type note struct {
 	kind noteKind
 	// detail is the Why.Code for noteFailed, and the path of the staging directory for noteOutput and noteLost.
 	detail string
+	path   string // for noteOutput and noteLost, the name of the placeholder if the output is lost
 }
 
 func (n note) hasOutput() bool { return n.kind == noteOutput || n.kind == noteLost }
@@ -37,7 +39,8 @@ func (n note) hasOutput() bool { return n.kind == noteOutput || n.kind == noteLo
 func readNote(notes disk.Dir, name string) (note, error) {
 	text, err := disk.ReadSmall(notes, name, maxNoteBytes)
 	kind, detail, _ := strings.Cut(strings.TrimSuffix(string(text), "\n"), " ")
-	return note{noteKind(kind), detail}, err
+	detail, path, _ := strings.Cut(detail, "\x00")
+	return note{noteKind(kind), detail, path}, err
 }
 
 // writeNote durably creates or replaces a note. It does nothing if name is empty. Every user who may
@@ -47,7 +50,11 @@ func writeNote(notes disk.Dir, name string, n note) error {
 		return nil
 	}
 	if n.kind != notePending {
-		return disk.ReplaceFile(notes, name, []byte(string(n.kind)+" "+n.detail+"\n"), 0o644)
+		text := string(n.kind) + " " + n.detail
+		if n.path != "" {
+			text += "\x00" + n.path
+		}
+		return disk.ReplaceFile(notes, name, []byte(text+"\n"), 0o644)
 	}
 	st, err := notes.Stat(name)
 	if err == nil && st.Size > 0 {
@@ -65,26 +72,47 @@ func writeNote(notes disk.Dir, name string, n note) error {
 	return notes.Sync()
 }
 
-// writeNoteOf writes the note of an input that is about to leave try/ without success.
+// writeNoteOf writes the note of an input that is about to leave try/ without success. It then durably
+// removes the saved tag, because recovery takes a saved tag without its input for a lost file.
 func (s *store) writeNoteOf(t *input, n note) error {
 	if t.identify(); t.isUnreadable { // the input may have a tracking id, so the note is named after its path
 		return writeNote(s.notes, workName(t.path), note{})
 	}
-	return writeNote(s.notes, string(t.trackingID()), n)
+	if err := writeNote(s.notes, string(t.trackingID()), n); err != nil || t.trackingID() == "" {
+		return err
+	}
+	if err := t.removeSavedTag(); err != nil {
+		return err
+	}
+	return t.dir.Sync() // also if a killed runner has removed the tag
 }
 
-// noteSuccessOf durably removes the note of an input that is done, or replaces it with t.successNote. It
-// must succeed before the input is removed, and may be called again.
-func (s *store) noteSuccessOf(t *input) (err error) {
-	name := string(t.trackingID())
-	if name == "" || t.isNotedDone {
+// recordSuccess updates the note of an input that is done, and then removes its saved tag. It must
+// succeed before the input is removed, and may be called again.
+func (s *store) recordSuccess(t *input) error {
+	if t.trackingID() == "" || t.isRecordedDone {
 		return nil
 	}
-	defer func() { t.isNotedDone = err == nil }()
+	err := s.replaceNoteOf(t)
+	if err == nil {
+		err = t.removeSavedTag()
+	}
+	// A command may have removed its input durably. The saved tag must not return after a power cut then.
+	if err == nil && t.hasSavedTag && t.checkInput() != nil {
+		err = t.dir.Sync()
+	}
+	t.isRecordedDone = err == nil
+	return err
+}
+
+// replaceNoteOf durably removes the note of a tracked input, or replaces it with t.successNote.
+func (s *store) replaceNoteOf(t *input) error {
+	name := string(t.trackingID())
 	if t.successNote.hasOutput() {
 		return writeNote(s.notes, name, t.successNote)
 	}
-	if err = s.notes.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := s.notes.Remove(name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if t.hadNote = t.hadNote || err == nil; !t.hadNote {
@@ -107,6 +135,10 @@ func failureClass(code string) string {
 		return "output left open"
 	case "crash":
 		return "interrupted by a crash"
+	case codeInputLost:
+		return "input lost"
+	case codeOutputLost:
+		return "output lost"
 	case string(remote.Rejected):
 		return "rejected by the destination"
 	case string(remote.InDoubt):

@@ -65,12 +65,18 @@ func (w *fixture) restart(d *disktest.Disk, how string) int {
 	return changes
 }
 
-// faults has the error for each way in which a test interrupts a runner.
-var faults = map[string]error{"killed": disktest.ErrPowerCut, "power cut": disktest.ErrPowerCut, "full disk": syscall.ENOSPC}
+// faults returns the error for each way in which a test interrupts a runner. The short variant has only
+// the power cut, which tests the syncs as well as the order of the steps.
+func faults() map[string]error {
+	if testing.Short() {
+		return map[string]error{"power cut": disktest.ErrPowerCut}
+	}
+	return map[string]error{"killed": disktest.ErrPowerCut, "power cut": disktest.ErrPowerCut, "full disk": syscall.ENOSPC}
+}
 
 // The command replaces its input and fails twice, so the file passes through try/1, later/, try/2 and dead/.
 func TestFailingFileIsNeverFinal(t *testing.T) {
-	for how, fault := range faults {
+	for how, fault := range faults() {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			everyStep(t, 40, func(t *testing.T, d *disktest.Disk, n int) int {
@@ -89,6 +95,9 @@ func TestFailingFileIsNeverFinal(t *testing.T) {
 				queryAtEveryStep(d, 0, nil, check)
 				w.cfg.OnStart = func() { nodetest.MustWrite(t, w.beside("started"), "") }
 				w.runWhile(func() bool { return !exists(w.beside("started")) || len(w.dead()) == 0 })
+				if dead := w.dead(); len(dead) != 1 || dead[0].Code == codeInputLost {
+					t.Fatalf("dead letters: %+v", dead)
+				}
 				w.wantState(f, "failed: "+failureClass(w.dead()[0].Code))
 				if tag, err := readTagAt(glob(w.inJournal(deadDir, "*[0-9a-f].a"))[0]); err != nil || !strings.Contains(tag, string(f.ID)) {
 					t.Errorf("the tag of the dead letter: %q, %v", tag, err)
@@ -111,7 +120,7 @@ func readTagAt(path string) (string, error) {
 // The first attempt fails, so the success must replace a note. With an outbox, the input is processed only
 // after the test has taken the output.
 func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
-	for how, fault := range faults {
+	for how, fault := range faults() {
 		for _, chained := range []bool{false, true} {
 			if !chained && how != "power cut" { // keeps the test short
 				continue
@@ -139,7 +148,11 @@ func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
 						w.deliverOutput("a")
 						w.runWhile(func() bool { return len(glob(w.out, stageDir, "*", "*"+sentSuffix)) > 0 })
 					}
+					isCleared := len(glob(w.inJournal(tryDir, "*", "*"))) == 0
 					changes := w.restart(d, how)
+					if isCleared && !chained {
+						w.keepOrderOfRemovals("a")
+					}
 					check("the restart")
 					queryAtEveryStep(d, 0, nil, check)
 					w.cfg.OnStart = func() { nodetest.MustWrite(t, w.beside("started"), "") }
@@ -164,6 +177,16 @@ func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
 	}
 }
 
+// keepOrderOfRemovals removes the saved tag that a simulated power cut has restored without its work directory.
+// Package disktest never restores a directory, but a journaling file system keeps the order of the two removals.
+func (w *fixture) keepOrderOfRemovals(path string) {
+	for _, tag := range glob(w.inJournal(tryDir, "*", savedTagPrefix+workName(path))) {
+		if !exists(filepath.Join(filepath.Dir(tag), workName(path))) {
+			mustSucceed(w.t, os.Remove(tag))
+		}
+	}
+}
+
 // deliverOutput removes an output, as an outbox does after its receipt.
 func (w *fixture) deliverOutput(name string) {
 	w.t.Helper()
@@ -172,7 +195,7 @@ func (w *fixture) deliverOutput(name string) {
 
 // Another file has the dead letter's name, so the retried file returns under a name that no query knows.
 func TestDeadLetterCommandsAtEveryStep(t *testing.T) {
-	for how, fault := range faults {
+	for how, fault := range faults() {
 		for command, c := range map[string]struct {
 			do   func(DeadLetters, context.Context, func(Dead) bool) error
 			want string

@@ -119,10 +119,12 @@ func (c *reconciliation) matchFiles() error {
 	s := c.store
 	err := disk.Each(s.dead, func(e disk.Entry) error {
 		_, seq, name, ok := spool.CutFileName(e.Name)
-		if !ok || !e.Type.IsRegular() {
+		if !ok || e.Type.IsDir() {
 			return nil
 		}
-		return c.match(s.dead, e.Name, func() note { return note{noteFailed, readWhy(s.dead, spool.ID{Spool: s.id, Seq: seq}, name).Code} })
+		return c.match(s.dead, e.Name, func() note {
+			return note{kind: noteFailed, detail: readWhy(s.dead, spool.ID{Spool: s.id, Seq: seq}, name).Code}
+		})
 	})
 	if err == nil {
 		err = eachAttemptDir(s.each, func(sub disk.Dir, _ slot) error {
@@ -147,7 +149,7 @@ func (c *reconciliation) matchFiles() error {
 // match records that a file exists. If a tracked file has no note and missing is not nil, match writes the
 // note that missing returns.
 func (c *reconciliation) match(d disk.Dir, name string, missing func() note) error {
-	tag, err := readTag(d, name)
+	tag, err := readTagOrPlaceholder(d, name)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			c.unreadable = err

@@ -40,17 +40,10 @@ func (r *runner) recover() error {
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}
-	if err := errors.Join(s.eachTry(removeIfSavedTag), s.removeOrphanedSidecars()); err != nil {
+	if err := errors.Join(r.recoverSavedTags(), s.removeOrphanedSidecars()); err != nil {
 		return err
 	}
 	return r.recoverNotes()
-}
-
-func removeIfSavedTag(_ int, d *disk.Tree, e disk.Entry) error {
-	if !isSavedTag(e) {
-		return nil
-	}
-	return d.Remove(e.Name)
 }
 
 // eachTry visits the entries of all try/<n> directories. visit may change the directory.

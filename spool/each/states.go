@@ -20,9 +20,10 @@ type Tracked struct {
 // absent from the inbox before the call. A file of which the journal has no record is processed.
 //
 // Only a missing entry counts as absent. Any other error, such as a note that this user may not read,
-// fails the whole call. States changes nothing and is safe for concurrent use, also while Run is active.
+// fails the whole call. States reads only the inbox's disk, so an outbox that hangs cannot delay it. It changes
+// nothing and is safe for concurrent use, also while Run is active.
 func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err error) {
-	j := journalView{stages: stageDirs{open: disk.Open}}
+	j := journalView{inbox: disk.NewTree(inbox)}
 	defer func() {
 		if err = errors.Join(err, j.close()); err != nil {
 			states, err = nil, fmt.Errorf("read the journal of `bucket-relay each`: %w", withPermissionRemedy(err))
@@ -42,10 +43,11 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 
 // journalView reads a journal for one call of States. A directory that does not exist is nil.
 type journalView struct {
+	inbox           *disk.Tree
 	firstTry, notes disk.Dir
 	opened          []disk.Dir
+	isUnmarked      bool // the journal exists and lacks notesMarker
 	lacksNotes      bool // see Counts.WithoutNotes
-	stages          stageDirs
 }
 
 // open opens the directories. A runner creates notes/ before it takes a file, and removes neither directory.
@@ -66,6 +68,11 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 	}
 	each := sub(sub(inbox, relayDir), journalDir)
 	if each != nil {
+		var isMarked bool
+		isMarked, err = hasAllNotes(each)
+		j.isUnmarked = !isMarked
+	}
+	if j.isUnmarked && err == nil {
 		j.lacksNotes, err = lacksNotes(each)
 	}
 	j.firstTry, j.notes = sub(sub(each, tryDir), "1"), sub(each, notesDir)
@@ -73,7 +80,7 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 }
 
 func (j *journalView) close() error {
-	errs := []error{j.stages.close()}
+	var errs []error
 	for _, d := range j.opened {
 		errs = append(errs, d.Close())
 	}
@@ -97,18 +104,28 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 	case n.kind == noteFailed:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(n.detail)}, nil
 	case isRunning, j.lacksNotes:
-	case !found, n.hasOutput() && j.stages.hasLeft(n.detail, f.ID):
+	case !found && j.isUnmarked && j.isInInbox(f):
+	case !found:
 		return spool.Processing{State: spool.ProcessingDone}, nil
 	case n.kind == noteLost:
-		return spool.Processing{State: spool.ProcessingFailed, Reason: "output lost"}, nil
+		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(codeOutputLost)}, nil
 	case n.kind == noteDiscarded:
 		return spool.Processing{State: spool.ProcessingDiscarded}, nil
 	}
 	return spool.Processing{State: spool.ProcessingPending}, nil
 }
 
+// isInInbox reports whether the file may be at its path again. An older runner returns files without a note.
+func (j *journalView) isInInbox(f Tracked) bool {
+	tag, err := readTag(j.inbox, f.Path)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, spool.ErrUnsafe) && !errors.Is(err, spool.ErrNotRegular)
+	}
+	return spool.TrackingIDOf(tag) == f.ID
+}
+
 // isInFirstTry reports whether try/1 has an entry that may belong to the file. An empty work directory
-// counts, because its command may have moved the input.
+// counts, because its command may have moved the input. The saved tag remains if the command removes that directory too.
 func (j *journalView) isInFirstTry(f Tracked) (bool, error) {
 	if j.firstTry == nil {
 		return false, nil
@@ -131,7 +148,11 @@ func (j *journalView) isInFirstTry(f Tracked) (bool, error) {
 			return true, nil
 		}
 	}
-	return false, nil
+	_, tag, err := readSavedTag(j.firstTry, savedTagPrefix+workName(f.Path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return spool.TrackingIDOf(tag) == f.ID, err
 }
 
 // noteOf returns the note for the file's tracking id, or else the note of an unreadable input with its path.

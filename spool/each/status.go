@@ -20,9 +20,9 @@ const (
 	statusBytes = 4096
 	// maxLineBytes bounds the reason and the remedy, so that both fit with the cause.
 	maxLineBytes = statusBytes/2 - 32
-	// notesMark is the last byte of the status file if every tracked file in the journal has its note. A
-	// runner of version 0.4.0 writes no notes and overwrites the mark. Nodes of that version ignore white space.
-	notesMark = '\t'
+	// notesMarker is the last byte of the status file if every tracked file in the journal has its note. A
+	// runner of version 0.4.0 writes no notes and overwrites the marker. Nodes of that version ignore white space.
+	notesMarker = '\t'
 )
 
 // attemptBlocker describes an attempt whose decision is isBlocked.
@@ -49,19 +49,19 @@ type status struct {
 
 	mu          sync.Mutex // guards active, and is held while the file is written
 	active      []*sidecar.Blocker
-	hasAllNotes bool // see notesMark; changes only before the first attempt
+	hasAllNotes bool // see notesMarker; changes only before the first attempt
 }
 
-// hasAllNotes reports whether the status file ends with notesMark.
+// hasAllNotes reports whether the status file ends with notesMarker.
 func hasAllNotes(each disk.Dir) (bool, error) {
 	text, err := disk.ReadSmall(each, statusFile, statusBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	return len(text) == statusBytes && text[statusBytes-1] == notesMark, err
+	return len(text) == statusBytes && text[statusBytes-1] == notesMarker, err
 }
 
-// confirmNotes adds notesMark to the status file.
+// confirmNotes adds notesMarker to the status file.
 func (s *status) confirmNotes() {
 	if !s.hasAllNotes {
 		s.hasAllNotes = true
@@ -102,7 +102,7 @@ func (s *status) writeLocked() error {
 		copy(text, oneLine(s.active[0].Reason)+"\n"+oneLine(s.active[0].Remedy)+"\n"+string(s.active[0].Cause))
 	}
 	if s.hasAllNotes {
-		text[statusBytes-1] = notesMark
+		text[statusBytes-1] = notesMarker
 	}
 	return sidecar.Overwrite(s.dir, statusFile, text)
 }

@@ -81,13 +81,14 @@ type input struct {
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
 
-	tag          string // valid if isIdentified
-	isIdentified bool
-	isUnreadable bool      // the tag cannot be read
-	original     disk.File // a tracked input as its command received it, or nil
-	successNote  note      // the note after a success; zero unless the output is followed
-	hadNote      bool      // noteSuccessOf has removed a note
-	isNotedDone  bool      // noteSuccessOf has succeeded
+	tag            string // valid if isIdentified
+	isIdentified   bool
+	isUnreadable   bool      // the tag cannot be read
+	original       disk.File // a tracked input as its command received it, or nil
+	hasSavedTag    bool      // a saved tag was created or found; it may have been removed since
+	successNote    note      // the note after a success; zero unless the output is followed
+	hadNote        bool      // recordSuccess has removed a note
+	isRecordedDone bool      // recordSuccess has succeeded
 }
 
 func newInput(dir *disk.Tree, path string, try, waits int) *input {

@@ -1,9 +1,11 @@
 package each
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -13,6 +15,7 @@ import (
 
 // A command may replace or remove its input, and the tracking id is then lost with the input's tag. While
 // a command runs, the runner therefore keeps a tracked input open and saves its tag beside the work directory.
+// The saved tag is removed before the runner moves or removes the input.
 
 // savedTagPrefix precedes the name of a work directory in the name of a saved tag.
 const savedTagPrefix = ".tag."
@@ -34,9 +37,9 @@ func (t *input) identify() {
 	}
 }
 
-// protect reads the input's tag, and prepares a tracked input for a command that replaces or removes
+// saveTag reads the input's tag, and prepares a tracked input for a command that replaces or removes
 // it. The next Sync of t.dir makes the saved tag durable.
-func (t *input) protect() error {
+func (t *input) saveTag() error {
 	f, err := t.dir.Open(t.name)
 	if err != nil {
 		return nil // the command cannot read the file either
@@ -45,16 +48,28 @@ func (t *input) protect() error {
 		return f.Close()
 	}
 	t.original = f
-	// Without the hops, the tag is short enough for a symbolic link on every file system.
-	if err := t.dir.Symlink(strings.TrimPrefix(t.tag, spool.HopsOf(t.tag)), t.savedTagName()); !disk.IsUnsupported(err) {
-		return err
+	// The path replaces the hops. The result is short enough for a symbolic link on every file system.
+	name := t.path
+	if !fitsInEntry(name) {
+		name = path.Base(name)
 	}
-	return nil
+	err = t.dir.Symlink(name+strings.TrimPrefix(t.tag, spool.HopsOf(t.tag)), t.savedTagName())
+	if t.hasSavedTag = !disk.IsUnsupported(err); !t.hasSavedTag {
+		return nil
+	}
+	return err
 }
 
-// removeSavedTag removes the tag that protect has saved.
+// readSavedTag returns a saved tag and the path of its input. A long path is reduced to its last element.
+func readSavedTag(dir disk.Dir, entry string) (inputPath, tag string, err error) {
+	target, err := dir.Readlink(entry)
+	inputPath, _, _ = strings.Cut(target, "\n")
+	return cmp.Or(inputPath, strings.TrimPrefix(entry, savedTagPrefix)), target[len(inputPath):], err
+}
+
+// removeSavedTag removes the tag that saveTag has saved.
 func (t *input) removeSavedTag() error {
-	if t.original == nil {
+	if !t.hasSavedTag {
 		return nil
 	}
 	return disk.RemoveIfExists(t.dir, t.savedTagName())
@@ -62,7 +77,7 @@ func (t *input) removeSavedTag() error {
 
 // recoverTag identifies the input of an interrupted attempt, and returns its saved tag to it.
 func (t *input) recoverTag() error {
-	tag, err := t.dir.Readlink(t.savedTagName())
+	_, tag, err := readSavedTag(t.dir, t.savedTagName())
 	if errors.Is(err, fs.ErrNotExist) {
 		t.identify()
 		return nil
@@ -70,7 +85,7 @@ func (t *input) recoverTag() error {
 	if err != nil {
 		return err
 	}
-	t.tag, t.isIdentified = tag, true
+	t.tag, t.isIdentified, t.hasSavedTag = tag, true, true
 	t.restoreTag()
 	return nil
 }
@@ -125,10 +140,13 @@ func (t *input) restore() error {
 	if err == nil {
 		err = t.dir.Put(work, copyName, t.name, false)
 	}
+	if err == nil {
+		err = t.dir.Sync()
+	}
 	return errors.Join(err, work.Close())
 }
 
-// copyOriginal writes a durable copy of the file that protect has opened.
+// copyOriginal writes a durable copy of the file that saveTag has opened.
 func (t *input) copyOriginal(to disk.Dir, name string) error {
 	st := t.original.Opened()
 	f, err := to.Create(name, st.Mode.Perm()|0o600)

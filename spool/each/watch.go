@@ -15,6 +15,7 @@ type Counts struct {
 	Dead      int // dead letters
 	Waiting   int // files that wait for their next attempt while no process runs commands
 	Taken     int // files that the running process has taken from the inbox and that are not done
+	Outputs   int // outputs whose inputs stay pending, because no process checks whether they have left the outbox
 	Leftovers int // directories with files that commands left beside their input
 
 	Blocker sidecar.Blocker // why the running process makes no progress
@@ -32,6 +33,9 @@ type Watch struct {
 
 	seen disk.Stat // dead/ when its files were counted
 	dead int
+
+	notesSeen disk.Stat // notes/ when its outputs were counted
+	outputs   int
 }
 
 // Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
@@ -81,8 +85,49 @@ func (w *Watch) Count() (c Counts, err error) {
 	if c.WithoutNotes, err = lacksNotes(d.each); err != nil {
 		return c, err
 	}
+	if c.Outputs, err = w.countOutputs(d.each); err != nil {
+		return c, err
+	}
 	c.Waiting, c.Taken, err = countUnfinished(d.each)
 	return c, err
+}
+
+// maxCountedOutputs bounds the cost of counting, because each note must be read.
+const maxCountedOutputs = 1000
+
+// countOutputs counts the notes of outputs, up to maxCountedOutputs, unless a process holds the journal.
+// It reads notes/ only after a change.
+func (w *Watch) countOutputs(each disk.Dir) (int, error) {
+	if running, err := sidecar.IsRunning(each); running || err != nil {
+		return 0, err
+	}
+	err := withSub(each, notesDir, func(notes disk.Dir) error {
+		now, err := notes.Self()
+		if err != nil || now.Same(w.notesSeen) {
+			return err
+		}
+		w.outputs = 0
+		err = disk.Each(notes, func(e disk.Entry) error {
+			if n, _ := readNote(notes, e.Name); n.kind == noteOutput { // States reports a note that cannot be read
+				w.outputs++
+			}
+			if w.outputs == maxCountedOutputs {
+				return fs.SkipAll
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, fs.SkipAll) {
+			return err
+		}
+		if w.notesSeen = now; time.Since(now.MTime) < time.Second { // a further change might not alter MTime
+			w.notesSeen = disk.Stat{}
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	return w.outputs, err
 }
 
 // maxLeftovers bounds the cost of counting, because a command may leave files after every input.

@@ -42,11 +42,12 @@ type ledger struct {
 	commit func(write func() error) error // wraps each write, for monitoring and tests
 }
 
-// ledgerWrite holds the changes of one transaction. applyWrite applies prepare, undo, watermarks
+// ledgerWrite holds the changes of one transaction. applyWrite applies prepare, undo, forget, watermarks
 // and delivered in that order, and then drops expired and settled rows.
 type ledgerWrite struct {
 	prepare    []row               // rows to insert or rewrite as PREPARED
 	undo       []itemKey           // PREPARED rows to delete without delivering them
+	forget     []itemKey           // DELIVERED rows to delete
 	watermarks map[epochKey]uint64 // new watermarks; each must be higher than the stored one
 	delivered  []row               // S9: from PREPARED to DELIVERED, unless a watermark covers the row
 	sweep      []epochKey          // epochs that may have rows below their watermark
@@ -55,7 +56,7 @@ type ledgerWrite struct {
 }
 
 func (w *ledgerWrite) empty() bool {
-	return len(w.prepare)+len(w.undo)+len(w.delivered)+len(w.watermarks)+len(w.sweep) == 0
+	return len(w.prepare)+len(w.undo)+len(w.forget)+len(w.delivered)+len(w.watermarks)+len(w.sweep) == 0
 }
 
 // write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.
@@ -91,6 +92,11 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 	}
 	for _, k := range w.undo {
 		if err := prepared.Delete(k.ledgerKey()); err != nil {
+			return nil, err
+		}
+	}
+	for _, k := range w.forget {
+		if err := tx.Bucket(bucketDelivered).Delete(k.ledgerKey()); err != nil {
 			return nil, err
 		}
 	}

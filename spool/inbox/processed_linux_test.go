@@ -432,3 +432,22 @@ func TestOpenRejectsWhatCannotAcknowledgeProcessedFiles(t *testing.T) {
 		t.Errorf("without extended attributes: %v", err)
 	}
 }
+
+func TestForgottenFileIsPublishedAgain(t *testing.T) {
+	dir := mustTagDir(t)
+	in := mustInbox(t, dir, acknowledgeProcessed)
+	keys, names := []string{testID(1), testID(2), "their key"}, []string{"kept", "delivered", "prepared"}
+	var ids []spool.TrackingID
+	for i, key := range keys {
+		mustPut(t, in, key, names[i], "content")
+		ids = append(ids, mustTrackingIDAt(t, in, names[i]))
+		mustRemove(t, dir, names[i])
+	}
+	wantErr(t, "Forget", in.Forget(append(ids[1:], spool.NewTrackingID(nil))), nil)
+	wantStates(t, in, "forgotten", "processed, unknown, unknown", keys...)
+	mustClose(t, in)
+	in = mustInbox(t, dir, acknowledgeProcessed)
+	wantStates(t, in, "after a restart", "processed, unknown, unknown", keys...)
+	want(t, "duplicate", mustPut(t, in, keys[1], names[1], "content").Duplicate, false)
+	wantStates(t, in, "delivered again", "pending", keys[1])
+}

@@ -1,0 +1,188 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"strconv"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A tracked file is lost if it is not done and only its sender still has it. A placeholder then takes its
+// place among the dead letters, so that an operator can retry or discard it like any other. The placeholder
+// is a symbolic link whose target is the file's tag. No runner can mistake it for an empty input.
+
+// The values of Why.Code for a placeholder.
+const (
+	codeInputLost  = "input-lost"
+	codeOutputLost = "output-lost"
+)
+
+const lostRemedy = "; `dead retry` makes the sender deliver the file again, if the sender retains it"
+
+var (
+	whyInputLost = Why{Code: codeInputLost,
+		Reason: "the command removed its input, and bucket-relay or the machine stopped before the command had succeeded" + lostRemedy}
+	whyOutputLost = Why{Code: codeOutputLost,
+		Reason: "the output may not have been delivered, because its outbox was removed, replaced or copied; mount or restore the outbox if it still exists" + lostRemedy}
+)
+
+// placeholder returns the dead letter for a lost file. Its ID is derived from the tracking id, so a
+// repeated call finds the same entry.
+func (s *store) placeholder(id spool.TrackingID, path string) Dead {
+	seq, _ := strconv.ParseUint(string(id), 16, 64) // a tracking id is hexadecimal
+	return Dead{ID: spool.ID{Spool: s.id, Seq: seq>>12 | 1}, Name: path}
+}
+
+// addPlaceholder durably creates the placeholder for a lost file, unless it exists.
+func (s *store) addPlaceholder(tag, path string, why Why) error {
+	d := s.placeholder(spool.TrackingIDOf(tag), path)
+	if _, err := s.dead.Stat(d.entry()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	why.At = time.Now().UTC()
+	if err := s.writeWhy(d.ID, path, why); err != nil {
+		return err
+	}
+	if err := s.dead.Symlink(tag, d.entry()); err != nil {
+		return err
+	}
+	return s.dead.Sync()
+}
+
+// removePlaceholder durably removes the placeholder of a file that is no longer lost.
+func (s *store) removePlaceholder(id spool.TrackingID, path string) error {
+	d := s.placeholder(id, path)
+	if err := errors.Join(disk.RemoveIfExists(s.dead, d.entry()), s.dead.Sync()); err != nil {
+		return err
+	}
+	return removeSidecars(s.dead, d.ID, path)
+}
+
+// savedTag is a saved tag that recovery has found without its input.
+type savedTag struct {
+	dir       *disk.Tree // try/<try>
+	try       int
+	entry     string
+	path, tag string
+}
+
+// recoverSavedTags removes the saved tags that have no input, and adds placeholders for the inputs that are
+// lost. An input is not lost if a power cut has undone its claim.
+func (r *runner) recoverSavedTags() error {
+	var all []savedTag
+	missing := map[spool.TrackingID]bool{}
+	err := r.store.eachTry(func(n int, d *disk.Tree, e disk.Entry) error {
+		if !isSavedTag(e) {
+			return nil
+		}
+		path, tag, err := readSavedTag(d, e.Name)
+		all, missing[spool.TrackingIDOf(tag)] = append(all, savedTag{d, n, e.Name, path, tag}), true
+		return err
+	})
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	if err := r.store.excludeWaiting(missing); err != nil {
+		return err
+	}
+	for _, saved := range all {
+		if missing[spool.TrackingIDOf(saved.tag)] {
+			if err := r.recordLostInput(saved); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(saved.dir.Remove(saved.entry), saved.dir.Sync()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// excludeWaiting removes from ids the tracking ids of the files that are in backoff or in the inbox.
+func (s *store) excludeWaiting(ids map[spool.TrackingID]bool) error {
+	visit := func(d disk.Dir, name string) error {
+		tag, _ := readTag(d, name) // an unreadable file at worst causes a needless placeholder
+		if delete(ids, spool.TrackingIDOf(tag)); len(ids) == 0 {
+			return fs.SkipAll
+		}
+		return nil
+	}
+	err := eachFile(s.later.dir, visit)
+	if err == nil {
+		err = eachFile(s.root, visit)
+	}
+	if errors.Is(err, fs.SkipAll) {
+		return nil
+	}
+	return err
+}
+
+// recordLostInput durably turns an input that only its sender still has into a dead letter.
+func (r *runner) recordLostInput(saved savedTag) error {
+	why := whyInputLost
+	why.Tries = saved.try
+	if err := writeNote(r.store.notes, string(spool.TrackingIDOf(saved.tag)), note{kind: noteFailed, detail: why.Code}); err != nil {
+		return err
+	}
+	if err := r.store.addPlaceholder(saved.tag, saved.path, why); err != nil {
+		return err
+	}
+	r.reportError(fmt.Errorf("%q is a dead letter: %s", saved.path, why.Reason))
+	return r.store.dead.Sync() // a killed runner may have created the placeholder
+}
+
+// readTagOrPlaceholder is like readTag, but also accepts a placeholder.
+func readTagOrPlaceholder(dir disk.Dir, entry string) (string, error) {
+	tag, err := readTag(dir, entry)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		return tag, err
+	}
+	if target, linkErr := dir.Readlink(entry); linkErr == nil && spool.TrackingIDOf(target) != "" {
+		return target, nil
+	}
+	return "", err
+}
+
+// errCannotRequest is returned by DeadLetters.Retry for a lost file if DeadLetters.Forget is nil.
+var errCannotRequest = errors.New("only the node can make a sender deliver a lost file again")
+
+// requestAgain makes the inbox forget lost files, and then removes their placeholders. The notes keep the
+// files pending until a runner has finished with their next publication.
+func (a DeadLetters) requestAgain(lost map[spool.TrackingID]Dead) error {
+	if a.Forget == nil {
+		return errCannotRequest
+	}
+	d, err := a.open()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = d.close() }() // commitRemovals syncs the changes
+	var ids []spool.TrackingID
+	err = withSub(d.each, notesDir, func(notes disk.Dir) error {
+		for id := range lost {
+			if err := writeNote(notes, string(id), note{kind: noteRequested}); err != nil {
+				return withPermissionRemedy(err)
+			}
+			ids = append(ids, id)
+		}
+		return nil
+	})
+	if err == nil {
+		err = a.Forget(ids)
+	}
+	if err != nil {
+		return err
+	}
+	var gone []Dead
+	for _, one := range lost {
+		if err = disk.RemoveIfExists(d.dead, one.entry()); err != nil {
+			break
+		}
+		gone = append(gone, one)
+	}
+	return errors.Join(err, a.commitRemovals(gone))
+}
