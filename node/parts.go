@@ -195,6 +195,7 @@ type host struct{ *Node }
 // OpenCollector implements network.Host. If another process has locked the inbox, that is an error
 // only while the node starts. Later the node keeps retrying instead.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
+	defer h.outboxes.CollectorOpened()
 	return h.inboxes.Open(ctx, c, former, h.state.Phase() == status.Starting)
 }
 

@@ -184,3 +184,28 @@ func TestReloadTurnsAcknowledgeOffAndOn(t *testing.T) {
 	p.awaitRetained(1)
 	p.wantOnly("a b c")
 }
+
+// A member opens its collector after the table has listed it.
+func TestOutboxRecognizesARetainingCollectorThatOpensLater(t *testing.T) {
+	t.Parallel()
+	r := &twoRelays{t: t, dir: t.TempDir()}
+	if !config.SupportsProcessed(r.dir) {
+		t.Skip("the file system has no extended attributes")
+	}
+	r.must(errors.Join(os.Mkdir(r.path("a-out"), 0o750), os.Mkdir(r.path("a-in"), 0o750)))
+	nodetest.MustWrite(t, r.path("relay.yaml"), `
+name: n1
+data_dir: data
+http: 127.0.0.1:0
+raft: 127.0.0.1:0
+gossip: 127.0.0.1:0
+uploaders: [ { spool: a-out, nexthop: '"a"' } ]
+collectors: [ { spool: a-in, cluster: a, acknowledge: processed } ]
+`+fmt.Sprintf("network: { collector_port_start: %d }\n", nodetest.FreePort(t)))
+	r.start()
+	r.relays("a", "1")
+	nodetest.Eventually(t, "the outbox knows that the collector is on its node", func() (bool, string) {
+		targets := r.Spools().Spools[0].Targets
+		return len(targets) == 1 && strings.Contains(targets[0].Unprotected, "runs on this node"), fmt.Sprintf("%+v", targets)
+	})
+}

@@ -82,6 +82,7 @@ type Outboxes struct {
 	pauses   *pauses
 	saved    *datadir.Index[formerRecord] // former outboxes, saved for the next start
 	moved    chan struct{}                // capacity 1: an outbox may have been replaced
+	reroute  chan struct{}                // capacity 1: the routes are outdated, although the table is the same
 	rescans  *cron.Cron
 	mounts   *diskguard.Mounts
 
@@ -114,7 +115,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	o := &Outboxes{
 		life: life, log: cfg.Logger, nodeID: cfg.NodeID, nodeName: cfg.NodeName, network: cfg.Network, access: cfg.Access, maySend: cfg.MaySend, mounts: cfg.Mounts,
-		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1),
+		names: nameCache{load: cfg.NodeNames}, pauses: paused, saved: saved, moved: make(chan struct{}, 1), reroute: make(chan struct{}, 1),
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},

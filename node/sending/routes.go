@@ -20,12 +20,22 @@ func (o *Outboxes) RouteLoop() {
 		case <-o.life.Done():
 			return
 		case <-changed:
+		case <-o.reroute:
 		case <-resumed:
 			resumed = o.network.Resumed()
 			for _, r := range o.all() {
 				r.uploader.EndBackoff()
 			}
 		}
+	}
+}
+
+// CollectorOpened makes the outboxes call [Config.RetainingHere] again. A collector can open after the table has
+// listed it, and a reload can change its settings without changing the table. The call does not block.
+func (o *Outboxes) CollectorOpened() {
+	select {
+	case o.reroute <- struct{}{}:
+	default:
 	}
 }
 
