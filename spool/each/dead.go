@@ -235,13 +235,19 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 // is taken, a number is added to it. A lost file is requested from its sender instead.
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 	lost := map[spool.TrackingID]Dead{}
-	hasContent := func(one Dead) bool {
-		if one.lost != "" && match(one) {
+	isLocal := func(one Dead) bool {
+		if one.lost == "" || isSubstitute(one.lost) {
+			return match(one)
+		}
+		if match(one) {
 			lost[one.lost] = one
 		}
-		return one.lost == "" && match(one)
+		return false
 	}
-	err := a.change(ctx, hasContent, notePending, func(d asideDirs, one Dead) error {
+	err := a.change(ctx, isLocal, notePending, func(d asideDirs, one Dead) error {
+		if one.lost != "" {
+			return fmt.Errorf("retry %s: %w", one.Name, errUnknownSender)
+		}
 		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
 		return err
 	})

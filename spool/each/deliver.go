@@ -82,7 +82,7 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 	var f *remote.File
 	if err == nil {
 		defer func() { _ = in.Close() }() // opened for reading
-		t.tag, t.isIdentified = in.Tag(), true
+		t.setTag(in.Tag())
 		f, err = describe(ctx, t.path, in)
 	}
 	if err != nil {

@@ -17,7 +17,7 @@
 // A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
 // [States] tells a node the state of such a file. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
-// lost.go turns a file that only its sender still has into a dead letter.
+// lost.go turns a file that only its sender still has into a dead letter. substitute.go tracks a file that has lost its tag.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
 //

@@ -150,6 +150,9 @@ func readTagOrPlaceholder(dir disk.Dir, entry string) (string, error) {
 // errCannotRequest is returned by DeadLetters.Retry for a lost file if DeadLetters.Forget is nil.
 var errCannotRequest = errors.New("only the node can make a sender deliver a lost file again")
 
+// errUnknownSender is returned by DeadLetters.Retry for a lost file that has only a substitute id.
+var errUnknownSender = errors.New("the file had no extended attribute, so its sender is unknown; send it again yourself, and then remove the dead letter")
+
 // requestAgain makes the inbox forget lost files, and then removes their placeholders. The notes keep the
 // files pending until a runner has finished with their next publication.
 func (a DeadLetters) requestAgain(lost map[spool.TrackingID]Dead) error {

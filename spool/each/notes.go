@@ -81,6 +81,9 @@ func (s *store) writeNoteOf(t *input, n note) error {
 	if err := writeNote(s.notes, string(t.trackingID()), n); err != nil || t.trackingID() == "" {
 		return err
 	}
+	if isSubstitute(t.trackingID()) { // the file may return to the inbox under another name
+		t.restoreTag()
+	}
 	if err := t.removeSavedTag(); err != nil {
 		return err
 	}
@@ -93,6 +96,7 @@ func (s *store) recordSuccess(t *input) error {
 	if t.trackingID() == "" || t.isRecordedDone {
 		return nil
 	}
+	s.removeDiscardedSubstitute(t.path)
 	err := s.replaceNoteOf(t)
 	if err == nil {
 		err = t.removeSavedTag()

@@ -229,7 +229,7 @@ func (s *store) recoverWhole(o *output, staged string) error {
 	if err != nil {
 		return err
 	}
-	t := newInput(d, path, n, 0)
+	t := s.newInput(d, path, n, 0)
 	o.name, o.path = staged, path
 	if err := s.recoverNote(t, o); err != nil {
 		return err

@@ -27,8 +27,9 @@ type reconciliation struct {
 	store *store
 	notes map[string]note // by name
 	// unmatched has the names of the pending and failed notes whose file has not been found yet.
-	unmatched  map[string]bool
-	unreadable error // why the tag of a file cannot be read, or nil
+	unmatched   map[string]bool
+	hasUntagged bool  // a file has lost its tracking id
+	unreadable  error // why the tag of a file cannot be read, or nil
 }
 
 // recoverNotes reconciles the notes at the start, and follows the outputs of earlier runners.
@@ -73,6 +74,13 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 		if slices.ContainsFunc(slices.Collect(maps.Keys(c.unmatched)), isTrackingID) {
 			r.reportOnce(fmt.Sprintf("senders may retain files that no longer exist in %s, because a file there cannot be identified: %v; "+
 				"make it readable for this user", r.cfg.Inbox, c.unreadable), "unidentified")
+		}
+		return c.notes, nil
+	}
+	if c.hasUntagged { // the same applies to this file
+		if len(c.unmatched) > 0 {
+			r.reportOnce(fmt.Sprintf("senders may retain finished files until all files without extended attributes have left %s, including its dead letters; "+
+				"copy an inbox with `cp -a` or `rsync -aHX` to keep the attributes", r.cfg.Inbox), "untagged")
 		}
 		return c.notes, nil
 	}
@@ -157,6 +165,7 @@ func (c *reconciliation) match(d disk.Dir, name string, missing func() note) err
 		return nil
 	}
 	id := string(spool.TrackingIDOf(tag))
+	c.hasUntagged = c.hasUntagged || isSubstitute(spool.TrackingID(id)) || tag == "" && tracksFiles(c.store.root)
 	delete(c.unmatched, id)
 	if _, ok := c.notes[id]; ok || id == "" || missing == nil {
 		return nil

@@ -101,7 +101,7 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if path == "" {
 		return r.reportLeftovers(r.store.sweep(d, e.Name))
 	}
-	t := newInput(d, path, n, n-1)
+	t := r.store.newInput(d, path, n, n-1)
 	if err := t.checkInput(); err != nil {
 		return err
 	}

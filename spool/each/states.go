@@ -34,7 +34,7 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 	}
 	states = make([]spool.Processing, len(files))
 	for i, f := range files {
-		if states[i], err = j.stateOf(f); err != nil {
+		if states[i], err = j.combinedStateOf(f); err != nil {
 			return nil, err
 		}
 	}
@@ -85,6 +85,19 @@ func (j *journalView) close() error {
 		errs = append(errs, d.Close())
 	}
 	return errors.Join(errs...)
+}
+
+// combinedStateOf returns a final state only if the file is not being tracked under its substitute id.
+func (j *journalView) combinedStateOf(f Tracked) (spool.Processing, error) {
+	own, err := j.stateOf(f)
+	if err != nil || !own.State.Final() || j.notes == nil {
+		return own, err
+	}
+	substitute, err := j.stateOf(Tracked{f.Path, substituteID(f.Path)})
+	if substitute.State == spool.ProcessingDone {
+		return own, err
+	}
+	return substitute, err
 }
 
 // stateOf checks try/1 first and the notes second. A file gets its note before it leaves try/1, and keeps

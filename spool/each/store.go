@@ -75,6 +75,7 @@ type attemptKey struct {
 
 // input is a file that was taken from the inbox and whose command is running or about to start.
 type input struct {
+	inbox *disk.Tree
 	path  string     // the path that the file had in the inbox
 	try   int        // the number of the attempt, starting at 1
 	waits int        // the number of backoffs so far
@@ -91,8 +92,8 @@ type input struct {
 	isRecordedDone bool      // recordSuccess has succeeded
 }
 
-func newInput(dir *disk.Tree, path string, try, waits int) *input {
-	return &input{path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
+func (s *store) newInput(dir *disk.Tree, path string, try, waits int) *input {
+	return &input{inbox: s.root, path: path, try: try, waits: waits, dir: dir, name: workPath(path)}
 }
 
 // isEmpty reports whether the input has no content. The attempt reports an input that cannot be read.
@@ -250,7 +251,7 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 	if s.busy[attemptKey{try, path}] {
 		return nil, fs.ErrExist
 	}
-	t := newInput(d, path, try, waits)
+	t := s.newInput(d, path, try, waits)
 	if s.uploadsOnly && fitsInEntry(path) && !isWorkName(path) {
 		t.name = spool.FlatName(path)
 	}

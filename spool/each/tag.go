@@ -31,9 +31,12 @@ func (t *input) trackingID() spool.TrackingID { return spool.TrackingIDOf(t.tag)
 
 // identify reads the input's tag unless it is known.
 func (t *input) identify() {
-	if !t.isIdentified {
-		tag, err := readTag(t.dir, t.name)
-		t.tag, t.isIdentified, t.isUnreadable = tag, err == nil, err != nil
+	if t.isIdentified {
+		return
+	}
+	tag, err := readTag(t.dir, t.name)
+	if t.isUnreadable = err != nil; err == nil {
+		t.setTag(tag)
 	}
 }
 
@@ -44,7 +47,7 @@ func (t *input) saveTag() error {
 	if err != nil {
 		return nil // the command cannot read the file either
 	}
-	if t.tag, t.isIdentified = f.Tag(), true; t.trackingID() == "" {
+	if t.setTag(f.Tag()); t.trackingID() == "" {
 		return f.Close()
 	}
 	t.original = f

@@ -40,6 +40,7 @@
 //	    ledger-id                  "bucket-relay ledger 1 <uuid>\n"
 //	    numbered                   empty; exists if Config.Numbered is set
 //	    by-sender                  empty; exists if Config.BySender is set
+//	    acknowledge-processed      empty; exists if Config.AcknowledgeProcessed is set
 //	    ledger.db                  the record of published items (bbolt)
 //	    stage/
 //	      <id>                     content of an item from an outbox

@@ -145,10 +145,14 @@ func highestNumberBelow(parent disk.Dir, name string, depth int) (uint64, error)
 	return highest, err
 }
 
-// markLayout creates or removes the markers from which a consumer learns how the inbox names its
-// files. Every start repeats this, so the change need not be durable.
+// trackingMarker exists in .relay if the inbox acknowledges processed files. Package each reads it.
+const trackingMarker = "acknowledge-processed"
+
+// markLayout creates or removes the markers from which a consumer learns how the inbox names and
+// tracks its files. Every start repeats this, so the change need not be durable.
 func (in *Inbox) markLayout() error {
-	return errors.Join(setMarker(in.dirs.relay, spool.NumberedMarker, in.cfg.Numbered), setMarker(in.dirs.relay, spool.BySenderMarker, in.cfg.BySender))
+	return errors.Join(setMarker(in.dirs.relay, spool.NumberedMarker, in.cfg.Numbered), setMarker(in.dirs.relay, spool.BySenderMarker, in.cfg.BySender),
+		setMarker(in.dirs.relay, trackingMarker, in.cfg.AcknowledgeProcessed))
 }
 
 func setMarker(relay disk.Dir, name string, wanted bool) error {
