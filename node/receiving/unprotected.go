@@ -11,6 +11,8 @@ import (
 const (
 	// maxEpochs limits how many epochs of outboxes a collector observes.
 	maxEpochs = 1 << 15
+	// maxUnasked limits how many files that are not from an outbox can still prove to be protected.
+	maxUnasked = 1 << 14
 	// maxUnprotectedSenders limits [Unprotected.Senders].
 	maxUnprotectedSenders = 5
 )
@@ -33,15 +35,17 @@ func (u *Unprotected) add(files int, sender string) {
 // retention finds the senders that retain nothing. A request does not say whether its sender retains files,
 // because that would cost bytes without the setting. The collector infers it:
 //
-//   - Only an outbox retains files, so a file whose idempotency key is no item id is unprotected.
+//   - A file whose idempotency key is not an item id is unprotected until a query names it, as those of
+//     `send --wait` do.
 //   - An outbox that retains a file sends a query before it settles the file. An outbox that settles a file
 //     without any query retains nothing.
 //
 // The zero value is ready to use. Safe for concurrent use.
 type retention struct {
-	mu     sync.Mutex
-	epochs map[outboxEpoch]*epochFiles
-	others Unprotected // files that are not from an outbox, or whose epoch is no longer observed
+	mu      sync.Mutex
+	epochs  map[outboxEpoch]*epochFiles
+	unasked map[string]string // the senders of the files that are not from an outbox, by idempotency key
+	others  Unprotected       // files that are no longer observed
 }
 
 // outboxEpoch is one run of an outbox. Its settings and its version stay the same during the run.
@@ -72,13 +76,29 @@ func (r *retention) published(p inbox.Publication, senderOf func(inbox.Publicati
 	defer r.mu.Unlock()
 	id, err := spool.ParseID(spool.BareKey(p.ID))
 	if err != nil {
-		r.others.add(1, senderOf(p))
+		r.addUnaskedLocked(spool.BareKey(p.ID), senderOf(p))
 		return
 	}
 	e := r.epochLocked(id)
 	if e.files++; e.sender == "" {
 		e.sender = senderOf(p)
 	}
+}
+
+// addUnaskedLocked records a file that is not from an outbox. At maxUnasked, the recorded files become
+// unprotected for good.
+func (r *retention) addUnaskedLocked(key, sender string) {
+	if _, isTaken := r.unasked[key]; isTaken || key == "" {
+		r.others.add(1, sender)
+		return
+	}
+	if r.unasked == nil || len(r.unasked) >= maxUnasked {
+		for _, earlier := range r.unasked {
+			r.others.add(1, earlier)
+		}
+		r.unasked = map[string]string{}
+	}
+	r.unasked[key] = sender
 }
 
 // asked records a query.
@@ -88,6 +108,8 @@ func (r *retention) asked(keys []string) {
 	for _, key := range keys {
 		if id, err := spool.ParseID(spool.BareKey(key)); err == nil {
 			r.epochLocked(id).behavior = asks
+		} else {
+			delete(r.unasked, spool.BareKey(key))
 		}
 	}
 }
@@ -107,10 +129,15 @@ func (r *retention) settled(id spool.SpoolID, marks []spool.Watermark) {
 func (r *retention) unprotected() Unprotected {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.unprotectedLocked()
+	total := r.withEpochsLocked()
+	for _, sender := range r.unasked {
+		total.add(1, sender)
+	}
+	return total
 }
 
-func (r *retention) unprotectedLocked() Unprotected {
+// withEpochsLocked returns r.others together with the unprotected files of the observed epochs.
+func (r *retention) withEpochsLocked() Unprotected {
 	total := r.others
 	for _, e := range r.epochs {
 		if e.behavior == settlesUnasked {
@@ -127,7 +154,7 @@ func (r *retention) epochLocked(id spool.ID) *epochFiles {
 		return e
 	}
 	if r.epochs == nil || len(r.epochs) >= maxEpochs {
-		r.others, r.epochs = r.unprotectedLocked(), map[outboxEpoch]*epochFiles{}
+		r.others, r.epochs = r.withEpochsLocked(), map[outboxEpoch]*epochFiles{}
 	}
 	r.epochs[key] = &epochFiles{firstSeq: id.Seq}
 	return r.epochs[key]

@@ -29,10 +29,21 @@ func TestSendersThatRetainNothingAreRecognized(t *testing.T) {
 		{"a watermark without a query", func() { settle(older, 5) }, Unprotected{1, []string{"old"}}},
 		{"further files", func() { publishFrom(&r, "old", id(older, 6)); publishFrom(&r, "new", id(newer, 6)) }, Unprotected{2, []string{"old"}}},
 		{"curl and send", func() { publishFrom(&r, spool.UnknownSender, "x"); publishFrom(&r, "laptop", "send-a-1") }, Unprotected{4, []string{"laptop", "old"}}},
+		{"send --wait", func() { r.asked([]string{spool.ScopedKey("token", "send-a-1")}) }, Unprotected{3, []string{"old"}}},
 	} {
 		if step.do(); !reflect.DeepEqual(r.unprotected(), step.want) {
 			t.Fatalf("after %s: %+v, want %+v", step.name, r.unprotected(), step.want)
 		}
+	}
+}
+
+func TestUnaskedFilesAreBoundedAndKeepTheirCount(t *testing.T) {
+	var r retention
+	for i := range maxUnasked + 10 {
+		publishFrom(&r, "laptop", fmt.Sprint("key-", i))
+	}
+	if got := r.unprotected(); got.Files != maxUnasked+10 || len(r.unasked) > maxUnasked {
+		t.Errorf("%+v from %d idempotency keys", got, len(r.unasked))
 	}
 }
 
