@@ -7,12 +7,14 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -136,6 +138,31 @@ func TestRetriedLostOutputIsDeliveredAgain(t *testing.T) {
 	awaitFile(t, p.sender.Node, next+"/a", "a")
 	if _, err := os.Stat(next + "/b"); err == nil {
 		t.Error("the file b was not retried, but was processed again")
+	}
+}
+
+func TestFileThatHasLostItsTagStaysRetainedAfterAFailure(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	p.sender.must(syscall.Removexattr(p.collector.path("in/a"), "user.bucket-relay.hops"))
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		ended <- each.Run(ctx, t.Context(), each.Config{Inbox: p.collector.path("in"), Command: []string{"false"}, Parallel: 1, Tries: 1})
+	}()
+	defer func() { stop(); p.sender.must(<-ended) }()
+	nodetest.Eventually(t, "two failed files", func() (bool, string) {
+		retained := p.sender.Spools().Spools[0].Retained
+		return retained.Failed == 2, fmt.Sprintf("%+v", retained)
+	})
+}
+
+func TestReloadSaysThatSendersRefillAMovedInbox(t *testing.T) {
+	move := network.Move{Collector: "in", From: "/old", To: "/new"}
+	for setting, want := range map[config.Acknowledge]bool{config.AcknowledgePublished: false, config.AcknowledgeProcessed: true} {
+		if text := describeMove(move, []config.Collector{{Spool: "/new", Acknowledge: setting}}); strings.Contains(text, "retain") != want {
+			t.Errorf("%s: %s", setting, text)
+		}
 	}
 }
 

@@ -145,7 +145,7 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	})
 	for _, m := range moves {
 		orphans = slices.DeleteFunc(orphans, func(id fsm.CollectorID) bool { return id == m.Collector })
-		done.Left = append(done.Left, fmt.Sprintf("collector %s moved from %s to %s and keeps its queues; unread files were not moved", m.Collector, m.From, m.To))
+		done.Left = append(done.Left, describeMove(m, next.Collectors))
 	}
 	n.inForce.Uploaders = n.outboxes.Configuration()
 	done.Failed = slices.Concat(unclosed, unopened, done.Failed)
@@ -169,4 +169,13 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 // followMoves lets inboxes at new paths keep their collectors. before lists the paths that were in use.
 func (n *Node) followMoves(before []string, after []config.Collector) ([]network.Move, error) {
 	return n.network.FollowMoves(network.InboxChange{Before: before, After: after, OwnerAt: n.inboxes.OwnerAt})
+}
+
+// describeMove tells the operator what happens to the unread files of an inbox that has moved.
+func describeMove(m network.Move, collectors []config.Collector) string {
+	text := fmt.Sprintf("collector %s moved from %s to %s and keeps its queues; unread files were not moved", m.Collector, m.From, m.To)
+	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {
+		text += "; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl"
+	}
+	return text
 }
