@@ -171,6 +171,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, take func(context.Context,
 		}
 		it.Fixed = it.Fixed || q.u.outbox.Ordered()
 		f := newFile(it, now)
+		f.duplicate = f.duplicate || q.dir.files.RetainedEarlier(it)
 		if it.Released && it.Note == nil && !it.Fixed {
 			f.doubtSince = q.retention.doubtSinceLocked(now)
 		}

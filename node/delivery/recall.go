@@ -85,6 +85,7 @@ func (r *request) recall() {
 	}
 	signal(q.wake)
 	q.mu.Unlock()
+	r.recordRetained()
 	q.u.events.delivered(r, t.now)
 }
 

@@ -171,6 +171,7 @@ func (r *request) finish() {
 		q.mu.Unlock()
 	}
 	u.requests.Add(-1)
+	r.recordRetained()
 	u.events.delivered(r, t.now)
 	q.dispose(t)
 	if r.toStandIn() {
@@ -182,6 +183,26 @@ func (r *request) finish() {
 // because it would have to turn delivered files into dead letters.
 func (r *request) retains(i int) bool {
 	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.from.u.cfg.MaxAge <= 0
+}
+
+// recordRetained lets later runs flag the files that the request has retained.
+func (r *request) recordRetained() {
+	var highest uint64
+	for i, f := range r.Files {
+		if r.retains(i) {
+			highest = max(highest, f.item.ID.Seq)
+		}
+	}
+	if highest > 0 {
+		r.from.dir.files.RecordRetained(highest)
+	}
+}
+
+// onlyConfirms reports whether the i-th file was sent only because the queue had forgotten its receipt, and the
+// collector still had it. Such an offer is flagged, but it has published nothing.
+func (r *request) onlyConfirms(i int) bool {
+	f := r.Files[i]
+	return r.results[i].Receipt.Duplicate && !r.toStandIn() && f.attempts == 0 && (f.item.Released || r.from.dir.files.RetainedEarlier(f.item))
 }
 
 // afterUnknown reports whether the collector has rejected the request because it lacks an earlier file. That
@@ -206,6 +227,7 @@ func (r *request) recordLocked(now time.Time, stopping bool) {
 	q.collector.recordResponse(r, now, stopping)
 	for i, f := range r.Files {
 		if err := r.results[i].Err; err == nil {
+			f.flagged = f.flagged && !r.onlyConfirms(i)
 			q.totals.countDelivery(f, now)
 		} else if code := link.ErrorOf(err).Code; !r.windowClosed && code != link.CodeBehind {
 			q.totals.countFailure(code, 1)

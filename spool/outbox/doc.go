@@ -20,6 +20,7 @@
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go
 //	    positions/                        the first ids of moved files of an ordered outbox; see position.go
+//	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    links/                            reveals a copy that lost its hard links; see relink.go
 //	    dead/<queue>/<id>.<name>          a dead letter: a file or a marker
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON

@@ -93,14 +93,16 @@ func (s *idAllocator) end(d *allocation) {
 func (s *idAllocator) next(fixed bool) spool.ID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := uint64(max(0, s.now().UnixMicro())) * 2
-	s.last = max(now, s.last+2)
+	s.last = max(seqAt(s.now()), s.last+2)
 	seq := s.last
 	if fixed {
 		seq |= fixedBit
 	}
 	return spool.ID{Spool: s.spool, Epoch: s.epoch, Seq: seq}
 }
+
+// seqAt returns the seq of a file that is claimed at t.
+func seqAt(t time.Time) uint64 { return uint64(max(0, t.UnixMicro())) * 2 }
 
 // lastSeq returns the seq of the last allocated id, without fixedBit.
 func (s *idAllocator) lastSeq() uint64 {

@@ -72,6 +72,7 @@ func (o *Outbox) open(ctx context.Context) error {
 		func() error { return o.adopter.load(o.dirs.dead, o.queues.newQueue, o.log) },
 		func() error { return o.queues.load(&o.foreign) }, // the queues are durable from here on
 		o.claims.restoreCopies,
+		o.loadRetainedBounds,
 		func() error { return o.claims.done.recover(ctx) }, // needs the restored claims
 		o.restoreOrder,                                     // needs the restored claims
 		func() error { return removeResendCopies(o.dirs.relay) },

@@ -32,6 +32,8 @@ type Queue struct {
 	scanMu sync.Mutex
 	scan   *loadScan // guarded by scanMu; nil between scans
 
+	bound retainedBound // has its own mutex
+
 	mu       sync.Mutex
 	loaded   []queueEntry     // guarded by mu, like all fields below; oldest first
 	urgent   int              // entries in loaded that are urgent

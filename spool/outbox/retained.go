@@ -35,6 +35,9 @@ type retainedCommon struct {
 // Size returns the size in bytes.
 func (f *RetainedFile) Size() int64 { return f.size }
 
+// Shared is like [Item.Shared].
+func (f *RetainedFile) Shared() bool { return f.common.Value().shared }
+
 func (f *RetainedFile) key() fileKey { return keyOf(f.common.Value().epoch, f.seq) }
 
 // Retain turns items that the caller owns into retained files. The caller owns those until it passes them
@@ -96,7 +99,7 @@ func (q *Queue) Release(files []*RetainedFile) {
 	}
 	entries := make([]queueEntry, len(files))
 	for i, f := range files {
-		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.common.Value().shared, urgent: q.isUrgent(f.name)}
+		entries[i] = queueEntry{fileKey: f.key(), name: q.IDOf(f).FileName(f.name), shared: f.Shared(), urgent: q.isUrgent(f.name)}
 	}
 	q.scanMu.Lock()
 	defer q.scanMu.Unlock()

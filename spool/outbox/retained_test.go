@@ -2,7 +2,9 @@ package outbox
 
 import (
 	"errors"
+	"path"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -77,4 +79,38 @@ func TestRetainedFileThatHasChangedIsNotRemoved(t *testing.T) {
 	}
 	want(t, "backlog", q.Len(), 1)
 	want(t, "counts", q.Delivered(), Delivered{})
+}
+
+func TestBoundOfRetainedFilesLastsAsLongAsItsQueue(t *testing.T) {
+	d := newOutboxDir(t)
+	o := d.mustOpen(mode(intake.Rename))
+	reopen := func() (retained []bool) {
+		t.Helper()
+		mustClose(t, o)
+		o = d.mustOpen(mode(intake.Rename))
+		q, items := mustQueue(t, o, testQueue), mustTake(t, o)
+		for _, it := range items {
+			retained = append(retained, q.RetainedEarlier(it))
+		}
+		q.Return(items...)
+		return retained
+	}
+	o.ids.now = func() time.Time { return time.Now().Add(-time.Hour) }
+	first := mustPickEach(t, d, o, admitAll, "retained")[0]
+	o.ids.now = time.Now
+	mustPickEach(t, d, o, admitAll, "unsent")
+	want(t, "without a bound", reopen(), []bool{false, false})
+
+	mustQueue(t, o, testQueue).RecordRetained(first.ID.Seq)
+	want(t, "with a bound", reopen(), []bool{true, false})
+
+	d.write(path.Join(relayName, retainedName, testQueue), "1 1 00000000\n")
+	want(t, "with a damaged bound", reopen(), []bool{true, true})
+
+	errs, err := mustQueue(t, o, testQueue).Finish(t.Context(), mustTake(t, o))
+	if err := errors.Join(append(errs, err)...); err != nil {
+		t.Fatal(err)
+	}
+	reopen()
+	want(t, "bounds of empty queues", d.names(relayName, retainedName), []string(nil))
 }

@@ -1,0 +1,111 @@
+package outbox
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A restart forgets which files were retained. If their inbox is lost too, they must still be flagged as possible
+// duplicates. Each queue that retains files therefore stores an upper bound of their seqs, whatever their epochs.
+// A bound that is too high only flags a file needlessly.
+
+// retainedName is the directory in .relay that has a file for each such queue, with the queue's name:
+//
+//	1 <seq, hex> <CRC-32C of the two fields before it, 8 hex digits>
+//
+// The file is replaced atomically. Older releases ignore the directory.
+const retainedName = "retained"
+
+// boundMargin is how far a new bound is ahead of the retained files, in seqs. A steady flow of files then
+// causes one write in 10 s.
+const boundMargin = uint64(2 * 10 * time.Second / time.Microsecond)
+
+// retainedBound is the bound of one queue.
+type retainedBound struct {
+	earlier uint64 // the bound of the earlier runs; set by Open
+
+	mu      sync.Mutex // held during a write; guards the fields below
+	stored  uint64
+	failing bool // the last write has failed
+}
+
+// RecordRetained durably records that the file with this seq, and any older file, may have been retained. A
+// failure is logged, and the next call tries again.
+func (q *Queue) RecordRetained(seq uint64) {
+	if q.o.calls.enter() != nil {
+		return
+	}
+	defer q.o.calls.leave()
+	b := &q.bound
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if seq <= b.stored {
+		return
+	}
+	err := q.writeBound(seq + boundMargin)
+	if err == nil {
+		b.stored = seq + boundMargin
+	} else if !b.failing {
+		q.o.log.Warn("cannot record the retained files; after a restart, their repeats may not be flagged as possible duplicates", "queue", q.name, "err", err)
+	}
+	b.failing = err != nil
+}
+
+// RetainedEarlier reports whether an earlier run may have retained an item of this queue. It never waits for the disk.
+func (q *Queue) RetainedEarlier(it Item) bool {
+	return it.FromEarlierRun && it.ID.Seq <= q.bound.earlier
+}
+
+// writeBound stores a bound. The caller must hold bound.mu.
+func (q *Queue) writeBound(seq uint64) error {
+	d, err := q.o.dirs.relay.Sub(retainedName, true)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(disk.ReplaceFile(d, q.name, []byte(formatBound(seq)), 0o640), d.Close())
+	if err == nil && q.bound.stored == 0 { // the directory may be new
+		err = q.o.dirs.relay.Sync()
+	}
+	return err
+}
+
+// loadRetainedBounds reads the bounds of the queues, and removes those of queues that no longer exist.
+func (o *Outbox) loadRetainedBounds() error {
+	d, err := o.dirs.relay.Sub(retainedName, false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = d.Close() }()
+	return disk.Each(d, func(e disk.Entry) error {
+		if q := o.queues.lookup(e.Name); q != nil {
+			q.bound.earlier = readBound(d, e.Name, o.ids.now())
+			q.bound.stored = q.bound.earlier
+		} else {
+			_ = d.Remove(e.Name) // a stale bound is harmless
+		}
+		return nil
+	})
+}
+
+// readBound returns a queue's bound. A damaged or unreadable bound covers all files that were claimed until now.
+func readBound(d disk.Dir, queue string, now time.Time) (seq uint64) {
+	text, _ := disk.ReadSmall(d, queue, 1<<10)
+	if _, err := fmt.Sscanf(string(text), "1 %x", &seq); err != nil || formatBound(seq) != string(text) {
+		return max(seqAt(now), firstSeq) + boundMargin
+	}
+	return seq
+}
+
+func formatBound(seq uint64) string {
+	line := fmt.Sprintf("1 %x", seq)
+	return fmt.Sprintf("%s %08x\n", line, crc32.Checksum([]byte(line), castagnoli))
+}
