@@ -16,9 +16,11 @@ import (
 // changes. Its cost therefore depends on the consumer's progress, and not on the number of retained files.
 
 const (
-	// The number of evenly spaced files in a sample. The files near both ends come on top.
-	nearSample    = link.MaxAsk - 64
-	distantSample = 64
+	// The number of evenly spaced files in a sample. Up to 68 files near the ends of the lists come on top. A
+	// distant holder's failed files have a larger sample, because an operator may retry any of them.
+	nearSample          = link.MaxAsk - 68
+	distantSample       = 64
+	distantFailedSample = 256
 	// followersPerLead is how many later files a query asks for, per file whose state has changed.
 	followersPerLead = 4
 	// retriesAfterReturn covers about 20 s, in which a collector that the table lists may not be listening yet.
@@ -78,26 +80,38 @@ func (h *holder) nextPause() time.Duration {
 	return h.backoff.Next(retry.AwaitMetered)
 }
 
-// sample starts a round and returns its first files. They are densest at both ends, because a consumer usually
-// works on the oldest files, or keeps up with the newest. Successive samples cover all files.
+// sample starts a round and returns its first files. Pending and failed files are sampled separately, so that
+// thousands of dead letters do not hide the few files that the consumer is working on.
 func (h *holder) sample() (files []*retainedFile) {
-	size, open := distantSample, len(h.files)-h.behind
+	pending, failed := sampler{files: len(h.files) - h.behind - h.failed, size: distantSample}, sampler{files: h.failed, size: distantFailedSample}
 	if h.target.link.Path().Near {
-		size = nearSample
+		pending.size = nearSample - min(failed.files, nearSample/2)
+		failed.size = nearSample - min(pending.files, pending.size)
 	}
 	h.round++
-	stride := (open + size - 1) / size
-	i, offset := 0, int(h.round%uint32(stride))
 	for _, f := range h.files {
-		if h.behind > 0 && f.state().State.Final() {
+		group := &pending
+		if state := f.state().State; state == spool.ProcessingFailed {
+			group = &failed
+		} else if state.Final() {
 			continue
 		}
-		if i%stride == offset || isPowerOfTwo(i+1) || isPowerOfTwo(open-i) {
+		if group.next(h.round) {
 			files, f.round = append(files, f), h.round
 		}
-		i++
 	}
 	return files
+}
+
+// sampler selects up to size evenly spaced files of a list, and further files near both ends. A consumer usually
+// works on the oldest files, or keeps up with the newest. Successive rounds cover all files.
+type sampler struct{ files, size, index int }
+
+// next reports whether the round's sample includes the next file of the list.
+func (s *sampler) next(round uint32) bool {
+	i, stride := s.index, (s.files+s.size-1)/s.size
+	s.index++
+	return i%stride == int(round%uint32(stride)) || isPowerOfTwo(i+1) || isPowerOfTwo(s.files-i)
 }
 
 func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }

@@ -1,7 +1,9 @@
 package delivery
 
 import (
+	"cmp"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -37,7 +40,7 @@ func newLargeHolder(b *retainFixture, n int) (*holder, func(isDone func(i int) b
 		for files := h.sample(); len(files) > 0; {
 			states := make([]spool.Processing, len(files))
 			for i, f := range files {
-				if states[i].State = spool.ProcessingPending; isDone(int(h.idOf(f).Seq)) {
+				if states[i].State = cmp.Or(f.state().State, spool.ProcessingPending); isDone(int(h.idOf(f).Seq)) {
 					states[i].State = spool.ProcessingDone
 				}
 			}
@@ -71,6 +74,70 @@ func TestCostOfARoundFollowsTheConsumersProgress(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The consumer takes one file in 50 per round. The sender must not fall far behind, and must catch up at the end.
+func TestRoundsKeepUpWithAConsumerInAnyOrder(t *testing.T) {
+	const n, rounds = 10_000, 50
+	shuffled := rand.New(rand.NewPCG(1, 2)).Perm(n)
+	for name, c := range map[string]struct {
+		position func(i int) int // when the consumer takes a file
+		maxLag   int
+	}{
+		"in parallel":          {func(i int) int { return i/16*16 + 15 - i%16 }, 16},
+		"by name, 20 prefixes": {func(i int) int { return i%20*(n/20) + i/20 }, n / 3},
+		"random":               {func(i int) int { return shuffled[i] }, n / 3},
+	} {
+		inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+			b.distant = true
+			h, round := newLargeHolder(b, n)
+			lag := 0
+			for done := n / rounds; done <= n; done += n / rounds {
+				round(func(i int) bool { return c.position(i) < done })
+				lag = max(lag, len(h.files)-(n-done))
+			}
+			if t.Logf("%s: at most %d files behind", name, lag); lag > c.maxLag || len(h.files) > 0 {
+				t.Errorf("%s: %d files behind and %d left, want at most %d and 0", name, lag, len(h.files), c.maxLag)
+			}
+		})
+	}
+}
+
+func TestFailedFilesHideNoOtherFiles(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		const n = 5000
+		b.distant = true
+		h, round := newLargeHolder(b, n)
+		isPending := func(i int) bool { return i%500 == 250 }
+		for i, f := range h.files {
+			if !isPending(i) {
+				h.setState(f, spool.Processing{State: spool.ProcessingFailed})
+			}
+		}
+		if round(isPending); len(h.files) != h.failed {
+			t.Errorf("one round has missed %d processed files", len(h.files)-h.failed)
+		}
+		for range 25 {
+			round(func(i int) bool { return i%1000 == 777 })
+		}
+		if retried := n - 10 - len(h.files); retried != 5 {
+			t.Errorf("25 rounds have found %d of 5 retried dead letters", retried)
+		}
+	})
+}
+
+func TestSampleFitsIntoOneQuery(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		h, _ := newLargeHolder(b, MaxRetained)
+		for _, failed := range []int{0, 1, 222, 223, 32_768, 50_000, MaxRetained - 1, MaxRetained} {
+			for _, f := range h.files[h.failed:failed] {
+				h.setState(f, spool.Processing{State: spool.ProcessingFailed})
+			}
+			if n := len(h.sample()); n == 0 || n > link.MaxAsk {
+				t.Errorf("%d failed files: the sample has %d files", failed, n)
+			}
+		}
+	})
 }
 
 func TestSamplesCoverAllFiles(t *testing.T) {
