@@ -283,7 +283,7 @@ func duplicateNote(s httpapi.Step) string {
 	if !s.PossibleDuplicate {
 		return ""
 	}
-	return "; possible duplicate: another collector may have published it too"
+	return "; possible duplicate: it may have been published before"
 }
 
 func because(reason string) string {

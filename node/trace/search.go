@@ -23,6 +23,14 @@ type Search struct {
 	names map[string]string // node names by id
 	steps []httpapi.Step
 	limit int // of steps; 0 means maxSteps
+
+	claimed map[claimKey]bool // the files whose claims have a step
+}
+
+// claimKey identifies a file of an outbox. The id has no epoch, because a stand-in knows the file under another one.
+type claimKey struct {
+	outbox, name string
+	id           spool.ID
 }
 
 // Add adds a step on this node.
@@ -37,12 +45,28 @@ func (s *Search) has(is func(httpapi.Step) bool) bool { return slices.ContainsFu
 // AddClaim adds one step for the claim of a file, however many recipients it has.
 func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
 	at = at.UTC().Truncate(time.Microsecond) // the precision of the history
-	if at.IsZero() || s.has(func(o httpapi.Step) bool {
+	if at.IsZero() || s.repeatsClaim(step) || s.has(func(o httpapi.Step) bool {
 		return o.Step == httpapi.StepTaken && o.Spool == step.Spool && o.Name == step.Name && (o.ID == step.ID || o.At.Equal(at))
 	}) {
 		return
 	}
 	s.Add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: step.Name, ID: step.ID, Size: step.Size, Spool: step.Spool})
+}
+
+// repeatsClaim reports whether an earlier call had a step of the same file.
+func (s *Search) repeatsClaim(step httpapi.Step) bool {
+	id, err := spool.ParseID(step.ID)
+	if err != nil {
+		return false
+	}
+	id.Epoch = 0
+	if s.claimed == nil {
+		s.claimed = map[claimKey]bool{}
+	}
+	k := claimKey{step.Spool, step.Name, id}
+	repeats := s.claimed[k]
+	s.claimed[k] = true
+	return repeats
 }
 
 // WasRetained reports whether the history shows that a queue has delivered and retained a file.

@@ -95,3 +95,21 @@ func TestSummaryTellsTheOutcomeAtEachCollector(t *testing.T) {
 		t.Errorf("got %+v, want %s", got, want)
 	}
 }
+
+// The file moves from the pool to a queue, and is later loaded again for a stand-in. Its claim time is then an estimate.
+func TestFileThatFailsOverHasOneClaim(t *testing.T) {
+	t.Parallel()
+	s, taken := &Search{}, time.Now()
+	claim := func(id spool.ID, at time.Time) {
+		s.AddClaim(httpapi.Step{Name: "a", ID: id.String(), Spool: "out"}, at)
+	}
+	claim(spool.ID{Epoch: 1, Seq: 2}, taken)
+	claim(spool.ID{Epoch: 1, Seq: 4}, taken)
+	claim(spool.ID{Epoch: 9, Seq: 4}, taken.Add(time.Millisecond))
+	if len(s.steps) != 1 {
+		t.Errorf("steps %+v, want one", s.steps)
+	}
+	if claim(spool.ID{Epoch: 1, Seq: 6}, taken.Add(time.Second)); len(s.steps) != 2 {
+		t.Errorf("steps %+v, want another for the next file of that name", s.steps)
+	}
+}
