@@ -234,7 +234,7 @@ func (n CollectorNames) InSpools(spools []Spool) {
 		for j := range s.Targets {
 			t := &s.Targets[j]
 			t.CollectorName, t.Reason, t.Remedy = n.OfQueue(QueueName(t.Cluster, t.Collector)), n.InText(t.Reason), n.InText(t.Remedy)
-			t.Retained.Remedy, t.Unprotected = n.InText(t.Retained.Remedy), n.InText(t.Unprotected)
+			t.Retained.Remedy, t.Retained.StandIns, t.Unprotected = n.InText(t.Retained.Remedy), n.InText(t.Retained.StandIns), n.InText(t.Unprotected)
 		}
 		slices.SortStableFunc(s.Targets, func(a, b Target) int {
 			return CompareNames(cmp.Or(a.CollectorName, a.Collector), cmp.Or(b.CollectorName, b.Collector))

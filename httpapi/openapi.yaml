@@ -1680,6 +1680,7 @@ components:
         files: { type: integer }
         left: { type: integer, description: 'Counts the files that remain because they are in flight or could not be moved or dropped. Repeat the request for them. In a move without `to`, files that other collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files behind a file that cannot be routed.' }
         delivered: { type: integer, description: 'Counts those of `files` that a collector has received, and that the outbox was keeping until they are processed.' }
+        at_stand_ins: { type: integer, description: 'Counts the retained files that a move leaves alone, because another collector has received them in a fail-over. They are not part of `files` or `left`.' }
         time: { type: string, format: date-time, description: 'The effective `before` of the request. After a dry run, a request that passes this time affects only files that were counted.' }
     QueueList:
       description: 'The response to GET /v1/queues.'
@@ -1802,6 +1803,8 @@ components:
         failed_name: { type: string, description: 'The name of one failed file, `failed_reason` says why it failed, and `remedy` says what an operator can do. They are set only for a queue or target.' }
         failed_reason: { type: string }
         remedy: { type: string }
+        at_stand_ins: { type: integer, description: 'How many of the files are at other collectors after a fail-over, and `stand_ins` names those collectors in a phrase. They are set only for a queue or target.' }
+        stand_ins: { type: string }
     RevokedSite:
       description: 'Describes a site whose tokens were revoked, or would be in a dry run.'
       type: object

@@ -80,6 +80,9 @@ type QueueChanged struct {
 	// Delivered counts those of Files that a collector has received, and that the outbox was keeping until
 	// they are processed.
 	Delivered int `json:"delivered,omitempty"`
+	// AtStandIns counts the retained files that a move leaves alone, because another collector has received them
+	// in a fail-over. They are not part of Files or Left.
+	AtStandIns int `json:"at_stand_ins,omitempty"`
 	// Time is the effective [QueueChange.Before] of the request. After a dry run, a request that
 	// passes this time affects only files that were counted.
 	//

@@ -14,6 +14,10 @@ type Retained struct {
 	FailedName   string `json:"failed_name,omitempty"`
 	FailedReason string `json:"failed_reason,omitempty"`
 	Remedy       string `json:"remedy,omitempty"`
+	// AtStandIns is how many of the files are at other collectors after a fail-over, and StandIns names those
+	// collectors in a phrase. They are set only for a queue or target.
+	AtStandIns int    `json:"at_stand_ins,omitempty"`
+	StandIns   string `json:"stand_ins,omitempty"`
 }
 
 // Plus returns the total of two counts. It keeps the first description of a failed file.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,8 @@ queue. Run the command again to move them. If a receipt was lost, the old
 collector may already have a file, and both collectors then publish it.
 
 Files that are delivered and not processed ('acknowledge: processed') move too.
-They also stay in the old inbox, so they are flagged as possible duplicates.`,
+They also stay in the old inbox, so they are flagged as possible duplicates.
+Files that have already failed over to a working collector are not moved.`,
 		Example: `  bucket-relay queue move prices@shop-4 --dry-run
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
@@ -69,7 +71,8 @@ instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
 fetched a discarded file, it deletes the original on the server too.
 
 Files that are delivered and not processed ('acknowledge: processed') are
-discarded too. They stay in the collector's inbox, which then has the only copy.
+discarded too. The collector's inbox then has the only copy. If that inbox is
+lost, the files are lost too.
 
 QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
 collector's id or the cluster alone is enough if it matches only one queue.
@@ -80,7 +83,7 @@ typing that number. Without a terminal, it requires --yes.`,
   bucket-relay queue drop cluster1@json_consumer_1 --yes`,
 	}
 	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue,
-		ifDelivered: "such files stay in the inbox, but are no longer sent again if it is lost"}
+		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them"}
 	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
 	return q.command(cmd)
 }
@@ -134,6 +137,10 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		fmt.Fprintf(c.stderr, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
 			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
 	}
+	if found.AtStandIns > 0 {
+		fmt.Fprintf(c.stderr, "no move is needed for %s failed over to %s; the queue retains such files until they are processed\n",
+			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another collector")))
+	}
 	if queue.Ordered && q.verb == "move" && found.Files > 0 {
 		fmt.Fprintln(c.stderr, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
 		if change.To != "" {
@@ -149,10 +156,14 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		})
 	}
 	shared := found.Left
-	if q.confirmed || found.Files == 0 {
+	switch {
+	case found.Files == 0 && found.Left+found.AtStandIns > 0: // another message explains why no file moves
+	case q.confirmed || found.Files == 0:
 		fmt.Fprintf(c.stderr, "about to %s\n", what)
-	} else if err := confirm(ctx, c, found.Files, what); err != nil {
-		return err
+	default:
+		if err := confirm(ctx, c, found.Files, what); err != nil {
+			return err
+		}
 	}
 	// The user is not asked to confirm if the queue was empty. Without a confirmation, do not touch
 	// files that may have arrived since.

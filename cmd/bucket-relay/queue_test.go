@@ -126,5 +126,15 @@ func TestQueueChangesReportDeliveredFiles(t *testing.T) {
 	got.checkStderr(t, "this includes 5 files that the collector has received", "flagged as possible duplicates")
 	got = f.runAt(t, "queue", "drop", "gone", "--yes")
 	got.check(t, 0, "12 files dropped permanently, 5 of them already delivered")
-	got.checkStderr(t, "no longer sent again if it is lost")
+	got.checkStderr(t, "this outbox has the last copy")
+}
+
+func TestQueueNamesTheStandInOfItsFiles(t *testing.T) {
+	const queues = `{"queues":[{"spool":"o1","queue":"x@gone","cluster":"x","collector":"gone","status":"ok",` +
+		`"retained":{"files":12,"at_stand_ins":12,"stand_ins":"collector x on m2"}}]}`
+	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {queues}, "POST /v1/queues/move": {`{"files":0,"at_stand_ins":12}`}})
+	f.runAt(t, "queue", "ls").check(t, 0, "12 failed over to collector x on m2")
+	got := f.runAt(t, "queue", "move", "gone")
+	got.check(t, 0, "0 files moved")
+	got.checkStderr(t, "no move is needed for 12 files that have failed over to collector x on m2")
 }

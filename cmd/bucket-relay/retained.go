@@ -36,6 +36,9 @@ func addRetained(t *console.Table, r httpapi.Retained) {
 	if r.FailedName != "" {
 		text += fmt.Sprintf(" (%s)", strings.TrimSuffix(r.FailedName+": "+r.FailedReason, ": "))
 	}
+	if r.AtStandIns > 0 {
+		text += fmt.Sprintf("; %d failed over to %s", r.AtStandIns, r.StandIns)
+	}
 	t.AddNote(text)
 	addRemedy(t, r.Remedy)
 }

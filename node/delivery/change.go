@@ -17,12 +17,12 @@ import (
 
 // Changed is the result of a move or a drop. Files counts the affected files. Left counts the files
 // that could not be moved or dropped. Delivered is how many of Files had a receipt, and were not known
-// to be processed.
-type Changed struct{ Files, Left, Delivered int }
+// to be processed. AtStandIns counts the retained files that a move leaves alone, because a stand-in has them.
+type Changed struct{ Files, Left, Delivered, AtStandIns int }
 
 // Count returns how many files Drop would delete now, without stopping the queue.
 func (u *Uploader) Count(ctx context.Context, name string) (Changed, error) {
-	c, _, err := u.count(ctx, name)
+	c, _, err := u.count(ctx, name, allFiles)
 	return c, err
 }
 
@@ -32,26 +32,30 @@ func (u *Uploader) CountMove(ctx context.Context, name, to string) (Changed, err
 		if _, err := u.checkTarget(name, to); err != nil {
 			return Changed{}, err
 		}
-		return u.Count(ctx, name)
 	}
-	c, shared, err := u.count(ctx, name)
+	c, shared, err := u.count(ctx, name, exceptAtStandIns)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if _, movable := u.router.clusterForShared(name); movable {
-		return c, err
+	if _, movable := u.router.clusterForShared(name); !movable && to == "" {
+		c.Files, c.Left, c.Delivered = c.Files-shared, shared, min(c.Delivered, c.Files-shared)
 	}
-	return Changed{Files: c.Files - shared, Left: shared, Delivered: min(c.Delivered, c.Files-shared)}, err
+	return c, err
 }
 
-// count counts the files of a queue, including the retained ones, and how many of them are shared.
-func (u *Uploader) count(ctx context.Context, name string) (c Changed, shared int, err error) {
+// count counts the files of a queue, including the retained files in scope, and how many of them are shared.
+func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, shared int, err error) {
 	h, err := u.find(name)
 	if err != nil {
 		return c, 0, err
 	}
 	d, err := h.files.Count(ctx)
 	delivered := h.files.Delivered()
-	return Changed{Files: d.Files + delivered.Retained, Delivered: delivered.Retained + delivered.Released}, d.Shared + delivered.Shared, err
+	if h.queue != nil {
+		c.AtStandIns, shared = h.queue.retention.countExcluded(s)
+	}
+	retained := max(0, delivered.Retained-c.AtStandIns)
+	c.Files, c.Delivered = d.Files+retained, retained+delivered.Released
+	return c, d.Shared + max(0, delivered.Shared-shared), err
 }
 
 // handle gives access to a queue or a pool. Holding turn suspends its loop.
@@ -90,7 +94,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 		}
 	}
 	again := &reroute{u: u, ordered: u.outbox.Ordered()}
-	c, err := u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+	c, err := u.eachWaiting(ctx, name, before, exceptAtStandIns, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		passed := slices.Clone(items)
 		for i, it := range items {
 			next := newFile(it, time.Now()).forNextQueue()
@@ -151,7 +155,7 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 
 // Drop deletes the files of a queue that were claimed before a time.
 func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Changed, error) {
-	return u.eachWaiting(ctx, name, before, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
+	return u.eachWaiting(ctx, name, before, allFiles, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		errs, err := from.Drop(ctx, items)
 		var left, dropped []outbox.Item
 		for i, it := range items {
@@ -166,25 +170,25 @@ func (u *Uploader) Drop(ctx context.Context, name string, before time.Time) (Cha
 	})
 }
 
-// eachWaiting suspends a queue, forgets its receipts, calls do with batches of the files that were claimed
+// eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that were claimed
 // before the given time, and resumes the queue. do returns the number of files it handled and the files
 // that stay.
-func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
+func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, s scope, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
 	h, err := u.find(name)
 	if err != nil {
 		return Changed{}, err
 	}
 	h.turn.Lock()
 	defer func() { h.turn.Unlock(); signal(h.wake) }()
+	var c Changed
 	if h.queue != nil {
 		h.queue.setChanging(true)
 		defer h.queue.setChanging(false)
 		if err := h.queue.unload(ctx); err != nil {
 			return Changed{}, err
 		}
-		h.queue.retention.forgetAll()
+		c.AtStandIns = h.queue.retention.forget(s)
 	}
-	var c Changed
 	var stay []outbox.Item
 	behindNewer := false // in an ordered queue, a file that stays holds back the later files
 	for err == nil {

@@ -90,6 +90,11 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 	}
 }
 
+// isLiveStandIn reports whether the holder is a stand-in that is in the table and responds to queries.
+func (h *holder) isLiveStandIn() bool {
+	return h.to != h.from && h.distrust == "" && h.failures < reportedFailures
+}
+
 // name names the collector for an operator.
 func (h *holder) name() string { return describeCollector(h.to.id, h.from.u.nodeName(h.target.node)) }
 

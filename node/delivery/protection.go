@@ -52,7 +52,8 @@ func (r *router) unprotected(q *queue) string {
 	case q.collector.legacy:
 		return name + " runs bucket-relay for Node.js, which does not acknowledge processed files"
 	case kind == finalReceipt:
-		return name + " does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, which needs release 0.5.0"
+		return name + " does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, " +
+			"or for a site run `bucket-relay sites set SITE --collect " + string(q.cluster) + ",processed` on a member; its node needs release 0.5.0"
 	case q.u.cfg.MaxAge > 0:
 		return "the outbox has max_age, so it deletes each file at its receipt"
 	case r.RetainingHere[q.id]:

@@ -154,16 +154,49 @@ func (rt *retention) recoverFrom(h *holder) {
 	}
 }
 
-// forgetAll forgets all receipts for an operator. The caller must hold turn, and must have unloaded the queue.
-func (rt *retention) forgetAll() {
+// scope says which retained files an operator's change includes.
+type scope uint8
+
+const (
+	allFiles scope = iota
+	// exceptAtStandIns leaves out the files that a live stand-in has. They have failed over already, and a move
+	// would give the cluster a second copy.
+	exceptAtStandIns
+)
+
+func (s scope) includes(h *holder) bool { return s == allFiles || !h.isLiveStandIn() }
+
+// forget forgets receipts for an operator, and returns the number of files that stay retained. The caller must
+// hold turn, and must have unloaded the queue.
+func (rt *retention) forget(s scope) (kept int) {
 	var files []*outbox.RetainedFile
 	rt.q.mu.Lock()
 	for _, h := range rt.holders {
-		files = append(files, rt.forgetLocked(h)...)
-		h.recoveries = 0
+		if s.includes(h) {
+			files, h.recoveries = append(files, rt.forgetLocked(h)...), 0
+		}
 	}
+	kept = rt.countLocked()
 	rt.q.mu.Unlock()
 	rt.q.dir.files.Release(files)
+	return kept
+}
+
+// countExcluded returns the number of retained files that are outside a scope, and how many of them are shared.
+func (rt *retention) countExcluded(s scope) (files, shared int) {
+	rt.q.mu.Lock()
+	defer rt.q.mu.Unlock()
+	for _, h := range rt.holders {
+		if s.includes(h) {
+			continue
+		}
+		for _, f := range h.files {
+			if files++; f.Shared() {
+				shared++
+			}
+		}
+	}
+	return files, shared
 }
 
 // forgetLocked empties a holder. The caller must release the returned files.

@@ -3,9 +3,11 @@ package delivery
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -19,6 +21,7 @@ const (
 // statusLocked describes the retained files. It does not set Unprotected.
 func (rt *retention) statusLocked() Retained {
 	s := Retained{LastFinished: rt.lastFinished, Processed: rt.processed, Discarded: rt.discarded}
+	var standIns []string
 	for _, h := range rt.holders {
 		if len(h.files) == 0 {
 			continue
@@ -28,11 +31,15 @@ func (rt *retention) statusLocked() Retained {
 		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
 			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
 		}
+		if h.to != rt.q {
+			s.AtStandIns, standIns = s.AtStandIns+len(h.files), append(standIns, h.name())
+		}
 		if h.failed > 0 && s.FailedName == "" {
 			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
 			s.FailedName, s.FailedReason = files.ItemOf(&f.RetainedFile).Name, f.state().Reason
 		}
 	}
+	s.StandIns = strings.Join(standIns, " and ")
 	return s
 }
 
@@ -69,8 +76,18 @@ func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
 		return queries
 	case q.retention.fullLocked() && !closed && queries.OK():
 		return d.full()
+	case c.OK() && q.collector.draining && q.u.outbox.Ordered() && !routing.IsAll(q.collector.mode) && q.retention.countLocked() > 0:
+		return d.keepsRoutingKeys()
 	}
 	return c
+}
+
+// keepsRoutingKeys describes a draining collector that still gets the new files of an ordered outbox. Another
+// collector's consumer could otherwise process them before the retained files.
+func (d diagnosis) keepsRoutingKeys() spool.Condition {
+	return spool.Waiting(fmt.Sprintf("%s is draining, but still receives new files, because the outbox is ordered and earlier files are not processed yet", d.collector()),
+		fmt.Sprintf("stop adding files to the outbox until the queue retains none; or run `bucket-relay queue move %s`, "+
+			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.q.name))
 }
 
 // condition reports queries that keep failing, and a collector that keeps losing its files.

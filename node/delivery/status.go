@@ -52,6 +52,10 @@ type Retained struct {
 	// HolderNode is the name of its node, if that is known.
 	Holder     fsm.CollectorID
 	HolderNode string
+	// AtStandIns is how many of the files are at other collectors after a fail-over. StandIns describes those
+	// collectors, such as "collector b on n2 and collector c on n3".
+	AtStandIns int
+	StandIns   string
 	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the
 	// earlier files are too.
 	Behind int
@@ -111,7 +115,7 @@ func (u *Uploader) FormerCollectors() map[string]string {
 	nodes := map[string]string{}
 	for _, q := range u.queues {
 		q.mu.Lock()
-		if !q.collector.listed && q.dir != nil && q.dir.files.Depth().Files > 0 && q.nodeNameLocked() != "" {
+		if !q.collector.listed && q.dir != nil && q.dir.files.Depth().Files+q.retention.countLocked() > 0 && q.nodeNameLocked() != "" {
 			nodes[q.name] = q.nodeNameLocked()
 		}
 		q.mu.Unlock()

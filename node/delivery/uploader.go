@@ -24,7 +24,7 @@ import (
 //
 // Lock order: the turn of a queue or pool, Uploader.mu, queue.mu, and then directory.mu or
 // OpenFiles.mu. No goroutine holds the mu of two queues. With any mu held, call only the outbox
-// methods that never wait for the disk (Len, Empty, HasUrgent and Depth), because the outbox calls admit under
+// methods that never wait for the disk (such as Len, Depth and Retain), because the outbox calls admit under
 // its own lock.
 type Uploader struct {
 	cfg      Config

@@ -70,7 +70,7 @@ func (o *Outboxes) changeQueue(w http.ResponseWriter, r *admin.Request, action s
 		r.ChangeLog().Info("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To, "files", done.Files, "left", done.Left,
 			"delivered", done.Delivered)
 	}
-	return admin.WriteJSON(w, httpapi.QueueChanged{Files: done.Files, Left: done.Left, Delivered: done.Delivered, Time: c.Before})
+	return admin.WriteJSON(w, httpapi.QueueChanged{Files: done.Files, Left: done.Left, Delivered: done.Delivered, AtStandIns: done.AtStandIns, Time: c.Before})
 }
 
 // serveSkip makes the first file of an ordered queue a dead letter.

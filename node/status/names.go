@@ -40,7 +40,7 @@ func nameQueues(names httpapi.CollectorNames, queues []httpapi.Queue) []httpapi.
 	for i := range queues {
 		q := &queues[i]
 		q.CollectorName, q.Reason, q.Remedy = names.OfQueue(q.Queue), names.InText(q.Reason), names.InText(q.Remedy)
-		q.Retained.Remedy = names.InText(q.Retained.Remedy)
+		q.Retained.Remedy, q.Retained.StandIns = names.InText(q.Retained.Remedy), names.InText(q.Retained.StandIns)
 	}
 	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int { return httpapi.CompareNames(a.Label(), b.Label()) })
 	return queues

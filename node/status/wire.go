@@ -76,7 +76,7 @@ func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 	switch wait := time.Until(q.NextAttempt); {
 	case q.State == delivery.StateBackoff && wait >= time.Second:
 		t.Reason += fmt.Sprintf("; retrying in %s", wait.Round(time.Second))
-	case q.State == delivery.StateDraining:
+	case q.State == delivery.StateDraining && (q.Retained.Files == 0 || q.Condition.OK()):
 		t.Reason = "receives no new files"
 	}
 	return t
@@ -90,6 +90,7 @@ func retainedOf(q delivery.QueueStatus) httpapi.Retained {
 	return httpapi.Retained{
 		Files: r.Files, Bytes: r.Bytes, OldestS: secondsSince(r.Oldest),
 		Failed: r.Failed, FailedName: r.FailedName, FailedReason: r.FailedReason, Remedy: sending.FailedRemedy(q),
+		AtStandIns: r.AtStandIns, StandIns: r.StandIns,
 	}
 }
 
