@@ -245,13 +245,18 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func TestTimeoutEndsTheWholeGroup(t *testing.T) {
-	w := newFixture(t, `sleep 100 & echo $! >&2; trap '' TERM; wait; wait`)
 	var pid bytes.Buffer
-	w.cfg.Stderr, w.cfg.Timeout, w.cfg.Tries = &pid, 100*time.Millisecond, 1
-	w.put("a")
-	w.runUntil("a set-aside")
-	if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "command sh did not finish within --timeout 100ms") {
-		t.Errorf("%+v", d)
+	for _, timeout := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
+		w := newFixture(t, `sleep 100 & echo $! >&2; trap '' TERM; wait; wait`)
+		w.cfg.Stderr, w.cfg.Timeout, w.cfg.Tries = &pid, timeout, 1
+		w.put("a")
+		w.runUntil("a set-aside")
+		if d := w.dead(); d[0].Code != "timeout" || !strings.Contains(d[0].Reason, "command sh did not finish within --timeout "+timeout.String()) {
+			t.Errorf("%+v", d)
+		}
+		if pid.Len() > 0 { // on a busy machine, the short timeout can end the shell before it starts the process
+			break
+		}
 	}
 	nodetest.Eventually(t, "the background process to exit", func() (bool, string) {
 		stat, err := os.ReadFile("/proc/" + strings.TrimSpace(pid.String()) + "/stat")
