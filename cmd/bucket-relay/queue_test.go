@@ -133,8 +133,8 @@ func TestQueueNamesTheStandInOfItsFiles(t *testing.T) {
 	const queues = `{"queues":[{"spool":"o1","queue":"x@gone","cluster":"x","collector":"gone","status":"ok",` +
 		`"retained":{"files":12,"at_stand_ins":12,"stand_ins":"collector x on m2"}}]}`
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {queues}, "POST /v1/queues/move": {`{"files":0,"at_stand_ins":12}`}})
-	if got := f.runAt(t, "queue", "ls"); !strings.Contains(got.stdout, "; 12 failed over to collector x on m2") {
-		t.Errorf("queue ls printed %q", got.stdout)
+	if got := f.runAt(t, "queue", "ls"); !strings.Contains(got.out, "; 12 failed over to collector x on m2") {
+		t.Errorf("queue ls printed %q", got.out)
 	}
 	got := f.runAt(t, "queue", "move", "gone")
 	got.check(t, 0, "0 files moved")
