@@ -132,11 +132,11 @@ func mayLackFlag(first, repeat commandRun) bool {
 	case first.generation == m.generation:
 		return false // the first inbox still exists
 	}
-	// The first inbox is lost. The sender flags the repeat if it had a receipt and has not restarted since.
-	started, sum := m.sender.bootBefore(repeat).at, fmt.Sprintf("%x", sha256.Sum256([]byte(first.input+"\n")))
+	// The first inbox is lost. The sender flags the repeat if it had a receipt.
+	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(first.input+"\n")))
 	return !slices.ContainsFunc(m.sender.receipts(), func(r receipt) bool {
 		fromLostInbox := strings.HasSuffix(r.Queue, "@"+m.in.id) && (first.generation == len(m.lostUntil) || r.At.Before(m.lostUntil[first.generation]))
-		return r.SHA256 == sum && fromLostInbox && r.At.After(started)
+		return r.SHA256 == sum && fromLostInbox
 	})
 }
 
@@ -150,7 +150,7 @@ func (m *machine) bootBefore(r commandRun) (last boot) {
 	return last
 }
 
-// In each case, the origin has started at second 10. The machine "end" has processed a file, was destroyed,
+// In each case, the origin has a receipt from second 15. The machine "end" has processed a file, was destroyed,
 // and was replaced at second 20.
 func TestChainOracleAllowsOnlyTheDocumentedRepeats(t *testing.T) {
 	t.Parallel()
@@ -164,8 +164,7 @@ func TestChainOracleAllowsOnlyTheDocumentedRepeats(t *testing.T) {
 		"flag on the first run":   {func(_, _ *machine, first, _ *commandRun) { first.flagged = true }, false},
 		"no receipt":              {func(origin, _ *machine, _, _ *commandRun) { origin.delivered = nil }, true},
 		"receipt of the new disk": {func(origin, _ *machine, _, _ *commandRun) { origin.delivered[0].At = second(21) }, true},
-		"sender restarted":        {func(origin, _ *machine, _, _ *commandRun) { origin.boots = append(origin.boots, boot{second(16), 1}) }, true},
-		"sender restarted later":  {func(origin, _ *machine, _, _ *commandRun) { origin.boots = append(origin.boots, boot{second(30), 2}) }, false},
+		"sender restarted":        {func(origin, _ *machine, _, _ *commandRun) { origin.boots = append(origin.boots, boot{1}) }, false},
 		"retry after a crash":     {func(_, _ *machine, _, repeat *commandRun) { repeat.generation, repeat.attempt = 0, 2 }, true},
 		"new file after a crash":  {func(_, _ *machine, _, repeat *commandRun) { repeat.generation = 0 }, false},
 		"retry without a crash": {func(_, end *machine, _, repeat *commandRun) {
@@ -176,9 +175,9 @@ func TestChainOracleAllowsOnlyTheDocumentedRepeats(t *testing.T) {
 		c := newChain(t)
 		origin := c.add(c.node("origin", c.outbox("out", "c")), nil)
 		end := c.add(c.node("end", c.inbox("in", "c")), origin)
-		origin.boots = []boot{{second(10), 0}}
+		origin.boots = []boot{{0}}
 		origin.delivered = []receipt{{At: second(15), Queue: "c@in", SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte("7\n")))}}
-		end.generation, end.lostUntil, end.boots = 1, []time.Time{second(20)}, []boot{{second(20), 1}}
+		end.generation, end.lostUntil, end.boots = 1, []time.Time{second(20)}, []boot{{1}}
 		first := commandRun{machine: end, attempt: 1, input: "7", output: "7/first"}
 		repeat := commandRun{index: 1, machine: end, generation: 1, attempt: 1, input: "7", output: "7/repeat"}
 		tc.change(origin, end, &first, &repeat)

@@ -51,7 +51,6 @@ type machine struct {
 
 // boot is a start of a node.
 type boot struct {
-	at   time.Time
 	runs int // the length of the run log at that time
 }
 
@@ -130,7 +129,7 @@ func (c *chain) boot(machines ...*machine) {
 // launch starts a machine's node without waiting.
 func (c *chain) launch(m *machine) {
 	c.t.Helper()
-	m.boots = append(m.boots, boot{time.Now(), len(c.runs())})
+	m.boots = append(m.boots, boot{len(c.runs())})
 	if len(m.lostUntil) < m.generation {
 		m.lostUntil = append(m.lostUntil, time.Now())
 	}
