@@ -18,7 +18,7 @@ type Grant struct {
 	// Withdrawn has the scopes that earlier tokens may list, and that no longer apply. It is sorted.
 	// [GrantPut] computes it.
 	Withdrawn      []string     `json:"withdrawn,omitempty"`
-	Options        InboxOptions `json:"options,omitempty"`        // of the site's inboxes
+	Options        InboxOptions `json:"options,omitempty"`        // of the site's inboxes, including withdrawn ones
 	Subdirectories bool         `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
 	// HardLimit is set if an operator has chosen ExpiresMS.
@@ -52,6 +52,21 @@ func (g Grant) Renews() bool { return g.LifetimeMS > 0 }
 func (g Grant) Allows(scope string) bool {
 	kind, _, hasCluster := strings.Cut(scope, ":")
 	return slices.Contains(g.Scopes, scope) || hasCluster && slices.Contains(g.Scopes, kind+":*")
+}
+
+// ActiveOptions returns the options of the inboxes that the grant allows. The options of a withdrawn inbox apply
+// again when its right returns.
+func (g Grant) ActiveOptions() InboxOptions {
+	withdrawn := InboxOptions{}
+	for cluster, options := range g.Options {
+		if !g.Allows("collect:" + cluster) {
+			withdrawn[cluster] = options
+		}
+	}
+	if len(withdrawn) == 0 {
+		return g.Options
+	}
+	return g.Options.Edited(nil, withdrawn)
 }
 
 // Equal reports whether two grants are the same in all fields.

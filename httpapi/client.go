@@ -50,6 +50,7 @@ type Client struct {
 	hostPort string // the address as it is dialed
 	http     *http.Client
 	access   Access
+	node     string // see QueuesAt
 }
 
 // DefaultPort is the default port of a node's admin API.
@@ -94,7 +95,7 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	return &Client{u.Scheme + "://" + u.Host, net.JoinHostPort(u.Hostname(), port), &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, access}, nil
+	}, access, ""}, nil
 }
 
 // withPort adds DefaultPort to a host without a port. A bare IPv6 address needs no brackets.

@@ -1870,6 +1870,7 @@ components:
         managed: { type: string, description: 'from the site''s report' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options in `rights`, because the site''s own entry wins.' }
+        own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
     SiteBeat:
@@ -1888,7 +1889,7 @@ components:
         send: { type: array, items: { type: string }, description: 'clusters that the sites may send to from now on' }
         collect: { type: array, items: { type: string }, description: 'clusters that the sites may collect for from now on' }
         stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
-        stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for' }
+        stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for; the options return with the right' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.' }
         stop_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'options that the inboxes no longer have' }
         subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
@@ -1995,6 +1996,7 @@ components:
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
@@ -2169,6 +2171,7 @@ components:
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
+        own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }

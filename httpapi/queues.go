@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/url"
 	"strings"
 	"time"
 
@@ -108,22 +109,37 @@ func (c QueueChange) Check() error {
 	return nil
 }
 
+// QueuesAt returns a client whose requests about queues are forwarded to the named node, such as a site. It
+// shares the connections of c. With an empty name, nothing is forwarded.
+func (c *Client) QueuesAt(node string) *Client {
+	at := *c
+	at.node = node
+	return &at
+}
+
+func (c *Client) queuesPath(action string) string {
+	if c.node == "" {
+		return "/v1/queues" + action
+	}
+	return "/v1/queues" + action + "?node=" + url.QueryEscape(c.node)
+}
+
 // Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
 // ErrNotFound.
 func (c *Client) Queues(ctx context.Context) (QueueList, error) {
-	return get[QueueList](ctx, c, "/v1/queues")
+	return get[QueueList](ctx, c, c.queuesPath(""))
 }
 
 // MoveQueue moves the files of a queue to another queue, or has the routing rules applied to them
 // again. It returns ErrNotFound if there is no such queue.
 func (c *Client) MoveQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, "/v1/queues/move", change)
+	return post[QueueChanged](ctx, c, c.queuesPath("/move"), change)
 }
 
 // DropQueue permanently deletes the files of a queue. It returns ErrNotFound if there is no such
 // queue.
 func (c *Client) DropQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, "/v1/queues/drop", change)
+	return post[QueueChanged](ctx, c, c.queuesPath("/drop"), change)
 }
 
 // QueueSkip is a request to make the first file of an ordered queue a dead letter, so that the later
@@ -147,5 +163,5 @@ type QueueSkipped struct {
 // SkipInQueue makes the first file of an ordered queue a dead letter. It returns ErrNotFound if there
 // is no such queue, and ErrConflict if the queue is not ordered or has another file in front.
 func (c *Client) SkipInQueue(ctx context.Context, skip QueueSkip) (QueueSkipped, error) {
-	return post[QueueSkipped](ctx, c, "/v1/queues/skip", skip)
+	return post[QueueSkipped](ctx, c, c.queuesPath("/skip"), skip)
 }

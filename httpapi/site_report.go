@@ -12,12 +12,13 @@ import (
 
 // The limits of a [SiteReport]. They bound the memory that one site can occupy on every member.
 const (
-	maxSiteSpools = 16
-	maxSiteQueues = 32
-	maxSiteName   = 100 // bytes of a name or a version
-	maxSiteText   = 400 // bytes of a reason or a remedy
-	maxSiteAgeS   = 100 * 365 * 24 * 60 * 60
-	maxSiteFiles  = 1 << 30
+	maxSiteSpools  = 16
+	maxSiteQueues  = 32
+	maxSiteOptions = 4   // of one inbox
+	maxSiteName    = 100 // bytes of a name or a version
+	maxSiteText    = 400 // bytes of a reason or a remedy
+	maxSiteAgeS    = 100 * 365 * 24 * 60 * 60
+	maxSiteFiles   = 1 << 30
 )
 
 // SiteReport is the optional body of POST /v1/watch: the state of a client node. It has ages instead
@@ -32,6 +33,8 @@ type SiteReport struct {
 	Unopened []string `json:"unopened,omitempty"`
 	// Overridden has at most 16 clusters whose inbox differs from the options of the token, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
+	// OwnOptions maps at most 16 clusters to the inbox options that the site's own entry has and its token lacks.
+	OwnOptions map[string][]string `json:"own_options,omitempty"`
 	// FallbackExpires is the expiry of the token in the site's token file. It is omitted unless that token outlasts
 	// the site's renewed token.
 	FallbackExpires time.Time `json:"fallback_expires,omitzero"`
@@ -67,6 +70,7 @@ type SiteSpool struct {
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
+	out.OwnOptions = boundedOptions(r.OwnOptions)
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
 	}
@@ -124,6 +128,16 @@ func boundedText(text string, limit int) string {
 func boundedNames(names []string) (out []string) {
 	for _, name := range names[:min(len(names), maxSiteSpools)] {
 		out = append(out, boundedText(name, maxSiteName))
+	}
+	return out
+}
+
+// boundedOptions limits the options of a site's inboxes.
+func boundedOptions(all fsm.InboxOptions) (out fsm.InboxOptions) {
+	for _, cluster := range all.Clusters() {
+		if options := all[cluster]; len(out) < maxSiteSpools && fsm.CheckIdent(cluster) == nil {
+			out = out.Edited(fsm.InboxOptions{cluster: boundedNames(options[:min(len(options), maxSiteOptions)])}, nil)
+		}
 	}
 	return out
 }

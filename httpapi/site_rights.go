@@ -43,7 +43,7 @@ const (
 
 // RightsOf converts a grant to its wire format.
 func RightsOf(g fsm.Grant) SiteRights {
-	r := SiteRights{Options: g.Options, Subdirectories: g.Subdirectories, Renews: g.Renews()}
+	r := SiteRights{Options: g.ActiveOptions(), Subdirectories: g.Subdirectories, Renews: g.Renews()}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(g.Scopes))) {
 		switch kind, cluster, _ := strings.Cut(scope, ":"); kind {
 		case "send":
@@ -67,7 +67,7 @@ type SiteChange struct {
 	Send        []string `json:"send,omitempty"`         // clusters that the sites may send to from now on
 	Collect     []string `json:"collect,omitempty"`      // clusters that the sites may collect for from now on
 	StopSend    []string `json:"stop_send,omitempty"`    // clusters that they may no longer send to
-	StopCollect []string `json:"stop_collect,omitempty"` // clusters that they may no longer collect for
+	StopCollect []string `json:"stop_collect,omitempty"` // clusters that they may no longer collect for; the options return with the right
 	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed or replace.
 	Options        map[string][]string `json:"options,omitempty"`
 	StopOptions    map[string][]string `json:"stop_options,omitempty"`   // options that the inboxes no longer have

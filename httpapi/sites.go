@@ -66,6 +66,8 @@ type Site struct {
 	Unopened []string `json:"unopened,omitempty"`
 	// Overridden has at most 16 clusters whose inbox differs from the options in Rights, because the site's own entry wins.
 	Overridden []string `json:"overridden,omitempty"`
+	// OwnOptions maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.
+	OwnOptions map[string][]string `json:"own_options,omitempty"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes.

@@ -179,3 +179,7 @@ func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
 func WorstSiteFirst(a, b Site) int {
 	return cmp.Or(spool.WorstFirst(spool.Status(a.Status), spool.Status(b.Status)), cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
 }
+
+// NeedsReadScope is the error or gap that a client node reports for each of its servers if its token does not let
+// it query the other nodes. That is normal for an invited site.
+const NeedsReadScope = "this node's token lacks the scope read"

@@ -35,7 +35,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	guard, authorize := n.access.Admin()
 	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
-		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, Reject: legacy.Reject,
+		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, Reject: legacy.Reject,
 		Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)

@@ -84,6 +84,6 @@ func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	for _, u := range cfg.Unmet {
 		r.Unopened = append(r.Unopened, u.Scope)
 	}
-	r.Overridden = cfg.Overridden
+	r.Overridden, r.OwnOptions = cfg.Overridden, cfg.OwnOptions
 	return r.Bounded()
 }

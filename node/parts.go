@@ -59,7 +59,10 @@ func (n *Node) openParts() (err error) {
 		return err
 	}
 	n.access.Attach(n.network)
-	n.tunnels = site.NewTunnels(site.TunnelsConfig{Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log})
+	n.tunnels = site.NewTunnels(site.TunnelsConfig{
+		Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log,
+		OptedOut: func() bool { return n.config().Managed.Off },
+	})
 	n.gateway = fleet.NewGateway(fleet.GatewayConfig{
 		Kind: n.cfg.Kind(), NodeID: nodeID, Table: n.network.Table, Members: n.network.Gateways, Access: n.access, Outgoing: outgoing,
 	})

@@ -55,7 +55,7 @@ written.`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&cfg.Dir, "spool", "", "existing directory to write the files to (required)")
-	cmd.Flags().DurationVar(&cfg.Unit, "unit", bucket.DefaultUnit, "length of an interval, from 1ms to 24h")
+	durationVar(cmd, &cfg.Unit, "unit", bucket.DefaultUnit, "length of an interval, from 1ms to 24h")
 	cmd.Flags().StringVar(&cfg.Prefix, "prefix", "", "file name prefix; must differ for each process that writes to the directory")
 	cmd.Flags().StringVar(&cfg.Suffix, "suffix", bucket.DefaultSuffix, "file name suffix")
 	cmd.Flags().BoolVar(&cfg.Journal, "journal", false, "keep buffered lines on disk, so that they survive kill -9")

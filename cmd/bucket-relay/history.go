@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -157,10 +158,13 @@ func warnOfUnknownReceiver(ctx context.Context, c *call, to string) {
 func printHistoryGaps(w io.Writer, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) {
 	var youngest httpapi.HistoryNode
 	var skipped []string
+	if slices.ContainsFunc(nodes, func(n httpapi.HistoryNode) bool { return n.Gap == httpapi.NeedsReadScope }) {
+		fmt.Fprintln(w, onlyOwnEvents)
+	}
 	for _, n := range nodes {
 		if n.Skipped {
 			skipped = append(skipped, console.Printable(n.Name))
-		} else if n.Gap != "" {
+		} else if n.Gap != "" && n.Gap != httpapi.NeedsReadScope {
 			fmt.Fprintf(w, "the list may be incomplete: %s: %s\n", console.Printable(n.Name), console.Printable(n.Gap))
 		}
 		if n.Since != nil && !n.FromStart && (youngest.Since == nil || n.Since.After(*youngest.Since)) {

@@ -51,8 +51,8 @@ func (f *spoolFlags) takeOptions(inv *setup.Invitation) error {
 	return nil
 }
 
-// parseOptionChanges splits the values of --collect in 'sites set' into their clusters, the options to turn
-// on, and the options to turn off.
+// parseOptionChanges splits the values of --collect in 'sites set' into the clusters to add, the options to turn
+// on, and the options to turn off. A value that only turns options off adds no cluster.
 func parseOptionChanges(values []string) (clusters []string, on, off config.OptionsByCluster, _ error) {
 	known := config.InboxOptionNames()
 	for _, name := range config.InboxOptionNames() {
@@ -63,7 +63,9 @@ func parseOptionChanges(values []string) (clusters []string, on, off config.Opti
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		clusters = append(clusters, cluster)
+		if len(options) == 0 || slices.ContainsFunc(options, func(option string) bool { return !strings.HasPrefix(option, "no-") }) {
+			clusters = append(clusters, cluster)
+		}
 		for _, option := range options {
 			if name, isOff := strings.CutPrefix(option, "no-"); isOff {
 				off = off.Edited(config.OptionsByCluster{cluster: {name}}, nil)
@@ -82,7 +84,18 @@ func parseOptionChanges(values []string) (clusters []string, on, off config.Opti
 var optionEffects = map[string]string{
 	config.OptionReplace:   "replaces files in",
 	config.OptionBySender:  "has a directory for each sender in",
-	config.OptionProcessed: "acknowledges processed files in",
+	config.OptionProcessed: "has senders keep unprocessed files for",
+}
+
+// describeScopes lists scopes, each with the options of its inbox, as in collect:orders,processed.
+func describeScopes(scopes []string, options config.OptionsByCluster) string {
+	words := slices.Clone(scopes)
+	for i, scope := range scopes {
+		if cluster, ok := strings.CutPrefix(scope, scopeCollect); ok {
+			words[i] = strings.Join(append([]string{scope}, options[cluster]...), ",")
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 // clustersWith returns the sorted clusters whose inboxes have an option.

@@ -48,8 +48,8 @@ revoked one. It has the site's current rights and options, and those that --send
 and --collect add. All other tokens of the site are revoked at once, so run the
 command when the old device is no longer needed. Files for the site wait until
 the new device starts and takes over its name and its collectors. The network
-does not know the old device's directories, its --server addresses or options
-that were given only to 'join', so give them again.
+does not know the old device's directories or its --server addresses, so give
+them again.
 
 With --member, the invitation contains the network key. Run the command on a
 member's machine, as a user who can read the key file.
@@ -170,8 +170,7 @@ func describeNetwork(ctx context.Context, c *call, inv *setup.Invitation) ([]htt
 
 func inviteSite(ctx context.Context, c *call, inv setup.Invitation, members []httpapi.Member, req httpapi.TokenRequest) error {
 	chooseSiteServers(c, &inv, members)
-	sites, _ := c.node.Sites(ctx) // on failure, the note is omitted
-	noteExistingSite(c.stderr, sites.Sites, inv.Name)
+	noteUsedName(ctx, c, inv.Name)
 	token, err := c.node.NewToken(ctx, req)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // release 0.4.0; join applies the options
 		token, err = c.node.NewToken(ctx, httpapi.TokenRequest{Scopes: req.Scopes, Valid: req.Valid, Site: req.Site})
@@ -204,13 +203,23 @@ func describeInvitation(w io.Writer, inv setup.Invitation, req httpapi.TokenRequ
 	} else if req.Renew {
 		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
 	}
-	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, strings.Join(token.Scopes, " "), strings.Join(inv.Servers, " and "), validity)
+	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options), strings.Join(inv.Servers, " and "), validity)
 }
 
-// noteExistingSite points to --replace if a site already has the name.
-func noteExistingSite(w io.Writer, sites []httpapi.Site, name string) {
-	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
-		fmt.Fprintf(w, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run 'bucket-relay invite %[1]s --replace' instead\n", sites[i].Name)
+// noteUsedName points to --replace if a site or a valid invitation already has the name. It prints nothing if
+// the node cannot list them.
+func noteUsedName(ctx context.Context, c *call, name string) {
+	sites, _ := c.node.Sites(ctx)
+	if i := slices.IndexFunc(sites.Sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
+		fmt.Fprintf(c.stderr, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run 'bucket-relay invite %[1]s --replace' instead\n", sites.Sites[i].Name)
+		return
+	}
+	all, _ := c.node.Tokens(ctx)
+	for _, t := range all.Tokens {
+		if strings.EqualFold(t.Site, name) && !t.Revoked && time.Now().Before(t.Expires) {
+			fmt.Fprintf(c.stderr, "warning: the invitation for %s of %s is still valid, and two devices with one name mix their files; to cancel it, run 'bucket-relay token revoke %s'\n",
+				t.Site, t.Made.Local().Format(expiryLayout), t.ID)
+		}
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 // replacementPreview is the JSON output of invite --replace --dry-run.
 type replacementPreview struct {
 	Name     string              `json:"name"`
-	Scopes   []string            `json:"scopes"` // of the new token
+	Scopes   []string            `json:"scopes"`            // of the new token
+	Options  map[string][]string `json:"options,omitempty"` // of its inboxes
 	Replaces httpapi.RevokedSite `json:"replaces"`
 	DryRun   bool                `json:"dry_run"`
 }
@@ -28,8 +29,8 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 	}
 	name, scopes := result.Old.Name, result.Request.Scopes
 	if req.DryRun {
-		return show(c, replacementPreview{name, scopes, result.Old, true}, nil, func(w io.Writer, _ replacementPreview) {
-			fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", name, strings.Join(scopes, " "))
+		return show(c, replacementPreview{name, scopes, result.Request.Options, result.Old, true}, nil, func(w io.Writer, _ replacementPreview) {
+			fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", name, describeScopes(scopes, result.Request.Options))
 			if len(result.Old.Tokens) > 0 {
 				fmt.Fprintf(w, "this would revoke the old device's %s\n", describeTokens(result.Old.Tokens))
 			}
@@ -47,9 +48,9 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 	if len(result.Old.Tokens) > 0 {
 		fmt.Fprintf(c.stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", describeTokens(result.Old.Tokens))
 	}
-	printFateOfFiles(c.stderr, result.Old, nil)
+	printFateOfFiles(c.stderr, result.Old, countWaiting(ctx, c.node, []httpapi.RevokedSite{result.Old}))
 	if len(inv.Collect) > 0 {
-		fmt.Fprintln(c.stderr, "note: the network does not record a site's own directories or the options that were chosen at the site; if the old device had them, repeat them, as in --collect CLUSTER=DIRECTORY,OPTION")
+		fmt.Fprintln(c.stderr, "note: the network does not record a site's own directories; if the old device had any, repeat them, as in --collect CLUSTER=DIRECTORY")
 	}
 	if result.Token.Site == "" {
 		fmt.Fprintf(c.stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)

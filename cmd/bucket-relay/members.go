@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -121,7 +123,8 @@ is a name or a node id. To remove a running node, use
 
 The files that are queued for the node's collectors are not lost. They go to
 other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'
-shows as stuck. See 'bucket-relay collectors rm --help'.
+shows as stuck on each sender. 'bucket-relay sites --problems' lists the sites
+with such a queue. See 'bucket-relay collectors rm --help'.
 
 The removal is rejected if the remaining voters would have no quorum. A node
 that has been unreachable for 72 hours is removed automatically.`,
@@ -129,9 +132,30 @@ that has been unreachable for 72 hours is removed automatically.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: firstArgOnly(completeFromNode(memberNames)),
 	}, func(ctx context.Context, c *call) error {
+		lost := collectorsOfNode(ctx, c.node, c.args[0])
 		if err := c.node.RemoveMember(ctx, c.args[0]); err != nil {
 			return err
 		}
+		if len(lost) > 0 {
+			fmt.Fprintf(c.stderr, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
+				"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show how to move or drop them\n", console.Printable(strings.Join(lost, ", ")))
+		}
 		return c.done("removed", c.args[0], "node %s is removed")
 	})
+}
+
+// collectorsOfNode returns the sorted names of the collectors on the node with a name or id. It returns nil if
+// they are unknown.
+func collectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (found []string) {
+	nodes := nodeNames(ctx, c)
+	table, _ := c.Clusters(ctx, 0, 0) // the command's own request reports a failure
+	for name, cluster := range table.Clusters {
+		for _, m := range cluster.Collectors {
+			if m.Node != "" && (m.Node == node || nodes[m.Node] == node) {
+				found = append(found, "collector "+httpapi.CollectorName(name, cmp.Or(nodes[m.Node], node)))
+			}
+		}
+	}
+	slices.SortFunc(found, httpapi.CompareNames)
+	return slices.Compact(found)
 }

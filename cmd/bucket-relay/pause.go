@@ -42,7 +42,7 @@ if it matches only one queue.
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: firstArgOnly(oneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
 	}
-	span := cmd.Flags().Duration("for", 0, "length of the pause, such as 2h (default: until resumed)")
+	span := durationFlag(cmd, "for", 0, "length of the pause, such as 2h (default: until resumed)")
 	why := cmd.Flags().String("why", "", "reason for the pause, shown in the node's status")
 	noCompletion(cmd, "for", "why")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
@@ -146,7 +146,7 @@ func pauseLabel(known directory, kind, name string) string {
 
 // existingQueues lists the queues that 'queue ls' shows.
 func existingQueues(ctx context.Context, node *httpapi.Client) (names []string, err error) {
-	list, err := queuesOf(ctx, node, "")
+	list, err := queuesOf(ctx, node, "", "")
 	return namesOfQueues(list), err
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,7 +32,9 @@ name is known. 'bucket-relay queue ls --wide' adds the directory names.
 
 A queue is kept when its collector is removed, and is delivered if a collector
 with the same id returns. If the collector will not return, redirect the files
-with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.`,
+with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.
+
+Each node has its own queues. On a member, --site selects those of a site.`,
 	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueSkip(), newQueueUnpack())
 }
 
@@ -49,18 +50,22 @@ itself.
 FILES and OLDEST cover the undelivered files. A line below a queue counts the
 files that it has delivered and retains until they are processed.`,
 		Example: `  bucket-relay queue ls
+  bucket-relay queue ls --site shop-3
   bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
-	wide := wideFlag(cmd)
+	wide, site := wideFlag(cmd), queueSiteFlag(cmd, "list the queues of this `site`, through its tunnel")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		list, err := queuesOf(ctx, c.node, *outbox)
+		list, err := queuesOf(ctx, c.node, *site, *outbox)
 		return show(c, list, err, func(w io.Writer, list httpapi.QueueList) {
-			if len(list.Queues) == 0 && *outbox != "" {
-				fmt.Fprintf(w, "there are no queues in an outbox named %s\n", console.Printable(*outbox))
-				return
+			switch {
+			case len(list.Queues) > 0:
+				printQueues(w, list, *wide)
+			case *outbox != "":
+				fmt.Fprintf(w, "there are no queues in an outbox named %s on %s\n", console.Printable(*outbox), queueOwner(ctx, c.node, *site))
+			default:
+				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for a collector\n", queueOwner(ctx, c.node, *site))
 			}
-			printQueues(w, list, *wide)
 		})
 	})
 }
@@ -71,9 +76,27 @@ func outboxFlag(cmd *cobra.Command, usage string) *string {
 	return outbox
 }
 
-// queuesOf returns the queues of one outbox, or of all for an empty name.
-func queuesOf(ctx context.Context, c *httpapi.Client, outbox string) (httpapi.QueueList, error) {
-	list, err := c.Queues(ctx)
+func queueSiteFlag(cmd *cobra.Command, usage string) *string {
+	site := cmd.Flags().String("site", "", usage)
+	completeFlag(cmd, "site", completeFromNode(siteNames))
+	return site
+}
+
+// queueOwner names the node whose queues a command has listed.
+func queueOwner(ctx context.Context, c *httpapi.Client, site string) string {
+	if site != "" {
+		return console.Printable(site)
+	}
+	status, _ := c.Status(ctx) // on failure, the name is omitted
+	return console.Printable(cmp.Or(status.Name, "this node"))
+}
+
+// queuesOf returns the queues of one outbox, or of all for an empty name. Without a site, they are the node's own.
+func queuesOf(ctx context.Context, c *httpapi.Client, site, outbox string) (httpapi.QueueList, error) {
+	list, err := c.QueuesAt(site).Queues(ctx)
+	if errors.Is(err, httpapi.ErrNotFound) && site != "" {
+		return list, fmt.Errorf("the node knows no site %q that can list its queues; run the command on a member, where 'bucket-relay sites' lists the sites", site)
+	}
 	if errors.Is(err, httpapi.ErrNotFound) {
 		return list, errors.New("the node runs an older version that has no queues; use 'bucket-relay spools' to see its undelivered files")
 	}
@@ -98,23 +121,19 @@ func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
 		addRemedy(t, q.Remedy)
 		addRetained(t, q.Retained)
 	}
-	printOr(w, t, "there are no queues: no files are waiting for a collector")
+	t.Print(w)
 }
 
-// findQueue finds a queue by its full name, its cluster, or the id or name of its collector. outbox is as for queuesOf.
-func findQueue(ctx context.Context, c *httpapi.Client, outbox, name string) (httpapi.Queue, error) {
-	list, err := queuesOf(ctx, c, outbox)
+// findQueue finds a queue by its full name, its cluster, or the id or name of its collector. site and outbox
+// are as for queuesOf.
+func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string) (httpapi.Queue, error) {
+	list, err := queuesOf(ctx, c, site, outbox)
 	if err != nil {
 		return httpapi.Queue{}, err
 	}
-	d, former := loadDirectory(ctx, c), map[string]string{}
-	for _, q := range list.Queues {
-		if node, named := strings.CutPrefix(q.CollectorName, q.Cluster+" on "); named && d.OfQueue(q.Queue) == "" {
-			former[q.Queue], _, _ = strings.Cut(node, " (")
-		}
-	}
+	d := loadDirectory(ctx, c)
 	if _, id, _ := d.Resolve(name, d.queues); id == "" { // a registered collector takes precedence
-		d.CollectorNames = d.WithFormer(former)
+		d.CollectorNames = d.WithNamesOf(list.Queues)
 	}
 	if name, err = expandQueueName(d, name, namesOfQueues(list)); err != nil {
 		return httpapi.Queue{}, usageError{err}
@@ -128,7 +147,8 @@ func findQueue(ctx context.Context, c *httpapi.Client, outbox, name string) (htt
 	}
 	switch {
 	case len(found) == 0:
-		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files; 'bucket-relay queue ls' lists the queues", name)
+		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; 'bucket-relay queue ls' lists the queues, and --site selects those of a site",
+			name, queueOwner(ctx, c, site))
 	case len(found) > 1:
 		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
 			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool))}

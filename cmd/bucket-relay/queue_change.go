@@ -17,6 +17,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+// siteQueueHelp ends the help of the commands that can change a site's queue.
+const siteQueueHelp = `On a member, --site changes a queue of a site. A site permits this if the
+queue's collector has left the table, unless the site has 'managed: false'.`
+
 func newQueueMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move QUEUE [--to COLLECTOR]",
@@ -47,8 +51,11 @@ collector may already have a file, and both collectors then publish it.
 
 Files that are delivered and not processed ('acknowledge: processed') move too.
 They also stay in the old inbox, so they are flagged as possible duplicates.
-Files that have already failed over to a working collector are not moved.`,
+Files that have already failed over to a working collector are not moved.
+
+` + siteQueueHelp,
 		Example: `  bucket-relay queue move prices@shop-4 --dry-run
+  bucket-relay queue move sales@hub-2 --site shop-3 --to hub-1
   bucket-relay queue move json_consumer_1 --to json_consumer_2
   bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
 	}
@@ -78,7 +85,9 @@ QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
 collector's id or the cluster alone is enough if it matches only one queue.
 
 The command shows the number and age of the files and asks you to confirm by
-typing that number. Without a terminal, it requires --yes.`,
+typing that number. Without a terminal, it requires --yes.
+
+` + siteQueueHelp,
 		Example: `  bucket-relay queue drop json_consumer_1 --dry-run
   bucket-relay queue drop cluster1@json_consumer_1 --yes`,
 	}
@@ -94,6 +103,7 @@ type queueChange struct {
 	ifDelivered string // what the action means for retained files
 	act         func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
 	to          string // the value of --to
+	site        string // the value of --site
 	confirmed   bool   // no confirmation is needed
 }
 
@@ -101,9 +111,11 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.ValidArgsFunction = firstArgOnly(completeFromNode(queueNames))
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
+	site := queueSiteFlag(cmd, "change a queue of this `site`, through its tunnel")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		queue, err := findQueue(ctx, c.node, *outbox, c.args[0])
+		q.site = *site
+		queue, err := findQueue(ctx, c.node, q.site, *outbox, c.args[0])
 		if err != nil {
 			return err
 		}
@@ -121,12 +133,15 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 			return err
 		}
 	}
-	found, err := q.act(c.node, ctx, change)
+	found, err := q.act(c.node.QueuesAt(q.site), ctx, change)
 	if err != nil {
 		return err
 	}
 	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
 		console.Printable(queue.Label()), console.Printable(queue.Spool))
+	if q.site != "" {
+		what += " of site " + console.Printable(q.site)
+	}
 	if change.To != "" {
 		what += " to " + console.Printable(known.queueLabel(change.To))
 	}
@@ -169,7 +184,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	// files that may have arrived since.
 	if q.confirmed || found.Files > 0 {
 		change.DryRun, change.Before = false, found.Time
-		if found, err = q.act(c.node, ctx, change); err != nil {
+		if found, err = q.act(c.node.QueuesAt(q.site), ctx, change); err != nil {
 			return err
 		}
 	}

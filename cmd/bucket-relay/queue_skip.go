@@ -33,7 +33,7 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show which file would be skipped, and change nothing")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		queue, err := findQueue(ctx, c.node, *outbox, c.args[0])
+		queue, err := findQueue(ctx, c.node, "", *outbox, c.args[0])
 		if err != nil {
 			return err
 		}

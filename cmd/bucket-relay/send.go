@@ -57,9 +57,9 @@ token file, and give --addr with http://, as in the last example.`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	to := cmd.Flags().String("to", "", "destination cluster (required)")
-	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long to retry a collector that makes no progress")
+	timeout := durationFlag(cmd, "timeout", time.Minute, "how long to retry a collector that makes no progress")
 	wait := cmd.Flags().Bool("wait", false, "wait until the consumers have processed the files")
-	waitTimeout := cmd.Flags().Duration("wait-timeout", send.MaxWait, "how long --wait waits after the last upload")
+	waitTimeout := durationFlag(cmd, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
 	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
 	modeName := cmd.Flags().String("compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
 	alwaysTunnel := cmd.Flags().Bool("tunnel", false, "connect only to the member in --addr, which relays to all collectors")

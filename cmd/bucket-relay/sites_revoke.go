@@ -122,7 +122,7 @@ func printFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting waitingFiles) 
 }
 
 // waitingFiles has the files that members have queued or retain, by collector id. It is nil if they are unknown.
-type waitingFiles map[string]int
+type waitingFiles map[string]struct{ queued, retained int }
 
 // countTimeout limits the count, which only illustrates a change that is already made.
 const countTimeout = 5 * time.Second
@@ -141,7 +141,9 @@ func countWaiting(ctx context.Context, node *httpapi.Client, sites []httpapi.Rev
 	for _, n := range all.Nodes {
 		for _, s := range n.Spools {
 			for _, target := range s.Targets {
-				waiting[target.Collector] += target.Queued + target.Retained.Files
+				sum := waiting[target.Collector]
+				sum.queued, sum.retained = sum.queued+target.Queued, sum.retained+target.Retained.Files
+				waiting[target.Collector] = sum
 			}
 		}
 	}
@@ -150,9 +152,12 @@ func countWaiting(ctx context.Context, node *httpapi.Client, sites []httpapi.Rev
 
 // describe returns the start of a sentence about a collector's files. It omits a count of zero, because sites
 // and unreachable members may have files that are not counted.
-func (w waitingFiles) describe(collector string) string {
-	if w[collector] == 0 {
-		return ""
+func (w waitingFiles) describe(collector string) (text string) {
+	if n := w[collector].queued; n > 0 {
+		text = console.Count(n, "file is", "files are") + " queued on members and kept; "
 	}
-	return console.Count(w[collector], "file is", "files are") + " queued on members and kept; "
+	if n := w[collector].retained; n > 0 {
+		text += "members retain " + console.Count(n, "file that is", "files that are") + " delivered and not processed; "
+	}
+	return text
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -18,12 +19,15 @@ func lagsBehind(s httpapi.Site) bool {
 	return s.Rights.State == httpapi.RightsPending || s.Managed != httpapi.ManagedOff && len(s.Unopened) > 0
 }
 
-// printRightsNotes explains the column RIGHTS below a list of sites.
+// printRightsNotes explains the column RIGHTS, and names with a suffix, below a list of sites.
 func printRightsNotes(w io.Writer, sites []httpapi.Site) {
 	var notes siteNotes
 	for _, s := range sites {
 		if _, note := s.RightsState(); note != "" {
 			notes.add(note, s.Name)
+		}
+		if name, _, lacksName := strings.Cut(s.Name, "~"); lacksName && s.Condition().OK() {
+			notes.add("another node has the name "+name+"; give one of them another name", s.Name)
 		}
 	}
 	notes.print(w)

@@ -34,9 +34,11 @@ caught up. An entry in a site's own configuration wins over these changes.
 
 ` + inboxOptionsHelp + `
 An option with no- in front, as in CLUSTER,no-processed, turns that option off.
+A value with only such options adds no inbox.
 
 --no-send and --no-collect withdraw a right at once, even from a site that is
 offline. The site closes the outbox or inbox, and its files stay on its disk.
+If you add the right again, the inbox returns with its options.
 
 The exit code is 1 if a matching site had to be skipped.`,
 		Example: `  bucket-relay sites set 'shop-*' --send alarms --collect prices,replace
@@ -121,7 +123,7 @@ func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
 
 // checkSiteChange rejects a change that is empty, contradicts itself or names anything but clusters.
 func checkSiteChange(change httpapi.SiteChange) error {
-	clusters := slices.Concat(change.Send, change.Collect, change.StopSend, change.StopCollect)
+	clusters := slices.Concat(change.Send, change.Collect, change.StopSend, change.StopCollect, config.OptionsByCluster(change.StopOptions).Clusters())
 	for _, cluster := range clusters {
 		switch {
 		case strings.Contains(cluster, "="):

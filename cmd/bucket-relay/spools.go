@@ -43,7 +43,7 @@ With --all, the spools of a site (a client node) come from its last report.`,
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
 	all := cmd.Flags().BoolP("all", "a", false, "show the spools of all nodes in the network")
-	every := cmd.Flags().Duration("interval", time.Second, "time between refreshes with --watch")
+	every := durationFlag(cmd, "interval", time.Second, "time between refreshes with --watch")
 	wide := wideFlag(cmd)
 	noCompletion(cmd, "interval")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {

@@ -198,8 +198,9 @@ the collectors that are registered with each. The state is valid, revoked, or
 over (expired). Collectors stay registered after their token has expired, but
 receive no files.
 
-SITES names the sites that used the token at their last contact. A site's token
-that has not been used yet has no entry there.
+SITES names the sites that used the token at their last contact. If no listed
+site uses a site's token, as with an unused invitation, the entry is the name in
+the token with "(no device)".
 
 The list omits tokens that expired more than 30 days ago, and the tokens that
 nodes keep in their data directories for local commands.`,
@@ -240,8 +241,12 @@ func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
 func printTokens(w io.Writer, all tokensReport, known directory) {
 	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
 	for _, t := range all.Tokens {
+		sites := firstNames(t.Sites)
+		if sites == "" && t.Site != "" {
+			sites = t.Site + " (no device)"
+		}
 		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(expiryLayout),
-			tokenState(t.Expires, t.Revoked), known.join(t.Collectors), firstNames(t.Sites))
+			tokenState(t.Expires, t.Revoked), known.join(t.Collectors), sites)
 	}
 	printOr(w, out, "there are no tokens")
 }

@@ -183,11 +183,17 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 	}
 }
 
+// onlyOwnEvents is the note on a node that may not query the other nodes.
+const onlyOwnEvents = "note: these are only this node's events; to include the other nodes, run the command on a member"
+
 // printFailedNodes prints the nodes whose results are missing or incomplete.
 func (c *call) printFailedNodes(found httpapi.Trace) {
+	if slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Error == httpapi.NeedsReadScope }) {
+		fmt.Fprintln(c.stderr, onlyOwnEvents)
+	}
 	failed := 0
 	for _, n := range found.Nodes {
-		if n.Error == "" {
+		if n.Error == "" || n.Error == httpapi.NeedsReadScope {
 			continue
 		}
 		results := "no results"

@@ -68,6 +68,27 @@ func hideOutput(serve Handler) Handler {
 	}
 }
 
+// nameQueues passes a QueueList from another node through Config.NameQueues, because a site may not know the name
+// of a collector that has left the table.
+func (s *server) nameQueues(serve Handler) Handler {
+	return func(w http.ResponseWriter, r *Request) error {
+		node := r.URL.Query().Get("node")
+		if node == "" {
+			return serve(w, r)
+		}
+		full := &bufferedResponse{header: http.Header{}}
+		if err := serve(full, r); err != nil {
+			return err
+		}
+		var list httpapi.QueueList
+		if err := json.Unmarshal(full.body.Bytes(), &list); err != nil {
+			return fmt.Errorf("%w: incomplete list of queues", httpapi.ErrUnavailable)
+		}
+		s.cfg.NameQueues(node, list.Queues)
+		return WriteJSON(w, list)
+	}
+}
+
 // bufferedResponse collects the body of a successful response.
 type bufferedResponse struct {
 	header http.Header

@@ -23,6 +23,7 @@ const (
 	consensus trait = 1 << iota // without a handler, the response says that the network is static
 	proxied                     // ?node=NAME sends the request to that node; only for GET and POST
 	redacted                    // the response is a DeadList, and only operators see the output of commands
+	named                       // the response is a QueueList, and passes through Config.NameQueues if it is from another node
 	// forPage lets a session of the web page use the route. No such route may return a token, a
 	// certificate or a login link, because these would outlive the session.
 	forPage
@@ -56,7 +57,7 @@ var api = []Route{
 	{"DELETE /v1/dead/{id}", httpapi.RightOperate, 0},
 	{"POST /v1/dead/{id}/retry", httpapi.RightOperate, 0},
 
-	{"GET /v1/queues?node", httpapi.RightRead, proxied},
+	{"GET /v1/queues?node", httpapi.RightRead, proxied | named},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
 	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},

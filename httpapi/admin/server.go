@@ -48,6 +48,8 @@ type Config struct {
 	// the request modifies state. The other node sees the request as coming from this node, so At must fail
 	// if this node may not make the change on the caller's behalf. ctx is the request's context.
 	At func(ctx context.Context, node string, change bool) (*httpapi.Client, error)
+	// NameQueues adds this node's names of collectors to the queues that another node has listed.
+	NameQueues func(node string, queues []httpapi.Queue)
 	// Logger gets a line for every request that changes something; nil discards.
 	Logger *slog.Logger
 }
@@ -172,6 +174,9 @@ func (s *server) withTraits(rt Route, h Handler) Handler {
 	}
 	if rt.has(proxied) {
 		h = s.proxyByNode(h)
+	}
+	if rt.has(named) && s.cfg.NameQueues != nil {
+		h = s.nameQueues(h)
 	}
 	if rt.has(redacted) {
 		h = hideOutput(h)

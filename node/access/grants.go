@@ -81,7 +81,7 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 		return current, false
 	}
 	next = current // a renewal keeps the network key, so that removing a network key still ends all that it has signed
-	next.Scopes, next.Revision, next.Renews, next.Options, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.Options, g.Subdirectories
+	next.Scopes, next.Revision, next.Renews, next.Options, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.ActiveOptions(), g.Subdirectories
 	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
 	if g.Renews() {
 		lifetime := time.Duration(g.LifetimeMS) * time.Millisecond
@@ -89,7 +89,7 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 		due = current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
 	}
 	// A restored snapshot can repeat a revision with other rights.
-	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.Options.Equal(current.Options)
+	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.ActiveOptions().Equal(current.Options)
 }
 
 // nextToken returns the token that a site should have instead of current, if there is one. It asks the leader

@@ -129,13 +129,17 @@ func invitedScopes(req httpapi.InvitationRequest) (scopes []string, _ error) {
 	return scopes, nil
 }
 
-// checkUnused rejects the name of a site or member, whose files the new site could otherwise forge or receive.
+// checkUnused rejects the name of a site, an invitation or a member, whose files the new site could otherwise forge or receive.
 func (in Invitations) checkUnused(name string, members []httpapi.Member) error {
-	if slices.ContainsFunc(members, func(m httpapi.Member) bool { return strings.EqualFold(m.Name, name) }) {
-		return httpapi.Problemf(httpapi.ErrConflict, "a member is already named %s; choose another name", name)
+	if i := slices.IndexFunc(members, func(m httpapi.Member) bool { return strings.EqualFold(m.Name, name) }); i >= 0 {
+		return httpapi.Problemf(httpapi.ErrConflict, "a member is already named %s; choose another name", members[i].Name)
 	}
-	if slices.ContainsFunc(in.Network.Sites(), func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }) {
-		return httpapi.Problemf(httpapi.ErrConflict, "a site named %s exists; choose another name, or run `bucket-relay invite %[1]s --replace` for its new device", name)
+	sites := in.Network.Sites()
+	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
+		return httpapi.Problemf(httpapi.ErrConflict, "a site named %s exists; choose another name, or run `bucket-relay invite %[1]s --replace` for its new device", sites[i].Name)
+	}
+	if table, _ := in.Network.Table(); httpapi.AwaitsDevice(table, name, "") {
+		return httpapi.Problemf(httpapi.ErrConflict, "an earlier invitation for %s is still valid; choose another name, or run `bucket-relay invite %[1]s --replace`, which cancels it", name)
 	}
 	return nil
 }

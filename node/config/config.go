@@ -67,6 +67,8 @@ type Config struct {
 	Unmet []Unmet `setting:"-"`
 	// Overridden lists the clusters whose entry in the file differs from the inbox options of the token.
 	Overridden []string `setting:"-"`
+	// OwnOptions has the inbox options that the entries in the file have and the token lacks.
+	OwnOptions OptionsByCluster `setting:"-"`
 	// Clusters lists the clusters of the clusters section, in the order of the file. The node
 	// creates each of them, without collectors, if the network lacks it. Existing clusters are not
 	// changed.

@@ -99,7 +99,7 @@ func (c Config) WithRights(token keyring.Token) Config {
 	if c.source.listed != nil {
 		c.Collectors, c.source.listed = slices.Clone(c.source.listed), nil
 	}
-	c.Unmet, c.Overridden = nil, nil
+	c.Unmet, c.Overridden, c.OwnOptions = nil, nil, nil
 	d := derivation{Config: &c, token: token, taken: c.directories(), subdirectories: c.Managed.Subdirectories || token.Subdirectories}
 	for _, scope := range slices.Compact(slices.Sorted(slices.Values(token.Scopes))) {
 		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok && cluster != "*" {
@@ -149,6 +149,7 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 	options := c.token.Options[string(cluster)]
 	if i := slices.IndexFunc(c.Collectors, func(col Collector) bool { return col.Cluster == cluster }); i >= 0 {
 		own := c.Collectors[i].options()
+		c.OwnOptions = c.OwnOptions.Edited(OptionsByCluster{string(cluster): own}, c.token.Options)
 		// The token does not record that an option was turned off, so any change of the rights may have been that.
 		if !containsAll(own, options) || c.token.Revision > 0 && !containsAll(options, own) {
 			c.Overridden = append(c.Overridden, string(cluster))

@@ -34,7 +34,8 @@ type Network struct {
 	// Tunnel makes a client node with a token send and receive through the HTTP ports of its servers.
 	// Its collectors then open no port. The default is false.
 	Tunnel bool
-	// RemoteAdmin lets members change the node through its tunnel. By default they can only query it.
+	// RemoteAdmin lets members change the node through its tunnel. By default they can only query it, and
+	// move or drop the queues whose collectors have left the table.
 	RemoteAdmin bool
 	// Proxy is the URL of an HTTP proxy for all connections of a client node, "env" for the proxy in
 	// HTTPS_PROXY, or empty. The URL may contain a password.

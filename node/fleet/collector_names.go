@@ -19,9 +19,7 @@ func (t *Tracker) withCollectorNames(sites []httpapi.Site, table fsm.Table) []ht
 	}
 	names := httpapi.NewCollectorNames(table, nodes).WithFormer(t.cfg.Former())
 	for i := range sites {
-		s, names := &sites[i], names.ForSite(sites[i].Name)
-		s.Reason, s.Remedy = names.InText(s.Reason), names.InText(s.Remedy)
-		names.InSpools(s.Spools)
+		httpapi.NewSiteTexts(sites[i], table, names).InSite(&sites[i])
 	}
 	return sites
 }

@@ -38,16 +38,24 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 	entries, names := nameDevices(entries, around, collectors, now)
 	sites := make([]httpapi.Site, len(entries))
 	machines := map[string][]int{} // indexes in sites, by the id of a token that names a site
+	active := map[string][]int{}   // indexes of the machines that are in contact and not locked out, by the name in their tokens
 	for i, e := range entries {
 		sites[i] = e.site(names[i], now)
 		sites[i].Rights = e.rights(around)
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}
+		if name := strings.ToLower(e.TokenName); name != "" && !e.Silent && !isRevoked(around.Table, e.Token) && now.Before(e.TokenExpires) {
+			active[name] = append(active[name], i)
+		}
 	}
 	for i, e := range entries {
 		sites[i].Collectors, sites[i].Revoked = slices.Sorted(slices.Values(collectors[e.NodeID])), isRevoked(around.Table, e.Token)
-		sites[i].SetCondition(e.condition(sites[i], e.sharedToken(sites, i, machines[e.Token]), around, now))
+		shared := e.sharedToken(sites, i, machines[e.Token])
+		if rivals := active[strings.ToLower(e.TokenName)]; shared.OK() && slices.Contains(rivals, i) {
+			shared = e.sharedName(sites, rivals)
+		}
+		sites[i].SetCondition(e.condition(sites[i], shared, around, now))
 	}
 	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
 	return sites
@@ -103,10 +111,29 @@ func withReceivers(entries []entry, receivers map[string]Receiver, now time.Time
 // was issued for one site. machines has their indexes. If all others are silent, the machine that has the
 // site's name has replaced them, and only they have a problem.
 func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool.Condition {
-	const maxNamed = 3
 	if len(machines) < 2 || sites[self].Verified && !slices.ContainsFunc(machines, func(i int) bool { return i != self && !sites[i].Silent }) {
 		return spool.Condition{}
 	}
+	remedy := fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine", e.TokenName)
+	if sites[self].Silent && !sites[self].Verified {
+		remedy = fmt.Sprintf("if this machine was replaced, run `bucket-relay sites rm %s`", sites[self].Name)
+	}
+	return spool.Stuck(fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, machineNames(sites, machines)), remedy)
+}
+
+// sharedName returns the condition of the entry's site if several working machines were invited under its name.
+// machines has their indexes.
+func (e entry) sharedName(sites []httpapi.Site, machines []int) spool.Condition {
+	if len(machines) < 2 {
+		return spool.Condition{}
+	}
+	return spool.Stuck(fmt.Sprintf("%d machines were invited as %s, so their files count as those of one sender: %s", len(machines), e.TokenName, machineNames(sites, machines)),
+		fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine; invite each other machine under its own name", e.TokenName))
+}
+
+// machineNames lists the first few of the sites with the given indexes.
+func machineNames(sites []httpapi.Site, machines []int) string {
+	const maxNamed = 3
 	var names []string
 	for _, i := range machines[:min(len(machines), maxNamed)] {
 		names = append(names, sites[i].Name)
@@ -114,11 +141,7 @@ func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool
 	if len(machines) > maxNamed {
 		names = append(names, "…")
 	}
-	remedy := fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine", e.TokenName)
-	if sites[self].Silent && !sites[self].Verified {
-		remedy = fmt.Sprintf("if this machine was replaced, run `bucket-relay sites rm %s`", sites[self].Name)
-	}
-	return spool.Stuck(fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, strings.Join(names, ", ")), remedy)
+	return strings.Join(names, ", ")
 }
 
 // site converts the entry, except for its condition and its collectors.
@@ -140,7 +163,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	}
 	s.Version, s.Backlog, s.Dead, s.Sends = r.Version, r.Files, r.Dead, slices.Clone(r.Sends)
 	s.Managed, s.Unopened, s.Overridden = r.Managed, slices.Clone(r.Unopened), slices.Clone(r.Overridden)
-	s.Retained = r.Retained.After(now.Sub(r.At))
+	s.Retained, s.OwnOptions = r.Retained.After(now.Sub(r.At)), maps.Clone(r.OwnOptions)
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
 	}

@@ -174,9 +174,7 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	}
 	// A token that was not made by invite may have further scopes, which an invitation never carries.
 	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") })
-	req := httpapi.TokenRequest{
-		Site: holder.Name, Scopes: scopes, Options: grant.Options.Edited(r.Options, nil), Subdirectories: grant.Subdirectories || r.Subdirectories,
-	}
+	req := httpapi.TokenRequest{Site: holder.Name, Scopes: scopes, Subdirectories: grant.Subdirectories || r.Subdirectories}
 	for _, cluster := range r.Send {
 		req.Scopes = append(req.Scopes, "send:"+cluster)
 	}
@@ -186,6 +184,8 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	if req.Scopes = union(req.Scopes); len(req.Scopes) == 0 {
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "the network no longer knows any rights of site %s; add --send CLUSTER or --collect CLUSTER", holder.Name)
 	}
+	grant.Scopes = req.Scopes
+	req.Options = holder.withOwnOptions(grant.ActiveOptions().Edited(r.Options, nil), grant)
 	if err := config.CheckInboxOptions(req.Options); err != nil {
 		return req, httpapi.Problemf(httpapi.ErrInvalid, "%v; the new device keeps the site's options, so omit this one and change it with `bucket-relay sites set %s`", err, holder.Name)
 	}
@@ -200,6 +200,24 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 		req.Valid, req.Renew = defaultLifetime.String(), true
 	}
 	return req, nil
+}
+
+// withOwnOptions adds the options that were chosen at the holder's device, for the inboxes that a grant allows. It
+// omits those that contradict the given options.
+func (h Holder) withOwnOptions(options fsm.InboxOptions, grant fsm.Grant) fsm.InboxOptions {
+	if len(h.Devices) == 0 {
+		return options
+	}
+	own := fsm.InboxOptions(h.Devices[0].OwnOptions)
+	for _, cluster := range own.Clusters() {
+		for _, option := range own[cluster] {
+			with := options.Edited(fsm.InboxOptions{cluster: {option}}, nil)
+			if grant.Allows("collect:"+cluster) && config.CheckInboxOptions(with) == nil {
+				options = with
+			}
+		}
+	}
+	return options
 }
 
 // currentToken returns the token whose rights are the site's: the one in use, or else an unused invitation, or

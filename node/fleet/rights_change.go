@@ -100,15 +100,18 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 	return g, nil
 }
 
-// optionsOf returns the changed options of a grant that already has its new scopes.
+// optionsOf returns the changed options of a grant that already has its new scopes. The options of a withdrawn
+// inbox are kept, so that the inbox does not return without them.
 func (c rightsChange) optionsOf(g fsm.Grant) (fsm.InboxOptions, error) {
 	options := g.Options.Edited(c.Options, c.StopOptions)
-	for _, cluster := range options.Clusters() {
-		switch added := c.Options[cluster]; {
+	for _, cluster := range slices.Concat(options.Clusters(), fsm.InboxOptions(c.StopOptions).Clusters()) {
+		switch added, stopped := c.Options[cluster], c.StopOptions[cluster]; {
 		case g.Allows(keyring.ScopeCollect + cluster):
 		case len(added) > 0:
 			return nil, fmt.Errorf("it may not collect for %s, so it has no inbox to set %s for", cluster, added[0])
-		default:
+		case len(stopped) > 0 && !slices.Contains(c.StopCollect, cluster):
+			return nil, fmt.Errorf("it may not collect for %s, so it has no inbox to turn %s off for; check the cluster's name", cluster, stopped[0])
+		case len(options) > access.MaxScopes: // a grant has no room for more
 			delete(options, cluster)
 		}
 	}

@@ -239,7 +239,7 @@ func (n *Network) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 	c, err := m.leaderClient()
 	if errors.Is(err, errNoLeader) {
-		return m.noLeader(ctx, err)
+		return m.noLeader(ctx, err, false)
 	}
 	if err != nil {
 		return err

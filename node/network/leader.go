@@ -63,6 +63,7 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 	retries, stopRetries := context.WithTimeout(limit, writeBudget)
 	defer stopRetries()
 	var last error
+	inDoubt := false // an attempt may have reached a leader
 	for {
 		err := m.tryLeader(limit, requestID, here, call)
 		if err == nil || !isRetryable(err) {
@@ -71,8 +72,9 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
 			last = err
 		}
+		inDoubt = inDoubt || !errors.Is(err, errNoLeader) && !errors.Is(err, errNoNetworkID)
 		if sleep(retries, leaderCheckInterval); retries.Err() != nil {
-			return m.noLeader(ctx, last)
+			return m.noLeader(ctx, last, inDoubt)
 		}
 	}
 }
@@ -123,10 +125,17 @@ func isRetryable(err error) bool {
 		errors.Is(err, context.DeadlineExceeded)
 }
 
-// noLeader returns the error for a write that did not reach a leader.
-func (m *member) noLeader(ctx context.Context, last error) error {
+// noLeader returns the error for a write that no leader has confirmed. inDoubt says that a leader may have received it.
+func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if peer, remedy := m.peer.Status(), m.remedy(); remedy != "" && peer.Reason != "" {
+		outcome := "the request had no effect"
+		if inDoubt || httpapi.Forwarded(ctx) { // the forwarding node may have reached another leader
+			outcome = "the request may still take effect"
+		}
+		return fmt.Errorf("%w: %s, and %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(peer.Reason, "no leader: "), outcome, remedy)
 	}
 	if reason := m.reason(m.peer.Status()); reason != "" {
 		return fmt.Errorf("%w: %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "))

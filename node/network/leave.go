@@ -128,7 +128,7 @@ func (m *member) requestRemoval(ctx context.Context, self string) error {
 	}
 	c, err := m.leaderClient()
 	if errors.Is(err, errNoLeader) {
-		return m.noLeader(ctx, err)
+		return m.noLeader(ctx, err, false)
 	}
 	if err != nil {
 		return err

@@ -75,6 +75,8 @@ func (resp response[T]) failure() string {
 		return "runs an older version that does not support this request"
 	case rejected != nil && errors.Is(rejected, httpapi.ErrUnreachable): // from the gateway of a site
 		return "is unreachable: " + rejected.Detail
+	case rejected != nil && errors.Is(rejected, httpapi.ErrForbidden) && resp.NodeID == "": // only a client node's servers have no id
+		return httpapi.NeedsReadScope
 	case rejected != nil:
 		return "rejected the request: " + cmp.Or(rejected.Detail, rejected.Title)
 	case errors.Is(resp.err, context.DeadlineExceeded):

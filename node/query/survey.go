@@ -45,5 +45,23 @@ func (o *Overview) QuerySite(ctx context.Context, name string) (page.NodeReport,
 	if err != nil {
 		return page.NodeReport{}, fmt.Errorf("%w: %s", httpapi.ErrUnavailable, response[page.NodeReport]{err: err}.failure())
 	}
+	if texts, isSite := o.textsOf(name); isSite {
+		texts.InSpools(report.Spools)
+		texts.InQueues(report.Queues)
+	}
 	return report, nil
+}
+
+// NameQueues prepares the queues that a site has listed for an operator at this node. It does not change the
+// queues of other nodes.
+func (o *Overview) NameQueues(node string, queues []httpapi.Queue) {
+	if texts, isSite := o.textsOf(node); isSite {
+		texts.InQueues(queues)
+	}
+}
+
+func (o *Overview) textsOf(node string) (_ httpapi.SiteTexts, isSite bool) {
+	site, isSite := findSite(o.cfg.Network.Sites(), node)
+	table, _ := o.cfg.Network.Clusters().Table() // the node's own table is valid
+	return httpapi.NewSiteTexts(site, table, o.collectorNames()), isSite
 }

@@ -104,7 +104,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
 	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting), unclaimed(s.Stats.Rejected)
-	token := ownToken{o.maySend, o.network.TokenRejection(), o.remedies}
+	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
 	s.Throttled = r.rate != nil && r.rate.Delaying()

@@ -17,6 +17,17 @@ type ownToken struct {
 	maySend   func(cluster string) bool // nil permits every cluster
 	rejection string                    // why the servers do not accept the token; "" if they do
 	remedies  config.TokenRemedies
+	// managedFor is the cluster of a managed outbox, which has no rules that an operator could correct. It is empty
+	// for other outboxes.
+	managedFor string
+}
+
+func (o *Outboxes) ownToken(r *role) ownToken {
+	t := ownToken{maySend: o.maySend, rejection: o.network.TokenRejection(), remedies: o.remedies}
+	if r.cfg.Managed {
+		t.managedFor = string(r.cfg.Nexthop.Clusters()[0])
+	}
+	return t
 }
 
 func (t ownToken) lacksScope(cluster fsm.ClusterName) bool {
@@ -28,14 +39,24 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 	for i := range all {
 		c := &all[i].Condition
 		switch cluster := fsm.ClusterName(all[i].why.Cluster); {
+		case all[i].why.Kind == intake.NoCollector && t.managedFor != "":
+			c.Remedy = t.noCollectorRemedy()
 		case all[i].why.Kind != intake.UnknownCluster:
 		case t.rejection != "":
 			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, t.remedies.Rejected()
 		case t.lacksScope(cluster):
 			c.Status, c.Reason = spool.StatusStuck, scopeReason(cluster)
 			c.Remedy = t.remedies.Scope("--send", cluster) + "; if the cluster's name is wrong, correct the rules instead"
+		case t.managedFor != "":
+			c.Remedy = t.noCollectorRemedy()
 		}
 	}
+}
+
+// noCollectorRemedy is the remedy for a managed outbox whose cluster has no collector.
+func (t ownToken) noCollectorRemedy() string {
+	return fmt.Sprintf("start a collector for that cluster; if the cluster's name is wrong, run `bucket-relay sites set %s --no-send %s --send CLUSTER` on a member, "+
+		"which leaves the files in their directory", t.remedies.Site, t.managedFor)
 }
 
 // explainQueue returns the condition of a queue, corrected if the token is the cause.

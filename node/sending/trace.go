@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
@@ -19,9 +20,9 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	for _, r := range o.all() {
 		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
 		for _, name := range names {
-			r.locateUnclaimed(search, name)
+			r.locateUnclaimed(search, name, o.ownToken(r))
 		}
-		errs = append(errs, err, r.locateQueued(ctx, search), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
+		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
 			return search.CheckLimit()
 		}), r.locateFetched(ctx, search))
@@ -30,7 +31,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 }
 
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
-func (r *role) locateUnclaimed(search *trace.Search, name string) {
+func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken) {
 	why, since := r.outbox.WaitReason(name)
 	if why.Text == "" && !trace.FileExists(r.path(), name) {
 		return
@@ -42,12 +43,34 @@ func (r *role) locateUnclaimed(search *trace.Search, name string) {
 	}
 	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
 	if why.Text != "" {
-		step.SetCondition(unclaimedCondition(why, since))
+		file := []Unclaimed{{why: why, Condition: unclaimedCondition(why, since)}}
+		token.explainUnclaimed(file)
+		step.SetCondition(file[0].Condition)
 	}
 	search.Add(step)
 }
 
-func (r *role) locateQueued(ctx context.Context, search *trace.Search) error {
+// explainer returns a function that completes the condition of a file in a queue of r. A file that waits for the same
+// reason as its queue gets the condition that the status shows for the queue.
+func (o *Outboxes) explainer(r *role) func(queue string, c spool.Condition) spool.Condition {
+	queues := sync.OnceValue(func() map[string]delivery.QueueStatus {
+		byName := map[string]delivery.QueueStatus{}
+		for _, q := range r.uploader.Status() {
+			byName[q.Name] = q
+		}
+		return byName
+	})
+	return func(queue string, c spool.Condition) spool.Condition {
+		if c.OK() || c.Reason != queues()[queue].Condition.Reason {
+			return c
+		}
+		q := queues()[queue]
+		q.Condition = queueCondition(q, o.network.Loopback())
+		return o.ownToken(r).explainQueue(q)
+	}
+}
+
+func (r *role) locateQueued(ctx context.Context, search *trace.Search, explain func(string, spool.Condition) spool.Condition) error {
 	return r.outbox.Find(ctx, search.Wanted, func(p outbox.QueuedFile) error {
 		file := r.uploader.FileStatus(p.Queue, p.ID)
 		if !file.Claimed.IsZero() {
@@ -57,7 +80,7 @@ func (r *role) locateQueued(ctx context.Context, search *trace.Search) error {
 			Step: httpapi.StepWaiting, Now: true, At: trace.Time(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
 			Attempts: file.Attempts, Next: trace.Time(file.NextAttempt),
 		}
-		if step.SetCondition(file.Condition); file.Retained {
+		if step.SetCondition(explain(p.Queue, file.Condition)); file.Retained {
 			step = asRetained(step, file)
 		} else {
 			step.Retained = search.WasRetained(step.ID, p.Queue)

@@ -2,7 +2,6 @@ package site
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -31,6 +30,8 @@ type TunnelsConfig struct {
 	NodeID  string
 	Network Network
 	Access  *access.Control
+	// OptedOut reports whether the site has "managed: false" now. A reload can change that.
+	OptedOut func() bool
 	// Outgoing holds the node's credentials, and its route to the servers.
 	Outgoing httpapi.Access
 	Logger   *slog.Logger
@@ -121,16 +122,4 @@ func (t *Tunnels) Close(ctx context.Context) (err error) {
 	t.stop()
 	t.running.Wait()
 	return err
-}
-
-// authorizeRemote authorizes a request to a site's admin API that arrives through a tunnel.
-func (t *Tunnels) authorizeRemote(r *http.Request, right httpapi.Right, _ string) error {
-	switch {
-	case !t.cfg.Access.Guard().PeerOf(r.TLS).Member:
-		return fmt.Errorf("%w: only members may query a site through its tunnel", httpapi.ErrForbidden)
-	case right != httpapi.RightRead && right != httpapi.RightFollow && !t.cfg.Node.Network.RemoteAdmin:
-		return fmt.Errorf("%w: site %s is read-only through its tunnel; run the command on the site, or set network.remote_admin there and restart it",
-			httpapi.ErrForbidden, t.cfg.Node.Name)
-	}
-	return nil
 }
