@@ -60,6 +60,17 @@ func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 	}
 }
 
+func TestRemoveWarnsAboutTheQueuesOfTheNodesCollectors(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{
+		"DELETE /v1/members/n3": {""},
+		"GET /v1/members":       {`{"members":[{"name":"n3","node_id":"id3"}]}`},
+		"GET /v1/clusters":      {`{"clusters":{"sales":{"collectors":[{"id":"a","node":"id3"},{"id":"b","node":"id1"}]}}}`},
+	})
+	got := f.runAt(t, "remove", "n3")
+	got.check(t, 0, "node n3 is removed")
+	got.checkStderr(t, "warning: this removes collector sales on n3;")
+}
+
 func TestRemoveReportsSuccessAndRejection(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"DELETE /v1/members/n3": {"", "409 conflict"}})
 	f.runAt(t, "remove", "n3").check(t, 0, "node n3 is removed")

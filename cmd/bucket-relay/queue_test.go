@@ -26,7 +26,7 @@ func TestQueueListShowsStuckQueuesFirst(t *testing.T) {
 	f.runAt(t, "queue", "ls", "--outbox", "o2").check(t, 0,
 		`QUEUE   OUTBOX  FILES  OLDEST  STATE`,
 		`y@both  o2          1      1s  ok`)
-	f.runAt(t, "queue", "ls", "--outbox", "o3").check(t, 0, "there are no queues in an outbox named o3")
+	f.runAt(t, "queue", "ls", "--outbox", "o3").check(t, 0, "there are no queues in an outbox named o3 on this node")
 	if got := f.runAt(t, "queue", "ls", "--json"); got.code != 0 || !strings.Contains(got.out, `"remedy": "bucket-relay queue move x@gone"`) {
 		t.Errorf("as JSON: %+v", got)
 	}

@@ -1,9 +1,11 @@
 package fleet
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -30,6 +32,22 @@ func TestTokenOfASiteLastsWhileItsFallbackDoes(t *testing.T) {
 		s := e.site("shop", now)
 		if s.SetCondition(e.condition(s, spool.Condition{}, Surroundings{}, now)); s.Status != c.status || !s.TokenExpires.Equal(now.Add(c.want)) {
 			t.Errorf("%s: the site is %s (%s), and its token lasts %v; want %s and %v", name, s.Status, s.Reason, s.TokenExpires.Sub(now), c.status, c.want)
+		}
+	}
+}
+
+func TestWorkingMachinesThatWereInvitedUnderOneNameAreStuck(t *testing.T) {
+	t.Parallel()
+	for status, revoked := range map[string][]string{httpapi.StatusStuck: nil, httpapi.StatusOK: {"t1"}} {
+		book, now := &Book{entries: map[string]*entry{}}, time.Now()
+		for _, id := range []string{"1", "2"} {
+			book.entries["n"+id] = &entry{heard: now, SiteRecord: httpapi.SiteRecord{
+				NodeID: "n" + id, Contact: now, Token: "t" + id, TokenName: "shop", TokenExpires: now.Add(time.Hour),
+			}}
+		}
+		sites := book.List(Surroundings{Table: fsm.Table{Revoked: revoked}})
+		if s := sites[0]; s.Name != "shop" || s.Status != status || status == httpapi.StatusStuck && !strings.Contains(sites[1].Reason, "2 machines were invited as shop") {
+			t.Errorf("with the revoked tokens %v, got %+v; want the site %s", revoked, sites, status)
 		}
 	}
 }
