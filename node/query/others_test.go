@@ -33,7 +33,7 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 	}
 	defer c.Close()
 	for name, want := range map[string]string{"old": "older version", "refused": "rejected the request: ", "silent": "not respond in time", "offline": "is unreachable"} {
-		a := queryOne(t.Context(), network.Other{Client: c, Lost: true}, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
+		a := queryOne(t.Context(), network.Other{NodeID: "n", Client: c, Lost: true}, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 			return c.Trace(ctx, name, true)
 		})
 		if got := a.failure(); !strings.Contains(got, want) {
