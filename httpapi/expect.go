@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -45,6 +46,23 @@ func (e *Expectation) SetCondition(c spool.Condition) {
 func (e Expectation) Condition() spool.Condition {
 	return newCondition(e.Status, e.Reason, e.Remedy, e.Since)
 }
+
+// Overdue has the expectations with an overdue file, by the lower-case name of the sender.
+type Overdue map[string][]Expectation
+
+// OverdueBySender indexes expectations by their missing senders.
+func OverdueBySender(all []Expectation) Overdue {
+	overdue := Overdue{}
+	for _, e := range all {
+		for _, sender := range e.Missing {
+			overdue[strings.ToLower(sender)] = append(overdue[strings.ToLower(sender)], e)
+		}
+	}
+	return overdue
+}
+
+// Of returns the expectations whose file is overdue from a sender.
+func (o Overdue) Of(sender string) []Expectation { return o[strings.ToLower(sender)] }
 
 // SharedSettings is the response to GET /v1/internal/settings. It has a checksum of each setting that all
 // members should share. A checksum is empty if the setting is absent.

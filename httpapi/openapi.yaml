@@ -1862,6 +1862,7 @@ components:
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck' }
+        late: { type: array, items: { type: string }, description: 'Has the names of the expectations whose file is overdue from the site. It does not affect `status`, because an expectation reports all of its late senders as one problem. Only the list of sites has it.' }
         token: { type: string, description: 'id of the site''s token' }
         token_expires: { type: string, format: date-time, description: 'Omitted if the site has no token. If the site is silent or its renewed token has expired, and the token in its token file lasts longer, it is the expiry of that token.' }
         revoked: { type: boolean, description: 'the token is revoked' }

@@ -52,6 +52,10 @@ type Site struct {
 	Remedy string     `json:"remedy,omitempty"` // what an operator can do
 	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck
 
+	// Late has the names of the expectations whose file is overdue from the site. It does not affect Status, because
+	// an expectation reports all of its late senders as one problem. Only the list of sites has it.
+	Late []string `json:"late,omitempty"`
+
 	Token string `json:"token,omitempty"` // id of the site's token
 	// TokenExpires is omitted if the site has no token. If the site is silent or its renewed token has expired, and
 	// the token in its token file lasts longer, it is the expiry of that token.

@@ -36,7 +36,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
 		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, Reject: legacy.Reject,
-		Page: page.New(page.Config{Network: n.overview, Authorize: authorize}), ResolveSession: sessions.Resolve,
+		Page: page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
@@ -68,7 +68,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 		scraped.Polls = table.Waiting
 	}
 	return []admin.Handlers{
-		table.Handlers(), n.network.Handlers(), n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
+		table.Handlers(), n.network.Handlers(n.expected.MarkLate), n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
 		access.Invitations{Tokens: n.access.Tokens(n.network), Network: n.network}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}

@@ -119,6 +119,15 @@ func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
 	if n := received.Count("STUCK expect sales: no file sales*.csv arrived"); n != 1 {
 		t.Errorf("the webhook got %d messages", n)
 	}
+	listed, err := clientOf(t, members[leader]).Sites(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, site := range listed.Sites { // the condition stays ok, so a site causes no message of its own
+		if isLate := slices.Equal(site.Late, []string{"sales"}); isLate == (site.Name == "shop-1") || site.Status == httpapi.StatusStuck {
+			t.Errorf("site %s is %s, and late for %q", site.Name, site.Status, site.Late)
+		}
+	}
 	before := members[leader].Status()
 	_, metrics := fetch(t, hook.Client(), http.MethodGet, "http://"+members[leader].Addr()+"/metrics", "", "")
 	if before.Status != httpapi.StatusStuck || !before.Ready || !strings.Contains(metrics, `relay_expect_missing_senders{expect="sales"} 2`) {

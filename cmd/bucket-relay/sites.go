@@ -34,7 +34,8 @@ member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
 oldest one. TOKEN is the time until its token expires, or revoked, or renews if
 the token renews itself and the site is in contact or has more than 14 days
 left. STATUS is ok, waiting (recovers by itself) or stuck (an operator must
-act). A site that has missed three heartbeats is silent.
+act). A site that has missed three heartbeats is silent. A site is late if a
+file that the setting expect requires of it is overdue.
 
 A line below a site counts the files that it has delivered and retains until
 they are processed. They are not part of BACKLOG. A site reports them once the
@@ -58,7 +59,7 @@ them or gives each its own token. They still send and receive files.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
 	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
@@ -83,7 +84,7 @@ func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error
 
 func isUntroubled(s httpapi.Site) bool {
 	sharesName := strings.Contains(s.Name, "~")
-	return s.Condition().OK() && !sharesName && !lagsBehind(s) && s.Dead+s.Retained.Failed == 0 && (s.TokenExpires == nil || renewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
+	return s.Condition().OK() && len(s.Late) == 0 && !sharesName && !lagsBehind(s) && s.Dead+s.Retained.Failed == 0 && (s.TokenExpires == nil || renewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 func sitesTable(sites []httpapi.Site) *console.Table {
@@ -96,11 +97,26 @@ func sitesTable(sites []httpapi.Site) *console.Table {
 		}
 		rights, _ := s.RightsState()
 		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),
-			backlog, oldestAge(s), dead, tokenCell(s), rights, conditionText(s.Condition()))
+			backlog, oldestAge(s), dead, tokenCell(s), rights, siteStatusText(s))
 		addRemedy(t, s.Remedy)
+		if len(s.Late) > 0 && s.Condition().OK() {
+			addRemedy(t, "check the program that writes the file at the site; `bucket-relay status` shows the deadline")
+		}
 		addRetained(t, s.Retained)
 	}
 	return t
+}
+
+// siteStatusText returns the column STATUS.
+func siteStatusText(s httpapi.Site) string {
+	if len(s.Late) == 0 {
+		return conditionText(s.Condition())
+	}
+	late := "late: expected file missing (" + strings.Join(s.Late, ", ") + ")"
+	if s.Condition().OK() {
+		return late
+	}
+	return conditionText(s.Condition()) + "; " + late
 }
 
 func sinceContact(s httpapi.Site) string { return console.Age(max(0, time.Since(s.LastContact))) }

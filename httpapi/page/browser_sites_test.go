@@ -3,9 +3,12 @@ package page
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
 )
 
@@ -117,4 +120,94 @@ func TestPageMarksLateSites(t *testing.T) {
 	b.Want("a late site", text(`#sites [data-name="shop-5"]`, `late\s+shop-5.*expected file missing: stock`))
 	b.Want("a silent site", text(`#sites [data-name="shop-2"]`, `silent\s+shop-2.*expected file missing: stock`))
 	b.Shot("shops-late")
+	click(b, "#view-overview")
+	b.Want("the same in the overview", text("#summary", `Sites ok\s+2 of 5`)+` && `+text("#diagram", `shop-5\s+site late`))
+	b.Shot("shops-late-overview")
+}
+
+func TestPageReadsTypedOptionsAndWarnsOfUnknownClusters(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	b.Scheme("light", "reduce")
+	b.Visit(s.serve(t, nil)+"#sites", 390, 800)
+	b.Want("the list", text("#sites", "shop-1"))
+	b.Want("Log out beside the title", `(() => {
+		const button = Object.assign(document.querySelector('#logout'), { hidden: false });
+		return button.getBoundingClientRect().top < document.querySelector('h1').getBoundingClientRect().bottom;
+	})()`)
+	press(b, "#sites", "Invite")
+	fill(b, "#site-name", "shop-6")
+	fill(b, "#send", "sales,processed")
+	press(b, "#dialog", "Continue")
+	b.Want("no option for an outbox", text("#dialog", `only an inbox has options`))
+	fill(b, "#send", "sales")
+	fill(b, "#collect", "prices,by-sender")
+	fill(b, "#collect", "prices,replace, returns,processed")
+	b.Shot("invite-options")
+	press(b, "#dialog", "Continue")
+	b.Want("the options", text("#dialog", `collects prices \(replace\), returns \(processed\)\..*cluster returns does not exist yet`))
+	press(b, "#dialog", "Cancel")
+
+	const row = `#sites [data-name="shop-3"]`
+	click(b, row+" summary")
+	press(b, row, "Change")
+	fill(b, "#send", "sales, alarm")
+	fill(b, "#collect", "prices,processed,replce")
+	press(b, "#dialog", "Continue")
+	b.Want("the warnings", text("#dialog", `prices \(processed\).*cluster alarm does not exist.*cluster replce does not exist`)+` && !`+text("#dialog", `cluster (sales|prices) does`))
+	b.Shot("change-warnings")
+}
+
+func TestPageCountsTheFilesForASiteThatLeaves(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	id := s.sites[1].Collectors[0]
+	s.nodes[0].Queues = append(s.nodes[0].Queues, httpapi.Queue{
+		Queue: "prices@" + id, Cluster: "prices", Collector: id, Files: 1, Retained: httpapi.Retained{Files: 3},
+	})
+	b.Visit(s.serve(t, nil)+"#sites", 1400, 900)
+	const row = `#sites [data-name="shop-2"]`
+	click(b, row+" summary")
+	for _, button := range []string{"Revoke", "Remove"} {
+		press(b, row, button)
+		b.Want("the files in "+button, text("#dialog", button+`.*have 1 file queued for the site.*retain 3 files`))
+		b.Shot("files-" + button)
+		press(b, "#dialog", "Cancel")
+	}
+}
+
+func TestPageShowsAQueriedSiteUntilItsRightsChange(t *testing.T) {
+	b, s, earlier := pagetest.Open(t), newShopsNetwork(5), time.Now().Add(-9*time.Minute)
+	s.siteReports = map[string]NodeReport{"shop-3": {
+		Spools: []httpapi.Spool{
+			{Name: "out", Kind: httpapi.KindOutbox},
+			{Name: "unused", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{LastFile: &earlier}},
+			{Name: "used", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{LastFile: &earlier, Published: 1}},
+		},
+		Queues: []httpapi.Queue{{Spool: "out", Queue: "sales@sales-68c9", Cluster: "sales", Collector: "sales-68c9", CollectorName: "sales on h2", Files: 1, Status: httpapi.StatusStuck}},
+	}}
+	b.Visit(s.serve(t, nil)+"#sites", 1400, 900)
+	const row = `#sites [data-name="shop-3"]`
+	click(b, row+" summary")
+	press(b, row, "Query the site")
+	b.Want("names and times", text(row, `sales on h2.*inbox unused\s+no file for \d+ min.*inbox used\s+last file \d+ min ago`))
+	b.Shot("queried")
+	press(b, row, "Move")
+	b.Want("the name in the dialog", text("#dialog", `queued for sales on h2`))
+	press(b, "#dialog", "Cancel")
+	b.Run(pagetest.Eval(`{ const row = document.querySelector('` + row + `'); row.show({ ...row.item, rights: {} }, ...row.firstChild.children) }`))
+	b.Want("the last report in place of the response", `!`+text(row, `inbox unused|As the site responded`))
+}
+
+func TestPageListsUnusedInvitations(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	s.rights = fsm.Table{Revoked: []string{"c3"}, Grants: []fsm.Grant{
+		{Token: "a1", Site: "shop-8", LifetimeMS: 1000}, {Token: "b2", Site: "expired", ExpiresMS: 1},
+		{Token: "c3", Site: "revoked", LifetimeMS: 1000}, {Token: "token1", Site: "shop-1", LifetimeMS: 1000},
+	}}
+	b.Visit(s.serve(t, nil)+"#sites", 1400, 900)
+	b.Want("only the unused invitation", text("#invitations", `^invited\s+shop-8.*token revoke a1\.$`))
+	for _, width := range []int64{1400, 390} {
+		b.Run(chromedp.EmulateViewport(width, 900), pagetest.Eval(`document.querySelector('#logout').style.setProperty('display', 'block', 'important')`))
+		b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= innerWidth`)
+		b.Shot(fmt.Sprint("invitations-", width))
+	}
 }

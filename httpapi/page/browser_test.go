@@ -164,7 +164,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.Scheme("light", "reduce")
 	b.Visit(addr, 1280, 800)
 	b.Want("the end of a long path, and an upload without a rate", text(`.lane[data-id="archive"]`, `…\/exports\/out.*sending`))
-	b.Want("the dead letters in the diagram", text(`.lane[data-id="images"]`, `250 dead letters`))
+	b.Want("the dead letters in the diagram", text(`.lane[data-id="images"]`, `stuck 250 dead`))
 	const awaitsWindow = `.problem[data-id="queue archive@vault"]`
 	b.Want("no move for files that wait for a window", text(awaitsWindow, `send window.*Details`)+` && !`+text(awaitsWindow, `Move`))
 	const stuckQueue = `.problem[data-id^="queue"]`

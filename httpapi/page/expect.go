@@ -2,7 +2,6 @@ package page
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
@@ -27,14 +26,12 @@ func (s *survey) expectations() (all []httpapi.Expectation) {
 
 // markLateSites marks the sites whose expected files are overdue, and sorts them before the sites that are ok.
 func (s *survey) markLateSites() {
-	missing := map[string][]string{} // names of expectations, by sender
-	for _, e := range s.expectations() {
-		for _, sender := range e.Missing {
-			missing[strings.ToLower(sender)] = append(missing[strings.ToLower(sender)], e.Name)
-		}
-	}
+	overdue := httpapi.OverdueBySender(s.expectations())
 	for i := range s.sites {
-		s.sites[i].Late = missing[strings.ToLower(s.sites[i].Name)]
+		site := &s.sites[i]
+		for _, e := range overdue.Of(site.Name) {
+			site.Late, site.lateIn = append(site.Late, e.Name), append(site.lateIn, e.Cluster)
+		}
 	}
 	slices.SortStableFunc(s.sites, siteOrders["status"])
 }

@@ -3,6 +3,7 @@ package page
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -38,7 +39,7 @@ func TestMissingFilesAreOneProblemForAllMembers(t *testing.T) {
 // newLateShopsNetwork returns five shops, of which the silent shop-2 and the healthy shop-5 have missed a file.
 func newLateShopsNetwork() *fakeNetwork {
 	s := newShopsNetwork(5)
-	e := httpapi.Expectation{Name: "stock", State: httpapi.ExpectMissing, Missing: []string{"shop-2", "shop-5"}, Unknown: []string{"shop-1"}}
+	e := httpapi.Expectation{Name: "stock", Cluster: "sales", State: httpapi.ExpectMissing, Missing: []string{"shop-2", "shop-5"}, Unknown: []string{"shop-1"}}
 	e.SetCondition(spool.Stuck("no file arrived", "check the export"))
 	s.nodes[0].Status.Expectations = []httpapi.Expectation{e}
 	return s
@@ -50,6 +51,7 @@ func TestSitesWithAMissingFileAreListedAsLate(t *testing.T) {
 	for query, want := range map[string][]string{
 		"":                     {"shop-4 []", "shop-2 [stock]", "shop-5 [stock]", "shop-1 []", "shop-3 []"},
 		"filter=late":          {"shop-2 [stock]", "shop-5 [stock]"},
+		"filter=ok":            {"shop-4 []", "shop-1 []", "shop-3 []"}, // shop-4 is revoked
 		"by=status&group=late": {"shop-5 [stock]"},
 	} {
 		var list SiteList
@@ -61,5 +63,24 @@ func TestSitesWithAMissingFileAreListedAsLate(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("%q: got %q, want %q", query, got, want)
 		}
+	}
+}
+
+func TestLateSiteIsNotOKInTheTotalsAndTheDiagram(t *testing.T) {
+	t.Parallel()
+	v := viewOf(t, newLateShopsNetwork(), "")
+	var late []string
+	for _, lane := range v.Flow.Lanes {
+		for _, end := range lane.From {
+			if end.Status == statusLate {
+				late = append(late, lane.Name+" "+end.Name)
+			}
+		}
+	}
+	if v.Summary.SitesOK != 2 || !slices.Equal(late, []string{"sales shop-5"}) {
+		t.Errorf("%d sites are ok, and the diagram marks %q", v.Summary.SitesOK, late)
+	}
+	if got := titles(v.Problems.Rows); slices.ContainsFunc(got, func(title string) bool { return strings.Contains(title, "shop-5") }) {
+		t.Errorf("the late site has a problem of its own: %q", got)
 	}
 }

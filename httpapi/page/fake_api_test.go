@@ -9,12 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
 
 func (s *fakeNetwork) adminConfig(authorize httpapi.Authorize) admin.Config {
-	return admin.Config{Authorize: authorize, At: s.At, Page: New(Config{Network: s, Authorize: authorize, CacheTime: time.Millisecond})}
+	table := func() fsm.Table { return s.rights }
+	return admin.Config{Authorize: authorize, At: s.At, Page: New(Config{Network: s, Table: table, Authorize: authorize, CacheTime: time.Millisecond})}
 }
 
 // handlers returns the routes of the admin API that the page's scripts use.

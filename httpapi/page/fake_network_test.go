@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
@@ -16,6 +17,9 @@ import (
 // fakeNetwork simulates a network. One node serves the requests for all nodes and records the
 // changes.
 type fakeNetwork struct {
+	rights      fsm.Table             // only its grants and revoked tokens
+	siteReports map[string]NodeReport // responses of QuerySite, by name
+
 	mu      sync.Mutex
 	nodes   []NodeReport
 	table   httpapi.Clusters
@@ -49,6 +53,9 @@ func (s *fakeNetwork) QuerySite(_ context.Context, id string) (NodeReport, error
 	s.queried = append(s.queried, id)
 	if id == "behind NAT" {
 		return NodeReport{}, fmt.Errorf("%w: the site has no tunnel", httpapi.ErrUnavailable)
+	}
+	if report, found := s.siteReports[id]; found {
+		return report, nil
 	}
 	return NodeReport{
 		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77}},

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/login"
 )
@@ -40,6 +41,8 @@ const defaultCacheTime = 2 * time.Second
 // Config configures the page.
 type Config struct {
 	Network Network
+	// Table returns the table with the rights of the sites. If it is nil, the page lists no unused invitations.
+	Table func() fsm.Table
 	// Authorize determines only whether the page offers actions to a viewer. Nil allows everything.
 	Authorize httpapi.Authorize
 	// CacheTime is how long all viewers share the state that was collected from the nodes. Zero
@@ -135,7 +138,13 @@ func (h *handler) sites(r *http.Request) (SiteList, error) {
 		return SiteList{}, err
 	}
 	rows := sortedSites(matching(s.sites, filterOf(r)), r.FormValue("sort"), r.FormValue("reverse") != "")
-	return newSiteList(rows, r.FormValue("by"), r.FormValue("group"), offset(r)), nil
+	list := newSiteList(rows, r.FormValue("by"), r.FormValue("group"), offset(r))
+	var unused []Invitation
+	if h.cfg.Table != nil {
+		unused = unusedInvitations(h.cfg.Table(), s.sites, s.at)
+	}
+	list.Invitations = paginate(matching(unused, filterOf(r)), 0)
+	return list, nil
 }
 
 // site queries one site. The page calls it only on the operator's request, because the site's link
@@ -153,7 +162,7 @@ func (h *handler) site(r *http.Request) (List[SpoolRow], error) {
 	if err != nil {
 		return List[SpoolRow]{}, err
 	}
-	rows := report.spoolRows(s.names)
+	rows := report.spoolRows(collectorNames{s.names.WithNamesOf(report.Queues)})
 	return List[SpoolRow]{Rows: append([]SpoolRow{}, rows...), Total: len(rows), Size: len(rows)}, nil
 }
 

@@ -53,8 +53,11 @@ type SpoolRow struct {
 	Acknowledge string              `json:"acknowledge,omitempty"`
 	Unprotected httpapi.Unprotected `json:"unprotected,omitzero"`
 	LastFile    *time.Time          `json:"last_file,omitempty"`
-	Paused      bool                `json:"paused,omitempty"` // the whole outbox is paused
-	Queues      []QueueRow          `json:"queues"`           // the worst queues and pools that have queued or retained files
+	// IdleSince replaces LastFile if the inbox has published no file since its node started. The node then reports
+	// the time of an earlier file or of the inbox's creation, and does not say which.
+	IdleSince *time.Time `json:"idle_since,omitempty"`
+	Paused    bool       `json:"paused,omitempty"` // the whole outbox is paused
+	Queues    []QueueRow `json:"queues"`           // the worst queues and pools that have queued or retained files
 	spool.Condition
 }
 
@@ -125,6 +128,9 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 		}
 		if sp.Inbox != nil {
 			row.Files, row.OldestS, row.LastFile = 0, 0, sp.Inbox.LastFile
+			if sp.Inbox.Published == 0 {
+				row.LastFile, row.IdleSince = nil, row.LastFile
+			}
 			row.Acknowledge, row.Unprotected = sp.Inbox.Acknowledge, sp.Inbox.Unprotected
 			if u := sp.Inbox.Unread; u != nil {
 				row.Files = u.Files

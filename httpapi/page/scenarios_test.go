@@ -40,7 +40,7 @@ func newHealthyNetwork(names ...string) *fakeNetwork {
 // no reachable collector.
 func newStuckNetwork(names ...string) *fakeNetwork {
 	s := newHealthyNetwork(names...)
-	rejected := spool.Stuck("cannot send 2026/a.jpg, because collector images_b on n3 does not accept files in subdirectories",
+	rejected := spool.Stuck("cannot send 2026/a.jpg, because collector images on n3 does not accept files in subdirectories",
 		"set `subdirectories: true` for that collector and reload its node")
 	rejected.Since = time.Now().Add(-14 * time.Minute)
 	s.addQueue(0, "images@images_b", 231, 840, rejected)

@@ -45,21 +45,26 @@ type SiteRow struct {
 	// RightsState and RightsNote are set if the site does not follow the centre, or needs a step before it can.
 	RightsState string `json:"rights_state,omitempty"`
 	RightsNote  string `json:"rights_note,omitempty"`
+	// QueuedFor and RetainedFor count the files that the members have queued and retain for the site's inboxes.
+	QueuedFor   int `json:"queued_for,omitempty"`
+	RetainedFor int `json:"retained_for,omitempty"`
 	// Late has the names of the expectations whose file is overdue from the site.
 	Late []string `json:"late,omitempty"`
 	spool.Condition
 
-	lockedOut string // why the network rejects the site's token; empty if it is valid
+	token     string   // id
+	lockedOut string   // why the network rejects the site's token; empty if it is valid
+	lateIn    []string // the clusters of the expectations in Late
 	sends     []httpapi.SiteQueue
 	spools    []httpapi.Spool
 }
 
 func (r SiteRow) matches(f filter) bool {
-	return f.matches(r.Name, r.Version, string(r.Status), r.Address, r.RightsState) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
+	return f.matches(r.Name, r.Version, string(r.listedStatus()), r.Address, r.RightsState) || f.matches(slices.Concat(r.Collectors, r.Sends, r.Collects)...) ||
 		r.Revoked && f.matches("revoked") || len(r.Late) > 0 && f.matches(string(statusLate))
 }
 
-// listedStatus returns the status in the list of sites. The condition omits late files, which are one problem for
+// listedStatus returns the status in the list of sites and in the totals. The condition omits late files, which are one problem for
 // all sites and no fault of the relay.
 func (r SiteRow) listedStatus() spool.Status {
 	if len(r.Late) > 0 && worseFirst(statusLate, r.Status) < 0 {
@@ -70,7 +75,8 @@ func (r SiteRow) listedStatus() spool.Status {
 
 // SiteList is the response to GET /page/sites.json.
 type SiteList struct {
-	Groups []SiteGroup `json:"groups"` // the largest groups, sorted by name
+	Groups      []SiteGroup      `json:"groups"`      // the largest groups, sorted by name
+	Invitations List[Invitation] `json:"invitations"` // the first page of those that match the filter
 	List[SiteRow]
 }
 
@@ -97,7 +103,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
 			Retained: site.Retained, TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
 			Verified: site.Verified, LastSent: site.LastSent, LastReceived: site.LastReceived, Rights: site.Rights,
-			Condition: conditionOf(site.Condition()), sends: site.Sends, spools: site.Spools,
+			Condition: conditionOf(site.Condition()), token: site.Token, sends: site.Sends, spools: site.Spools,
 		}
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
 		if row.Revoked = site.Revoked; row.Revoked {
@@ -140,6 +146,21 @@ func (r *SiteRow) setClusters(site httpapi.Site, collects []string) {
 	r.Collects = collects
 	for _, q := range site.Sends {
 		r.Sends = append(r.Sends, q.Cluster)
+	}
+}
+
+// countFilesForSites sets QueuedFor and RetainedFor from the rows of the queues.
+func (s *survey) countFilesForSites() {
+	byID := make(map[string]*SiteRow, len(s.sites))
+	for i := range s.sites {
+		byID[s.sites[i].ID] = &s.sites[i]
+	}
+	for _, queues := range s.queues {
+		for _, q := range queues {
+			if site := byID[q.nodeID]; site != nil {
+				site.QueuedFor, site.RetainedFor = site.QueuedFor+q.Files, site.RetainedFor+q.Retained.Files
+			}
+		}
 	}
 }
 
@@ -254,6 +275,9 @@ func (p laneParts) addSite(site SiteRow, rates arrivals) {
 		}
 		rates.measure(&end, site, q.Cluster)
 		end.worsen(site.Condition)
+		if slices.Contains(site.lateIn, q.Cluster) {
+			end.worsen(spool.Condition{Status: statusLate, Reason: "an expected file is missing"})
+		}
 		p.senders[q.Cluster] = append(p.senders[q.Cluster], end)
 	}
 }

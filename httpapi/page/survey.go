@@ -123,6 +123,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	s.names = s.collectorNames()
 	s.markLateSites()
 	s.queues = s.queueRows()
+	s.countFilesForSites()
 	s.clusterRows, s.nodeRows, s.deadRows = s.newClusterRows(), s.newNodeRows(), s.newDeadRows()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())
 	s.lanes, s.chart = s.newLanes(), s.newChart()

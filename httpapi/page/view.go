@@ -68,7 +68,7 @@ func (s *survey) summary() Summary {
 		f.Retained = f.Retained.Plus(n.Retained)
 	}
 	for _, site := range s.sites {
-		if !isTroubled(site.Status) {
+		if !isTroubled(site.listedStatus()) {
 			f.SitesOK++
 		}
 		f.Files, f.OldestS, f.Dead = f.Files+site.Files, max(f.OldestS, site.OldestS), f.Dead+site.Dead

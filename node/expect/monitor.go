@@ -111,6 +111,22 @@ func (m *Monitor) Report(st *httpapi.Status, since func(health.Issue) health.Iss
 	return append(issues, m.issues...)
 }
 
+// MarkLate sets the field Late of the sites whose file is overdue. It never blocks.
+func (m *Monitor) MarkLate(sites []httpapi.Site) {
+	var results []httpapi.Expectation
+	m.mu.Lock()
+	for _, e := range m.entries {
+		results = append(results, e.result.Expectation)
+	}
+	m.mu.Unlock()
+	overdue := httpapi.OverdueBySender(results)
+	for i := range sites {
+		for _, e := range overdue.Of(sites[i].Name) {
+			sites[i].Late = append(sites[i].Late, e.Name)
+		}
+	}
+}
+
 // Handlers returns the handler with which other members compare their settings.
 func (m *Monitor) Handlers() admin.Handlers {
 	return admin.Handlers{"GET /v1/internal/settings": func(w http.ResponseWriter, _ *admin.Request) error {

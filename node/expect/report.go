@@ -48,9 +48,17 @@ func (t *tally) report(v verdict, s scope, now time.Time) result {
 		if since := v.doubt.failingSince; !since.IsZero() && now.Sub(since) < failureGrace {
 			c.Status = spool.StatusWaiting
 		}
+	case len(s.senders) == 0 && !s.hasCollector:
+		e.State = httpapi.ExpectUnknown
+		c = spool.Waiting(fmt.Sprintf("cluster %s has no collector, and no site that matches %s may send to it, so no file is expected", t.Cluster, strings.Join(t.From, ", ")),
+			"compare `cluster` with the names in `bucket-relay clusters`, and `from` with those in `bucket-relay sites`")
+	case len(s.senders) == 0 && s.hasBarredSites:
+		e.State = httpapi.ExpectUnknown
+		c = spool.Waiting(fmt.Sprintf("no site that matches %s may send to cluster %s, so no file is expected", strings.Join(t.From, ", "), t.Cluster),
+			fmt.Sprintf("correct `cluster`, or run `bucket-relay sites set SITE --send %s`", t.Cluster))
 	case len(s.senders) == 0:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(fmt.Sprintf("no site matches %s, so no file is expected", strings.Join(t.From, ", ")),
+		c = spool.Waiting(fmt.Sprintf("no site matches %s, so no file is expected in cluster %s", strings.Join(t.From, ", "), t.Cluster),
 			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined, and until it is revoked or may no longer send to the cluster")
 	case len(s.unmatched) > 0:
 		e.State = httpapi.ExpectUnknown

@@ -32,7 +32,9 @@ type scope struct {
 	// witnesses has the node ids of the members whose history must be complete to prove that a file is missing.
 	witnesses    []string
 	hasCollector bool
-	unmatched    []string // the names without wildcards in from that no member or site has
+	// hasBarredSites is set if from matches a site that may not send to the cluster.
+	hasBarredSites bool
+	unmatched      []string // the names without wildcards in from that no member or site has
 }
 
 // scopeOf returns the rule's scope in a network.
@@ -61,6 +63,9 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 	}
 	if len(r.From) > 0 {
 		s.senders, s.unmatched = append(s.senders, r.sitesOf(net, unrecorded)...), r.unmatchedNames(net)
+		s.hasBarredSites = slices.ContainsFunc(net.sites, func(site httpapi.Site) bool {
+			return !site.Revoked && r.matches(site.Name) && !r.selects(site, net.table)
+		})
 		slices.SortFunc(s.senders, func(a, b sender) int { return httpapi.CompareNames(a.name, b.name) })
 		return s
 	}

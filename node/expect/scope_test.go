@@ -1,6 +1,8 @@
 package expect
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -27,4 +29,18 @@ func TestNameThatNoNodeHasIsReported(t *testing.T) {
 		n.deliver("07-01 23:00", "shop-1", "n1")
 		n.wantCondition(n.want("07-02 07:00", "unknown"), httpapi.StatusWaiting, "no site or member is named deopt, so")
 	})
+}
+
+func TestReasonNamesAClusterThatNoSiteMaySendTo(t *testing.T) {
+	for cluster, want := range map[string]string{"sale": "cluster sale has no collector", "sales": "no site that matches shop-* may send to cluster sales"} {
+		rule := nightly
+		rule.Cluster, rule.From = cluster, []string{"shop-*"}
+		simulate(t, rule, "07-01 12:00", func(n *fakeNetwork) {
+			for _, site := range n.sites {
+				n.table.Grants = append(n.table.Grants, fsm.Grant{Token: site.Token, Scopes: []string{"send:alarms"}})
+			}
+			slices.SortFunc(n.table.Grants, func(a, b fsm.Grant) int { return strings.Compare(a.Token, b.Token) })
+			n.wantCondition(n.want("07-02 07:00", "unknown"), httpapi.StatusWaiting, want)
+		})
+	}
 }

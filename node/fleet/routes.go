@@ -23,14 +23,15 @@ type Collectors interface {
 
 // siteRoutes serves the sites in the admin API.
 type siteRoutes struct {
-	tracker func() (*Tracker, error)
-	network Collectors
+	tracker  func() (*Tracker, error)
+	network  Collectors
+	markLate func([]httpapi.Site)
 }
 
 // Handlers returns the handlers of the admin API for sites. tracker returns an error unless the node is a
-// running member.
-func Handlers(tracker func() (*Tracker, error), network Collectors) admin.Handlers {
-	s := siteRoutes{tracker, network}
+// running member. markLate sets the field Late in the list.
+func Handlers(tracker func() (*Tracker, error), network Collectors, markLate func([]httpapi.Site)) admin.Handlers {
+	s := siteRoutes{tracker, network, markLate}
 	return admin.Handlers{
 		"GET /v1/sites":               s.serveSites,
 		"DELETE /v1/sites/{site}":     s.serveRemoveSite,
@@ -44,7 +45,9 @@ func (s siteRoutes) serveSites(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: append([]httpapi.Site{}, t.List()...)})
+	sites := append([]httpapi.Site{}, t.List()...)
+	s.markLate(sites)
+	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: sites})
 }
 
 func (s siteRoutes) serveRemoveSite(w http.ResponseWriter, r *admin.Request) error {

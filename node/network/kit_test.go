@@ -125,7 +125,7 @@ func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	must(err)
 	n.addr = ln.Addr().String()
 	n.server = &http.Server{Handler: admin.New(admin.Config{Logger: log, Reject: legacy.Reject},
-		n.Handlers(), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),
+		n.Handlers(func([]httpapi.Site) {}), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),
 	)}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = n.server.Serve(ln) })

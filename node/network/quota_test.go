@@ -31,7 +31,7 @@ func TestCollectorsOfATokenAreLimited(t *testing.T) {
 	}
 	h := admin.New(admin.Config{Identify: func(r *http.Request) httpapi.Caller {
 		return httpapi.Caller{Site: map[string]string{"shop": "shop"}[via.ShownToken(r.Context())]}
-	}}, via.Handlers())
+	}}, via.Handlers(func([]httpapi.Site) {}))
 	put := func(token, node string, number int) (w *httptest.ResponseRecorder) {
 		for w == nil || w.Code == http.StatusServiceUnavailable && t.Context().Err() == nil { // a busy machine may hold an election
 			w = httptest.NewRecorder()

@@ -10,11 +10,11 @@ import (
 )
 
 // Handlers returns the handlers of the admin API for members, clusters, collectors, snapshots and sites. A
-// static network has none.
+// static network has none. markLate sets the field Late in the list of sites.
 //
 // Changes are forwarded to the leader. Any error other than ErrNoLeader and ErrNoQuorum means that nothing
 // was changed.
-func (n *Network) Handlers() admin.Handlers {
+func (n *Network) Handlers(markLate func([]httpapi.Site)) admin.Handlers {
 	if n.isStatic() {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (n *Network) Handlers() admin.Handlers {
 		"GET /v1/snapshot": serveSave(n.SaveSnapshot),
 		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),
 	}
-	maps.Copy(handlers, fleet.Handlers(n.tracker, n))
+	maps.Copy(handlers, fleet.Handlers(n.tracker, n, markLate))
 	maps.Copy(handlers, fleet.RightsHandlers(n.tracker, n))
 	return handlers
 }

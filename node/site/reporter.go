@@ -54,9 +54,10 @@ type Reporter struct {
 
 	last      httpapi.SiteReport
 	lastAt    time.Time
-	serial    string    // identifies last; "" if the next poll must carry a report
-	connected time.Time // when the site last reached a server after a start or a failure
-	early     *rate.Limiter
+	serial    string        // identifies last; "" if the next poll must carry a report
+	connected time.Time     // when the site last reached a server after a start or a failure
+	early     *rate.Limiter // for polls that end because the site is stuck or has recovered
+	reshaped  *rate.Limiter // for polls that end because an outbox or inbox was added or removed
 	bytes     *rate.Limiter // for changed reports
 	retained  *rate.Limiter // for reports in which only the retained files have changed
 }
@@ -65,7 +66,8 @@ type Reporter struct {
 func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
+		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		bytes:    rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
 	}
 }
 
@@ -96,8 +98,8 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 	}
 }
 
-// AwaitUrgent returns true when the site has become stuck or has recovered since its last report, and a
-// poll that ends at the given time should not delay that news. The next poll then carries a report.
+// AwaitUrgent returns true when the site has become stuck, has recovered or has other outboxes or inboxes since its last
+// report, and a poll that ends at the given time should not delay that news. The next poll then carries a report.
 // AwaitUrgent returns false when ctx ends, or when the poll is about to end anyway.
 func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 	_, outdated := r.source.Sampled()
@@ -112,11 +114,19 @@ func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 		}
 		var next httpapi.SiteReport
 		next, outdated = r.source.Sampled()
-		if (next.Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck) && r.early.Allow() {
+		stuckChanged := (next.Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck)
+		if stuckChanged && r.early.Allow() || !hasSameSpools(r.last, next) && r.reshaped.Allow() {
 			r.Resend()
 			return true
 		}
 	}
+}
+
+// hasSameSpools reports whether two reports list the same outboxes and inboxes, in any order.
+func hasSameSpools(a, b httpapi.SiteReport) bool {
+	return len(a.Spools) == len(b.Spools) && !slices.ContainsFunc(a.Spools, func(x httpapi.SiteSpool) bool {
+		return !slices.ContainsFunc(b.Spools, func(y httpapi.SiteSpool) bool { return x.Name == y.Name && x.Kind == y.Kind })
+	})
 }
 
 // isNews reports whether a report differs enough from the last one to be sent. The end of all retained files

@@ -217,3 +217,24 @@ func TestNewConnectionTakesExtraSamplesOnlyUntilTheSiteIsOK(t *testing.T) {
 		t.Errorf("two polls took %d samples, want 1", source.refreshes)
 	}
 }
+
+func TestNewInboxEndsAPollWithoutDelayingAnAlarm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var report httpapi.SiteReport
+		r := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return report }))
+		endsEarly := func() bool {
+			defer pollOf(r)
+			return r.AwaitUrgent(t.Context(), time.Now().Add(time.Minute))
+		}
+		pollOf(r)
+		for i := range earlyBurst + 1 {
+			report.Spools = []httpapi.SiteSpool{{Name: fmt.Sprint("in", i), Kind: httpapi.KindInbox}}
+			if got := endsEarly(); got != (i < earlyBurst) {
+				t.Errorf("change %d ended the poll: %v", i+1, got)
+			}
+		}
+		if report.Status = httpapi.StatusStuck; !endsEarly() {
+			t.Error("the changes have delayed an alarm")
+		}
+	})
+}

@@ -164,7 +164,7 @@ async function addDestinations(select, row) {
 }
 
 // loadAll returns the rows of all pages of a list.
-async function loadAll(parameters) {
+export async function loadAll(parameters) {
   const first = await call('page/rows.json', parameters);
   const starts = Array.from({ length: Math.ceil(first.total / first.size) - 1 }, (_, i) => (i + 1) * first.size);
   const rest = await Promise.all(starts.map((from) => call('page/rows.json', { ...parameters, from })));
@@ -201,12 +201,20 @@ export async function resume({ kind, name, label = `${kind} ${name}`, nodes }) {
   changed();
 }
 
+// filesForSite says how many files the members hold for the inboxes of a site.
+export const filesForSite = ({ queued_for: queued, retained_for: retained }) => [
+  p(queued && `Members have ${files(queued)} queued for the site.`),
+  p(retained && `Members retain ${files(retained)} that the site has received and not processed yet.`),
+].filter(Boolean);
+
 export function removeSite(site) {
   const collectors = site.collectors?.length ? ` and its ${count(site.collectors.length, 'collector')}` : '';
+  const held = filesForSite(site);
   confirm({
     title: `Remove site ${site.name}?`, danger: true, button: 'Remove the site',
     body: [p(`Do this only if the site is retired. The network forgets the site${collectors}. No files are deleted.`),
-      p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no queued files.'),
+      ...held, p(held.length && 'In a cluster of mode one or key, these files go to other collectors. In a cluster of mode all, they keep their queues stuck until you move or drop them.'),
+      p(site.files ? `The site last reported ${files(site.files)} that it has not delivered.` : 'The site last reported no files in its own outboxes.'),
       p(site.retained && `The site has the second copy of ${files(site.retained.files)} that no consumer has processed yet.`)],
   }, async () => {
     await change('DELETE', `v1/sites/${encodeURIComponent(site.id)}`);

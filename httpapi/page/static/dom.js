@@ -97,8 +97,11 @@ export const when = (time) => el('time', { dateTime: time, title: new Date(time)
 
 // message returns a node's message with local times, and with the commands in backticks as code.
 export function message(className, text) {
-  return text && el('span', { className }, ...localize(text).split(/`([^`]+)`/).map((part, i) => (i % 2 ? el('code', {}, part) : part)));
+  return text && el('span', { className }, ...localize(text).split(/`([^`]+)`/).map((part, i) => (i % 2 ? el('code', {}, ...withWholeFlags(part)) : withWholeFlags(part))).flat());
 }
+
+// withWholeFlags keeps a line from breaking inside a flag such as --dry-run.
+const withWholeFlags = (text) => text.split(/(--[a-z][a-z-]{0,24})/).map((part, i) => (i % 2 ? el('span', { className: 'flag' }, part) : part));
 
 let noticeTimer = 0;
 

@@ -99,7 +99,7 @@ function drawBox(box, end, lane, select) {
   box.className = `box ${colour(end, end.count)}`;
   box.title = [join(title, place), end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
   setChildren(box, el('b', {}, shortPath(title)), el('small', {}, details && `${details} `, trouble && el('span', { className: 'alert' }, `${trouble} `),
-    end.dead && el('span', { className: 'alert stuck' }, count(end.dead, 'dead letter'))));
+    end.dead && el('span', { className: 'alert stuck' }, trouble ? `${number(end.dead)} dead` : count(end.dead, 'dead letter'))));
   if (!select) return;
   box.onclick = () => {
     if (end.kind === 'inbox') select('clusters', lane.name);

@@ -2,7 +2,7 @@
 
 import { queueButtons, pause, resume, setMode } from './actions.js';
 import { badge, el, message, setButtons, setChildren, syncList, when } from './dom.js';
-import { backlog, count, duration, files, join, number, retained, senders, size } from './format.js';
+import { backlog, count, duration, files, join, number, retained, secondsSince, senders, size } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { state } from './state.js';
 
@@ -85,7 +85,7 @@ export function spoolList(nodeID, mayOperate) {
     const unread = s.files ? `${files(s.files)} unread${s.oldest_s >= 1 ? `, oldest ${duration(s.oldest_s)}` : ''}` : '';
     describe(row, s, `${s.kind} ${s.label}`, join(s.path, s.kind === 'inbox' ? unread : backlog(s.files, s.oldest_s), s.dead && count(s.dead, 'dead letter'),
       retained(s.retained), s.acknowledge && `acknowledges ${s.acknowledge} files`, unprotected(s.unprotected)),
-      s.last_file && ['last file ', when(s.last_file)]);
+      s.last_file && ['last file ', when(s.last_file)], s.idle_since && `no file for ${duration(Math.max(0, secondsSince(s.idle_since)))}`);
     const target = { kind: 'outbox', name: s.name, nodes: [nodeID()] };
     setButtons(row.lastChild, [mayOperate() && s.kind === 'outbox' && (s.paused ? ['Resume', () => resume(target)] : ['Pause …', () => pause(target, s.files)])]);
     syncList(queues, s.queues, (q) => q.queue, makeRow, (queue, q) => {

@@ -1,7 +1,7 @@
 // The actions that invite, change and revoke sites. Each asks the node for a dry run, and shows its result for
 // confirmation.
 
-import { closeDialog, confirm, openDialog } from './actions.js';
+import { closeDialog, confirm, filesForSite, loadAll, openDialog } from './actions.js';
 import { call } from './api.js';
 import { el, message, notify, setChildren, syncList } from './dom.js';
 import { files } from './format.js';
@@ -21,6 +21,7 @@ const checkbox = (label, properties) => el('label', { className: 'check' }, el('
 function ask(heading, fields, dryRun) {
   const failure = el('p', { className: 'failure', role: 'alert' }), submit = el('button', { className: 'main' }, 'Continue');
   const form = el('form', {
+    oninput: () => failure.replaceChildren(),
     onsubmit: async (event) => {
       event.preventDefault();
       submit.disabled = true;
@@ -50,20 +51,55 @@ function optionsWhere(clusters, test) {
 // optionsOf is safe for a cluster with a name such as "constructor".
 const optionsOf = (options = {}, cluster) => (Object.hasOwn(options, cluster) ? options[cluster] : []);
 
+// parseCollects splits the words of the field Collects into clusters and options, as in "orders,processed". It returns
+// the clusters, and a map from "cluster,option" to whether the option is on. A cluster in current is never an option.
+function parseCollects(text, current) {
+  const clusters = new Set(), typed = new Map();
+  let last = '';
+  for (const word of text.split(/[\s,]+/).filter(Boolean)) {
+    const option = word.replace(/^no-/, '');
+    if (last && Object.hasOwn(OPTION_EFFECTS, option) && !current.includes(word)) typed.set(`${last},${option}`, option === word);
+    else clusters.add(last = word);
+  }
+  return { clusters: [...clusters], typed };
+}
+
 // rightsFields returns the inputs for a site's rights, and a function that reads them.
 function rightsFields({ send = [], collect = [], options }) {
   const sends = textInput('send', send.join(', '), 'clusters, separated by commas'), collects = textInput('collect', collect.join(', '), 'clusters, separated by commas');
   const boxes = el('div');
   const boxesOf = (cluster) => el('div', {}, ...Object.entries(OPTION_EFFECTS).map(([name, effect]) =>
-    checkbox(`In ${cluster}, ${effect}`, { value: `${cluster},${name}`, checked: optionsOf(options, cluster).includes(name) })));
-  const drawOptions = () => syncList(boxes, without(words(collects), ['*']), (cluster) => cluster, boxesOf, () => {});
+    checkbox(`In ${cluster}, ${effect} (${name})`, { value: `${cluster},${name}`, defaultChecked: optionsOf(options, cluster).includes(name) })));
+  const drawOptions = () => {
+    const { clusters, typed } = parseCollects(collects.value, collect);
+    syncList(boxes, without(clusters, ['*']), (cluster) => cluster, boxesOf, () => {});
+    for (const box of boxes.querySelectorAll('input')) { // a typed option decides its box for as long as it is in the field
+      if (typed.has(box.value) || box.disabled) box.checked = typed.get(box.value) ?? box.defaultChecked;
+      box.disabled = typed.has(box.value);
+    }
+  };
   const isChecked = (cluster, name) => [...boxes.querySelectorAll(':checked')].some((box) => box.value === `${cluster},${name}`);
   collects.addEventListener('input', drawOptions);
   drawOptions();
   return {
     fields: [labelled('Sends to', sends), labelled('Collects', collects), boxes],
-    read: () => ({ send: words(sends), collect: words(collects), options: optionsWhere(words(collects), isChecked) }),
+    read() {
+      const { clusters, typed } = parseCollects(collects.value, collect);
+      const [misplaced] = parseCollects(sends.value, send).typed.keys();
+      if (misplaced) throw new Error(`Sends to has \`${misplaced}\`, but only an inbox has options. Put the option under Collects.`);
+      if ([...typed.keys()].some((option) => option.startsWith('*,'))) throw new Error('An option needs the name of one cluster instead of `*`.');
+      return { send: words(sends), collect: clusters, options: optionsWhere(clusters, isChecked) };
+    },
   };
+}
+
+// unknownClusters returns a warning for each cluster that does not exist, which is often a typing error.
+async function unknownClusters({ send = [], collect }) {
+  const known = ['*', ...(await loadAll({ list: 'clusters' })).filter((c) => c.mode).map((c) => c.name)];
+  return warnings({
+    warnings: [...without(send, [...known, ...collect]).map((name) => `the cluster ${name} does not exist yet; files for it wait until it has a collector`),
+      ...without(collect, known).map((name) => `the cluster ${name} does not exist yet; this site will be its first collector`)],
+  });
 }
 
 // inboxNames adds the options of its inbox to each cluster.
@@ -79,13 +115,14 @@ export function inviteSite() {
       p('Run `sudo bucket-relay page --invite` on a member, and open its link.'), el('p', { className: 'buttons' }, closeButton('Close'))));
     return;
   }
-  const name = textInput('site-name', '', 'shop-6'), rights = rightsFields({}), servers = textInput('servers', '', 'the advertised addresses of two members');
+  const name = textInput('site-name', '', 'shop-6'), rights = rightsFields({}), servers = textInput('servers', '', 'default: two members');
   ask('Invite a site', [labelled('Name', name), ...rights.fields, labelled('Servers (optional)', servers)], async () => {
     const request = { name: name.value.trim(), ...rights.read(), servers: words(servers) };
     const planned = await call('v1/invitations', {}, { ...request, dry_run: true });
     return [{
       title: `Invite ${request.name}?`, button: 'Create the invitation',
-      body: [p(`The site ${describeRights(request)}.`), p(`It connects to ${planned.servers.join(' and ')}.`), ...warnings(planned)],
+      body: [p(`The site ${describeRights(request)}.`), p(`It connects to ${planned.servers.join(' and ')}.`), ...warnings(planned),
+        ...await unknownClusters({ collect: request.collect })], // the node has checked the others
     }, async () => {
       const made = await call('v1/invitations', {}, request);
       return () => showInvitation(request.name, made);
@@ -134,7 +171,7 @@ export function changeSite(site) {
     const withdraws = request.stop_send.length + request.stop_collect.length > 0;
     return [{
       title: `Change ${site.name}?`, button: 'Change the site', danger: withdraws,
-      body: [p(`Before: ${describeRights(planned.before)}`, 'soft'), p(`After: ${describeRights(planned.after)}`),
+      body: [p(`Before: ${describeRights(planned.before)}`, 'soft'), p(`After: ${describeRights(planned.after)}`), ...await unknownClusters(request),
         p(withdraws && "A withdrawn right ends at once. The files on the site's disk stay there."),
         p(planned.removed_collectors && 'Its inbox for a withdrawn cluster leaves the network. Files that are queued for that inbox wait until you move them.'),
         p(planned.silent && 'The site is out of contact, and catches up when it returns.'), p(site.rights_note && `Note: ${site.rights_note}`, 'warn')],
@@ -166,6 +203,7 @@ export async function revokeSite(site) {
   confirm({
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,
     body: [p("The network rejects all of the site's tokens and closes its tunnels. This cannot be undone."), ...(planned.inboxes || []).map(fate),
+      ...filesForSite(site),
       p(planned.backlog && `The device cannot send the ${files(planned.backlog)} that it last reported in its outboxes.`),
       p(planned.retained && `The device has the second copy of ${files(planned.retained)} that no consumer has processed yet.`),
       p(`To put a device in its place, run \`bucket-relay invite ${site.name} --replace\`.`, 'soft')],

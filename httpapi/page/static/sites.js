@@ -68,6 +68,7 @@ export function siteView(parent) {
   const by = el('select', { id: 'group-by', onchange: () => choose('') }, ...['name', 'status', 'version'].map((value) => el('option', { value }, value)));
   const grouping = el('p', { className: 'choice' }, el('label', { htmlFor: 'group-by' }, 'Group by'), by);
   const groups = el('div', { className: 'groups' }), total = el('p', { className: 'soft' }), buttons = el('p', { className: 'buttons' });
+  const invitations = el('div', { id: 'invitations' });
   const list = new PagedList({
     path: 'page/sites.json',
     query: () => ({ filter: field.value.trim(), by: by.value, group, sort: sort.value, reverse: reverse ? 'yes' : '' }),
@@ -82,6 +83,7 @@ export function siteView(parent) {
       const { sites } = state.view.summary;
       setText(total, response.total < sites ? `${number(response.total)} of ${count(sites, 'site')}` : count(sites, 'site'));
       setButtons(buttons, [state.view.operate && !state.view.static && ['Invite …', inviteSite, 'main']]);
+      drawInvitations(invitations, response.invitations);
       grouping.hidden = sites <= FEW_SITES;
       groups.hidden = grouping.hidden || (response.groups.length < 2 && !group);
       syncList(groups, response.groups, (g) => g.name, (g) => el('button', { type: 'button', className: 'group', onclick: () => choose(group === g.name ? '' : g.name) }),
@@ -91,7 +93,7 @@ export function siteView(parent) {
   list.noMatch = 'No site matches the search.';
   sortBy('status', false);
   parent.append(el('div', { className: 'heading' }, el('h2', { id: 'sites-title' }, 'Sites'), total, buttons),
-    el('div', { className: 'toolbar' }, field, el('p', { className: 'choice' }, el('label', { htmlFor: 'sort-by' }, 'Sort by'), sort), grouping), groups, list.element);
+    el('div', { className: 'toolbar' }, field, el('p', { className: 'choice' }, el('label', { htmlFor: 'sort-by' }, 'Sort by'), sort), grouping), groups, list.element, invitations);
   return {
     load: () => list.load(),
     search(text) {
@@ -99,6 +101,13 @@ export function siteView(parent) {
       return choose('');
     },
   };
+}
+
+// drawInvitations lists the invitations that no site uses.
+function drawInvitations(e, { rows, total }) {
+  const row = (one) => el('div', { className: 'row' }, el('div', { className: 'description' }, badge('unknown', 'invited'), el('b', {}, one.name),
+    message('soft', `No listed device uses this invitation. To cancel it, run \`bucket-relay token revoke ${one.token_id}\`.`)));
+  setChildren(e, ...rows.map(row), total > rows.length && el('p', { className: 'soft' }, `${count(total - rows.length, 'more invitation is', 'more invitations are')} unused. Search for a name to see it.`));
 }
 
 function drawGroup(e, g, selected) {
@@ -114,7 +123,8 @@ function drawGroup(e, g, selected) {
 }
 
 function siteBody(row) {
-  let queriedAt = null;
+  let queriedAt = null, queriedRights = '';
+  const rights = () => JSON.stringify(row.item.rights);
   const notes = el('div', { className: 'notes' }), buttons = el('p', { className: 'buttons' }), status = el('p', { className: 'soft', role: 'status' });
   const dead = el('div');
   const spools = spoolList(() => row.item.id, () => state.view.operate && Boolean(queriedAt));
@@ -124,7 +134,7 @@ function siteBody(row) {
     setText(status, `Querying ${site.name} …`);
     try {
       const list = await call('page/site.json', { of: site.name });
-      queriedAt = new Date();
+      [queriedAt, queriedRights] = [new Date(), rights()];
       spools.show(list);
       dead.replaceChildren(...list.rows.filter((s) => s.dead).map((s) => new DeadLetters().show({ node: site.id, spool: s.name, label: s.kind === 'inbox' ? s.label : `${s.name} on ${site.name}`, files: s.dead })));
       setText(status, `As the site responded at ${timestamp(queriedAt)}.`);
@@ -142,6 +152,11 @@ function siteBody(row) {
       const { operate } = state.view, hasToken = operate && site.token_expires && !site.revoked;
       setButtons(buttons, [!site.revoked && ['Query the site', query], hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
         hasToken && ['Revoke …', () => revokeSite(site), 'danger'], operate && (site.silent || site.revoked) && ['Remove …', () => removeSite(site), 'danger']]);
+      if (queriedAt && queriedRights !== rights()) { // the response describes the site before a change
+        queriedAt = null;
+        dead.replaceChildren();
+        setText(status, '');
+      }
       if (!queriedAt) spools.load();
     },
   };

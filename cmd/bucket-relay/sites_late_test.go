@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func TestLateSiteIsAProblem(t *testing.T) {
+	for want, site := range map[string]httpapi.Site{
+		"  late: expected file missing (stock)":                 {Status: httpapi.StatusOK},
+		"stuck: disk full; late: expected file missing (stock)": {Status: httpapi.StatusStuck, Reason: "disk full"},
+	} {
+		site.Late = []string{"stock"}
+		var out strings.Builder
+		sitesTable([]httpapi.Site{site}).Print(&out)
+		if isUntroubled(site) || !strings.Contains(out.String(), want) {
+			t.Errorf("want a problem with %q, got\n%s", want, &out)
+		}
+	}
+}
