@@ -47,7 +47,10 @@ type Watch struct {
 	// Site is the node id of a client node. If it is set, a current member responds only to changes that
 	// concern that node, and sends only the difference from Base.
 	Site string
-	Base *Clusters // the table that Tag identifies; required with Site and Tag
+	// Network is the id of the site's network. A current member of another network then returns ErrWrongNetwork,
+	// and tells its operator. Only a poll with Site and without Tag carries it.
+	Network string
+	Base    *Clusters // the table that Tag identifies; required with Site and Tag
 	// Serial identifies the site's current report, and Report is that report if the member may lack it.
 	// Both may be set only if AcceptsReports is true.
 	Serial string
@@ -115,10 +118,14 @@ func (w Watch) path() string {
 		if w.Site == "" {
 			return path
 		}
-		if strings.Contains(path, "?") {
-			return path + "&site=" + url.QueryEscape(w.Site) // an older node ignores it
+		query := "site=" + url.QueryEscape(w.Site) // an older node ignores these parameters
+		if w.Network != "" {
+			query += "&network=" + url.QueryEscape(w.Network)
 		}
-		return path + "?site=" + url.QueryEscape(w.Site)
+		if strings.Contains(path, "?") {
+			return path + "&" + query
+		}
+		return path + "?" + query
 	}
 	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), w.Wait)
 	if w.AcceptsReports() {

@@ -25,7 +25,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		Clusters{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Reach{}, SiteRecords{},
 		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, InvitationRequest{}, SiteInvitation{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
-		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{},
+		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{}, SiteAdoption{}, AdoptedSites{},
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -382,6 +382,7 @@ paths:
         - { name: wait, in: query, schema: { type: string, example: 60s }, description: 'Maximum time to wait, up to 5m' }
         - { name: consistent, in: query, schema: { type: boolean }, description: Include every change that was acknowledged before this request }
         - { name: site, in: query, schema: { type: string }, description: 'Id of the calling client node. In a cluster to which its token may not send, it gets only its own collectors' }
+        - { name: network, in: query, schema: { type: string }, description: 'Id of the network of the calling client node. A member of another network responds with wrong-network if the node has a token' }
       responses:
         '200':
           description: The table, limited to the clusters that the token may see
@@ -597,6 +598,20 @@ paths:
         '200':
           description: The sites
           content: { application/json: { schema: { $ref: '#/components/schemas/RevokedSites' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/sites/adopt:
+    post:
+      operationId: adoptSites
+      tags: [network]
+      x-right: operate
+      summary: Continue the network of a lost member, and record the tokens of its sites
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/SiteAdoption' } } }
+      responses:
+        '200':
+          description: The network and the sites
+          content: { application/json: { schema: { $ref: '#/components/schemas/AdoptedSites' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/sites/{site}/replace:
     post:

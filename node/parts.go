@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"time"
@@ -86,6 +87,7 @@ func (n *Node) openParts() (err error) {
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
+		OnOtherNetwork: func(r *http.Request, id string) { n.network.RecordOtherNetwork(n.access.Sender(r).Token, id) },
 	}); err != nil {
 		return err
 	}

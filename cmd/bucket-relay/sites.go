@@ -60,7 +60,7 @@ them or gives each its own token. They still send and receive files.`,
 		Annotations: map[string]string{hasOwnAction: "yes"},
 	}
 	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
-	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesRemove())
+	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesAdopt(), newSitesRemove())
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		list, err := fetchSites(ctx, c.node)
 		empty := "there are no sites"

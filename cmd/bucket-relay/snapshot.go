@@ -85,7 +85,9 @@ for them. Use 'bucket-relay collectors rm' for collectors that will not return.
 
 The snapshot is verified before it is sent to the node. A snapshot of another
 network is rejected unless you give --force, in which case this network
-continues with the other network's state.
+continues with the other network's state. It keeps its own id, so the sites of
+the other network still reject it. To replace the only member of a network, use
+'bucket-relay sites adopt --snapshot FILE' instead.
 
 The command waits up to 10 seconds for a leader, for example after a restart.`,
 		Example: `  bucket-relay snapshot inspect /backup/network.snap
@@ -143,8 +145,9 @@ the snapshot is read from standard input. No running node is required.`,
 }
 
 // readSnapshot reads and verifies the snapshot named by the command's argument.
-func readSnapshot(c *call) (snap []byte, info node.SnapshotInfo, err error) {
-	name := c.args[0]
+func readSnapshot(c *call) ([]byte, node.SnapshotInfo, error) { return readSnapshotFile(c, c.args[0]) }
+
+func readSnapshotFile(c *call, name string) (snap []byte, info node.SnapshotInfo, err error) {
 	if name == standardStream {
 		snap, err = io.ReadAll(c.stdin)
 	} else {

@@ -93,6 +93,7 @@ var api = []Route{
 	{"POST /v1/sites/rights", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/internal/grants", httpapi.RightMember, consensus},
 	{"POST /v1/sites/revoke", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/sites/adopt", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/replace", httpapi.RightOperate, consensus},
 	{"POST /v1/sites/{site}/leave", httpapi.RightFollow, consensus},
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},

@@ -59,7 +59,14 @@ func (s *Server) newPoll(r *admin.Request) (*poll, error) {
 	if caller := r.Caller(); caller.Node != "" && caller.Token == "" {
 		return nil, httpapi.Problemf(httpapi.ErrNoToken, "a site must send its token, because its certificate does not have its name")
 	}
-	return p, nil
+	networkID := q.Get("network")
+	if err := fsm.CheckIdent(networkID); err != nil && networkID != "" {
+		return nil, admin.BadQuery("network %v", err)
+	}
+	if s.cfg.CheckSite == nil {
+		return p, nil
+	}
+	return p, s.cfg.CheckSite(r.Request, networkID, p.wait > 0)
 }
 
 // waitQuery parses ?index and ?wait. It caps the wait at MaxWait and adds jitter.

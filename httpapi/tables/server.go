@@ -35,6 +35,9 @@ type Config struct {
 	RecordContact func(httpapi.SiteContact) (wantsReport bool)
 	// NodeNames returns the names of the nodes that have collectors, by id. It may be nil.
 	NodeNames func() map[string]string
+	// CheckSite, if not nil, is called for each poll of a site, and rejects it by returning an error. networkID is
+	// the network that the site states, or "".
+	CheckSite func(r *http.Request, networkID string, isLongPoll bool) error
 }
 
 // Server serves the table. Safe for concurrent use.

@@ -60,6 +60,8 @@ type CollectorConfig struct {
 	// Network returns the id of the node's network, or "" if the node has none yet or the network
 	// is static. A request that names another network or another collector is rejected.
 	Network func() string
+	// OnOtherNetwork, if not nil, is called for an authorized request that names another network.
+	OnOtherNetwork func(r *http.Request, networkID string)
 	// Inbox returns the current inbox, which may change between calls.
 	Inbox func() Inbox
 	// Subdirectories reports whether the inbox accepts names with slashes.
@@ -180,7 +182,7 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	if err := c.origin.Check(r); err != nil {
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrCrossOrigin, err)
 	}
-	if err := c.checkTo(r.Header); err != nil {
+	if err := c.checkTo(r); err != nil {
 		return nil, err
 	}
 	root := r.URL.Path == "/"
@@ -242,9 +244,9 @@ func (c *Collector) describe(w http.ResponseWriter) {
 // checkTo rejects a request that is meant for another collector. Addresses are reused, and the
 // sender's table may be stale. A node that is in no network reports that it is unavailable, because
 // it may be about to join the sender's network.
-func (c *Collector) checkTo(h http.Header) error {
+func (c *Collector) checkTo(r *http.Request) error {
 	var network, id string
-	p := headerParser{h: h}
+	p := headerParser{h: r.Header}
 	p.read(headerTo, func(s string) (err error) { network, id, err = parseTo(s); return })
 	own := c.cfg.Network()
 	switch {
@@ -255,6 +257,9 @@ func (c *Collector) checkTo(h http.Header) error {
 	case own == "":
 		return fmt.Errorf("%w: the node has not joined a network yet", httpapi.ErrUnavailable)
 	case network != own:
+		if c.cfg.OnOtherNetwork != nil {
+			c.cfg.OnOtherNetwork(r, network)
+		}
 		return fmt.Errorf("%w: this collector belongs to another network", httpapi.ErrWrongCollector)
 	case id != c.cfg.ID && (id != c.cfg.Former || id == ""):
 		return fmt.Errorf("%w: this is collector %s", httpapi.ErrWrongCollector, c.cfg.ID)

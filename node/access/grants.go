@@ -48,6 +48,20 @@ func firstGrant(t keyring.Token) fsm.Grant {
 	return g
 }
 
+// RecordsFor returns the records that describe the token of a request that [Control.Authorize] has accepted. They
+// come from the token alone, and have no id if the request has no token.
+func (c *Control) RecordsFor(r *http.Request) (fsm.Token, fsm.Grant) {
+	if c.guard == nil {
+		return fsm.Token{}, fsm.Grant{}
+	}
+	t := peerOf(r.Context()).token
+	grant := firstGrant(t)
+	grant.Revision = t.Revision
+	const defaultLifetime = 365 * 24 * time.Hour // before 0.5.0, an invitation had it without an operator's choice
+	grant.HardLimit = grant.HardLimit && t.Expires.Sub(t.Made) != defaultLifetime
+	return fsm.Token{ID: t.ID, Scopes: t.Scopes, MadeMS: t.Made.UnixMilli(), ExpiresMS: t.Expires.UnixMilli()}, grant
+}
+
 // checkSiteOptions validates the fields of a request that only a site's token can have.
 func checkSiteOptions(req httpapi.TokenRequest) error {
 	if req.Site == "" && (req.Renew || req.Subdirectories || len(req.Options) > 0) {

@@ -39,6 +39,8 @@ var (
 	ErrDisk = store.ErrDisk
 	// ErrNoState is returned when there is no raft state to save, inspect or recover.
 	ErrNoState = errors.New("no raft state")
+	// ErrNotAlone is returned by Adopt when the network has other raft servers.
+	ErrNotAlone = errors.New("the network has other members")
 	// ErrWrongNetwork is returned when a snapshot belongs to another network.
 	ErrWrongNetwork = errors.New("the snapshot belongs to another network")
 	// ErrTooLarge is returned by Load for a snapshot that exceeds the size limit.

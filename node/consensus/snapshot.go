@@ -74,7 +74,8 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 		// The barrier commits a pending configuration, during which raft rejects a snapshot. It also makes a
 		// new leader apply its log, which has the collectors and the revoked tokens to keep.
 		if err = p.barrier(ctx); err == nil {
-			err = p.restore(ctx, raw, force)
+			// The gap leaves room for commands that are appended in the meantime.
+			err = p.restore(ctx, raw, restoreTarget{networkID: p.networkID(), after: p.engine.raft.LastIndex() + loadGap, force: force})
 		}
 		if err == nil {
 			return nil
@@ -85,12 +86,18 @@ func (p *Peer) Load(ctx context.Context, r io.Reader, force bool) error {
 	}
 }
 
+// restoreTarget says how a snapshot is rewritten before it is installed.
+type restoreTarget struct {
+	networkID string
+	after     uint64 // the snapshot gets the next index
+	force     bool   // accept a snapshot with another network id
+}
+
 // restore makes one attempt to install a snapshot.
-func (p *Peer) restore(ctx context.Context, raw []byte, force bool) error {
+func (p *Peer) restore(ctx context.Context, raw []byte, target restoreTarget) error {
 	// Raft installs the snapshot at the index after meta.Index, so the snapshot is rewritten for
-	// that index. Adding loadGap leaves room for commands that are appended in the meantime.
-	before := p.engine.raft.LastIndex() + loadGap
-	b, view, err := p.prepareSnapshot(raw, before+1, force)
+	// that index.
+	b, view, err := p.prepareSnapshot(raw, target)
 	if err != nil {
 		return err
 	}
@@ -99,7 +106,7 @@ func (p *Peer) restore(ctx context.Context, raw []byte, force bool) error {
 		return err
 	}
 	defer done()
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: int64(len(b)), Index: before}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: int64(len(b)), Index: target.after}
 	err = p.engine.calls.await(ctx, func() raft.Future {
 		return doneFuture{p.engine.raft.Restore(meta, bytes.NewReader(b), 0)}
 	})
@@ -127,20 +134,20 @@ func readSnapshot(r io.Reader) ([]byte, error) {
 	return b, nil
 }
 
-// prepareSnapshot validates a snapshot and rewrites it as the state at index. With force, a snapshot of
-// another network gets this network's id, by which the nodes recognize each other.
-func (p *Peer) prepareSnapshot(b []byte, index uint64, force bool) ([]byte, fsm.View, error) {
+// prepareSnapshot validates a snapshot and rewrites it for its target. With force, a snapshot of
+// another network gets the target's id, by which the nodes recognize each other.
+func (p *Peer) prepareSnapshot(b []byte, target restoreTarget) ([]byte, fsm.View, error) {
 	view, _, err := fsm.ReadSnapshot(bytes.NewReader(b))
 	if err != nil {
 		return nil, fsm.View{}, err
 	}
-	ours := p.networkID()
-	if view.NetworkID != ours && !force {
+	ours := target.networkID
+	if view.NetworkID != ours && !target.force {
 		return nil, fsm.View{}, fmt.Errorf("%w (%q); this network is %q", ErrWrongNetwork, view.NetworkID, ours)
 	}
 	var changed bytes.Buffer
 	now := p.machine.View()
-	to := fsm.Target{NetworkID: ours, Index: index, Beats: p.machine.Beats(), Tokens: now.Tokens, Grants: now.Table.Grants, ByToken: now.ByToken, MinLevel: now.MinLevel}
+	to := fsm.Target{NetworkID: ours, Index: target.after + 1, Beats: p.machine.Beats(), Tokens: now.Tokens, Grants: now.Table.Grants, ByToken: now.ByToken, MinLevel: now.MinLevel}
 	for _, c := range now.Table.Clusters {
 		to.Collectors = append(to.Collectors, c.Collectors...)
 	}

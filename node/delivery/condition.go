@@ -106,8 +106,17 @@ func (d diagnosis) failing() spool.Condition {
 	if c.Remedy != "" && d.files > 0 {
 		c.Status = spool.StatusStuck
 	}
+	if q.collector.failureCode() == codeWrongCollector {
+		c.Remedy = remedyWrongCollector
+	}
 	return c
 }
+
+// Another collector responds at the address in the table. That is brief unless the node cannot update its table.
+const (
+	codeWrongCollector   = "wrong-collector"
+	remedyWrongCollector = "if this persists, run `bucket-relay status` on this node and on the collector's node, and follow the remedy; the files are kept"
+)
 
 // failure describes the collector's last failure.
 func (d diagnosis) failure() string {

@@ -99,6 +99,8 @@ func (h *holder) condition() spool.Condition {
 			fmt.Sprintf("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name()))
 		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
 			c.Status, c.Remedy = spool.StatusStuck, "remove that cause; the files are kept until the collector responds"
+		} else if e.Code == codeWrongCollector {
+			c.Remedy = remedyWrongCollector
 		}
 	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
 		c = spool.Waiting(fmt.Sprintf("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),

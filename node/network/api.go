@@ -58,6 +58,9 @@ func (n *Network) DeleteCluster(ctx context.Context, name string) error {
 
 // PutCollector registers a collector, and gives it a port if it has none.
 func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
+	if err := n.checkNotOrphan(ctx, fsm.CollectorID(id)); err != nil {
+		return httpapi.Registered{}, err
+	}
 	reg.Token = n.presentedToken(ctx, reg)
 	body := fsm.CollectorPut{
 		ID: fsm.CollectorID(id), Cluster: fsm.ClusterName(cluster), Node: reg.Node, Address: reg.Address, Port: reg.Port,

@@ -65,11 +65,15 @@ func (c *client) close() {
 	c.wg.Wait()
 }
 
+// remedyOtherNetwork is the remedy for a client node whose server belongs to another network.
+const remedyOtherNetwork = "if the server replaces the only member of this node's network, run `bucket-relay sites adopt` on it; " +
+	"to switch to that network, remove " + datadir.IdentityFile + " and " + datadir.TableFile + " from data_dir"
+
 // checkNetwork permanently adopts the first network that responds, and rejects any other. A server of
 // another network would send files to the wrong collectors.
 func (c *client) checkNetwork(networkID string) error {
 	if err := c.id.Belongs(networkID); err != nil {
-		return fmt.Errorf("%w; to switch to that network, remove %s and %s from data_dir", err, datadir.IdentityFile, datadir.TableFile)
+		return fmt.Errorf("%w; %s", err, remedyOtherNetwork)
 	}
 	own := c.id.Get().NetworkID
 	if networkID == "" && own != "" {

@@ -44,7 +44,7 @@ func (n *Network) Fault() spool.Condition {
 			return spool.Stuck(r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	return spool.Worst(m.splitFault(), m.keyFault())
+	return spool.Worst(m.splitFault(), m.keyFault(), m.orphanFault())
 }
 
 // keyFault reports that a member of a network is alone, and has found only nodes with another network key.

@@ -217,7 +217,7 @@ func (f *follower) poll(ctx context.Context) error {
 func (f *follower) table(ctx context.Context, c *httpapi.Client, wait time.Duration) (*httpapi.Clusters, error) {
 	current, _ := f.tables.get()
 	if f.poller != nil {
-		return f.poller.Poll(ctx, c, current, wait)
+		return f.poller.Poll(ctx, c, f.id.Get().NetworkID, current, wait)
 	}
 	doc, err := c.Clusters(ctx, current.Index, wait)
 	return &doc, err

@@ -58,7 +58,8 @@ type member struct {
 	contenders contenders       // recorded by every raft member, used by the leader
 	quota      quota            // used while this node is the leader
 	former     formerCollectors // changed by formerLoop
-	gaps       gapFilter        // owned by stateLoop
+	visitors   visitors
+	gaps       gapFilter // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc

@@ -34,6 +34,7 @@ func (n *Network) Handlers(markLate func([]httpapi.Site)) admin.Handlers {
 		"POST /v1/clusters/{name}/collectors/{id}/drain": n.serveDrain,
 		"GET /v1/clusters/{name}/inheritance":            n.serveInheritance,
 
+		"POST /v1/sites/adopt":          n.serveAdopt,
 		"POST /v1/sites/revoke":         n.serveRevokeSites,
 		"POST /v1/sites/{site}/replace": n.serveReplaceSite,
 

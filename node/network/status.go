@@ -170,6 +170,8 @@ func (o *obstacle) set(reason string, err error) {
 		o.condition = spool.Stuck(reason, o.remedies.Scope("--collect", o.cluster))
 	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
 		o.condition = spool.Stuck(reason, o.remedies.Rejected())
+	case errors.Is(err, httpapi.ErrWrongNetwork):
+		o.condition = spool.Stuck(reason, remedyOtherNetwork)
 	case errors.Is(err, proxy.ErrDenied):
 		o.condition = spool.Stuck(reason, site.RemedyProxy)
 	case errors.Is(err, httpapi.ErrOutdated):

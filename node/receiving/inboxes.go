@@ -57,6 +57,8 @@ type Config struct {
 	Mounts  *diskguard.Mounts
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
+	// OnOtherNetwork, if not nil, is called for an authorized upload that names another network.
+	OnOtherNetwork func(r *http.Request, networkID string)
 	// NodeNames returns the names of the known nodes by id.
 	NodeNames func() map[string]string
 	History   *history.Log
@@ -120,6 +122,7 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.Network.ID, MaxOpenFiles: disk.MaxOpenFiles(),
 		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Authorize: r.recordingContact(in.cfg.Authorize),
 		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
+		OnOtherNetwork: in.cfg.OnOtherNetwork,
 	}), log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {

@@ -51,8 +51,8 @@ func (p *Poller) ServerKeys() []string {
 }
 
 // Poll waits for a table that differs from current, for at most wait. It returns nil and no error if
-// there is none, or if the poll must be repeated in its older form.
-func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, current fsm.Table, wait time.Duration) (*httpapi.Clusters, error) {
+// there is none, or if the poll must be repeated in its older form. networkID is empty until the node has a network.
+func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, networkID string, current fsm.Table, wait time.Duration) (*httpapi.Clusters, error) {
 	if wait == 0 { // this may be the first poll of a different server
 		p.tag = ""
 	}
@@ -60,6 +60,8 @@ func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, current fsm.Table,
 	req := httpapi.Watch{Index: current.Index, Tag: p.tag, Wait: p.beats.keepAlive.Interval(wait), Site: p.nodeID, Base: p.base}
 	if wait > 0 {
 		p.beats.Attach(&req, current)
+	} else {
+		req.Network = networkID
 	}
 	p.attachReport(&req)
 	got, err := p.watch(ctx, c, req)

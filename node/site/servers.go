@@ -148,6 +148,8 @@ func RetryPolicy(err error) retry.Policy {
 		return retry.Control
 	case errors.Is(err, httpapi.ErrNoLeader), errors.Is(err, httpapi.ErrNoQuorum):
 		return retry.Unavailable
+	case errors.Is(err, httpapi.ErrWrongNetwork): // a new member waits for its operator to adopt the sites
+		return retry.Unavailable
 	case several: // the next attempt tries all servers again
 		slowest := retry.Poll
 		for _, one := range all {

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node"
+)
+
+func newSitesAdopt() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "adopt [--snapshot FILE] [--yes]",
+		Short: "Continue with the sites of a lost member",
+		Long: `Make this member continue the network of the lost member that it replaces. The
+sites then use this member without a restart, and refill its inboxes. Use the
+command only if that network has no member left. This member needs the same
+network key and address as the lost member.
+
+Without --yes, the command changes nothing and lists the sites that have
+contacted this member. With --yes, the member takes the id of their network and
+records their tokens. If a site connects later, 'bucket-relay status' names it,
+and you repeat the command.
+
+--snapshot also restores the clusters, collectors, rights and revocations.
+Without it, a revoked site has access again unless you name it in --revoke, and
+a collector misses the files that are sent before it has registered again.`,
+		Example: `  bucket-relay sites adopt --snapshot /backup/network.snap --yes
+  bucket-relay sites adopt
+  bucket-relay sites adopt --revoke shop-4 --yes`,
+	}
+	var req httpapi.SiteAdoption
+	file := cmd.Flags().String("snapshot", "", "restore this snapshot `FILE` of the lost network")
+	cmd.Flags().StringVar(&req.Network, "network", "", "the `ID` of the lost network, if no site states it")
+	cmd.Flags().StringSliceVar(&req.Revoke, "revoke", nil, "revoke this `SITE` instead of adopting it (repeatable)")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "continue even if other sites would reject this member afterwards")
+	yes := cmd.Flags().Bool("yes", false, "perform the adoption instead of a dry run")
+	completeFlag(cmd, "snapshot", anyFiles)
+	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
+		var snap []byte
+		var saved node.SnapshotInfo
+		if *file != "" {
+			if req.Network != "" {
+				return usageError{errors.New("give either --snapshot or --network")}
+			}
+			if snap, saved, err = readSnapshotFile(c, *file); err != nil {
+				return err
+			}
+			req.Network = saved.NetworkID
+		}
+		req.DryRun = true // also checks the request before a snapshot changes anything
+		result, err := c.node.AdoptSites(ctx, req)
+		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
+			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.node.Addr())
+		}
+		if err == nil && *yes {
+			result, err = adoptSites(ctx, c.node, withoutRevoked(req, result, saved), snap)
+		}
+		if err := show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(w, result, saved) }); err != nil {
+			return err
+		}
+		if !*yes && (result.Replaces != "" || len(result.Sites) > 0) {
+			return usageError{errors.New("nothing was changed; add --yes to confirm")}
+		}
+		return nil
+	})
+}
+
+// adoptSites restores the snapshot, if there is one, while the sites still reject the member. They therefore never
+// get a table that lacks its collectors or its revocations.
+func adoptSites(ctx context.Context, member *httpapi.Client, req httpapi.SiteAdoption, snap []byte) (httpapi.AdoptedSites, error) {
+	if snap != nil {
+		if err := restoreSnapshot(ctx, member, snap, true); err != nil {
+			return httpapi.AdoptedSites{}, err
+		}
+	}
+	req.DryRun = false
+	return member.AdoptSites(ctx, req)
+}
+
+// withoutRevoked removes the sites that the snapshot revokes from the request, because they no longer wait once it is restored.
+func withoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved node.SnapshotInfo) httpapi.SiteAdoption {
+	req.Revoke = nil
+	for _, s := range plan.Sites {
+		if s.Revoked && !isRevokedIn(saved, s.Token) {
+			req.Revoke = append(req.Revoke, s.Name)
+		}
+	}
+	return req
+}
+
+func isRevokedIn(saved node.SnapshotInfo, token string) bool {
+	return slices.ContainsFunc(saved.Tokens, func(t node.SnapshotToken) bool { return t.ID == token && t.Revoked })
+}
+
+// printAdoption prints the result. saved is zero without a snapshot.
+func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
+	t := console.NewTable("SITE", "ADDRESS", "RIGHTS IN ITS TOKEN", "ACTION")
+	for _, s := range result.Sites {
+		action := "adopt"
+		if s.Revoked || isRevokedIn(saved, s.Token) {
+			action = "revoke"
+		}
+		t.Add(s.Name, s.Address, strings.Join(s.Scopes, " "), action)
+	}
+	if !t.Empty() {
+		t.Print(w)
+	}
+	switch network := console.Printable(result.Network); {
+	case result.Replaces == "" && t.Empty():
+		fmt.Fprintln(w, "no site waits for an adoption")
+	case result.Replaces == "" && !result.DryRun:
+		fmt.Fprintln(w, "the tokens of these sites are recorded")
+	case result.Replaces == "":
+	case result.DryRun:
+		fmt.Fprintf(w, "this member would continue network %s; that network must have no other member\n", network)
+	default:
+		fmt.Fprintf(w, "this member continues network %s; its sites reconnect by themselves\n", network)
+	}
+	switch {
+	case result.Replaces == "":
+	case saved.NetworkID != "":
+		fmt.Fprintln(w, "repeat each 'sites revoke', 'invite --replace' and 'sites set' that is newer than the snapshot")
+	default:
+		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
+		fmt.Fprintln(w, "a site's collector misses the files that are sent before 'bucket-relay collectors' lists it")
+	}
+}

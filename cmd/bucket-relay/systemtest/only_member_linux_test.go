@@ -1,0 +1,135 @@
+package systemtest
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// The commands are those of "Replace the only member" in the manual. No site is restarted.
+func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
+	t.Parallel()
+	for name, adopt := range map[string][]string{"without a snapshot": {"--revoke", "stolen"}, "with a snapshot": {"--snapshot"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			orders, prices := w.netInbox("", "orders", acknowledgeProcessed), w.outbox("prices", "prices")
+			hub := w.member("hub", orders, prices)
+			withKey(w.networkKey("key"), hub)
+			hub.startReady()
+			out, in := w.outbox("orders", "orders"), w.netInbox("", "prices")
+			shop := w.site("shop", hub.invitedToken("shop", "--send", "orders", "--collect", "prices"), []*node{hub}, out, in)
+			stolen := w.site("stolen", hub.invitedToken("stolen", "--send", "orders"), []*node{hub})
+			startAll(shop, stolen)
+			setRights := func(cluster string) {
+				hub.mustChange("sites", "set", "shop", "--send", cluster)
+				hub.awaitSite("shop", "renewed", func(s httpapi.Site) bool {
+					return s.Rights != nil && slices.Contains(s.Rights.Send, cluster) && s.Rights.Renews && s.Rights.State == httpapi.RightsCurrent
+				})
+			}
+			setRights("alarms")
+			setRights("logs")
+			names := dropFiles(t, out.dir, "orders", 10, 20, 30)
+			awaitFiles(t, names, orders)
+			shop.awaitQueued(out.name, 0) // every file has its receipt
+			stolen.stop()
+			hub.mustChange("sites", "revoke", "stolen")
+			if adopt[0] == "--snapshot" {
+				adopt = append(adopt, filepath.Join(w.dir, "network.snap"))
+				hub.mustChange("snapshot", "save", adopt[1])
+			}
+			network := hub.status().NetworkID
+
+			hub.kill()
+			hub.wipe()
+			w.emptyDir(orders.dir)
+			hub.startReady()
+			stolen.start()
+			hub.awaitOutput([]string{"status"}, "stuck", "shop, stolen", "bucket-relay sites adopt")
+			shop.awaitBody("/v1/status", "bucket-relay sites adopt")
+			adopt = append([]string{"sites", "adopt"}, adopt...)
+			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || hub.status().NetworkID == network {
+				t.Fatalf("without --yes: %v\n%s", err, text)
+			}
+			if text, _ := hub.cli("collectors"); strings.Contains(text, "prices") {
+				t.Errorf("a site has registered its collector in a network that it rejects:\n%s", text)
+			}
+			hub.mustChange(append(adopt, "--yes")...)
+
+			awaitFiles(t, names, orders)
+			for _, name := range names {
+				if !isFlagged(t, filepath.Join(orders.dir, name)) {
+					t.Errorf("%s is not flagged as a possible duplicate", name)
+				}
+			}
+			prices.put("list")
+			in.awaitFile("list")
+			stolen.awaitBody("/v1/status", "the token was revoked")
+			setRights("returns")
+			if text, err := hub.cli("status"); err != nil || strings.Contains(text, "sites adopt") {
+				t.Errorf("the hub still asks for an adoption: %v\n%s", err, text)
+			}
+
+			// The id survives a restart, and a new member accepts it.
+			hub.stop()
+			hub.startReady()
+			second := w.member("second")
+			withKey(filepath.Join(w.dir, "key"), second)
+			joinVia(hub, second)
+			second.startReady()
+			if a, b := hub.status().NetworkID, second.status().NetworkID; a != network || b != network {
+				t.Errorf("the members have the networks %s and %s, want %s", a, b, network)
+			}
+		})
+	}
+}
+
+// A site of release 0.4.0 states its network only when it sends a file.
+func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	in, out := w.netInbox("", "orders"), w.outbox("orders", "orders")
+	hub := w.member("hub", in)
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	shop := w.site("shop", hub.invitedToken("shop", "--send", "orders"), []*node{hub}, out)
+	shop.bin = thirdRelease.binary(t)
+	shop.startReady()
+	out.put("before")
+	in.awaitFile("before")
+
+	hub.kill()
+	hub.wipe()
+	hub.startReady()
+	out.put("after")
+	hub.awaitOutput([]string{"status"}, "stuck", "shop", "bucket-relay sites adopt")
+	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network "+shop.status().NetworkID)
+	hub.mustChange("sites", "adopt", "--yes")
+	in.awaitFile("after")
+	hub.awaitSite("shop", "recorded", func(s httpapi.Site) bool { return s.Rights != nil })
+}
+
+// The member that was reset has no network.join, like the first member of most networks.
+func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hub, second := w.member("hub"), w.member("second")
+	withKey(w.networkKey("key"), hub, second)
+	joinVia(hub, second)
+	startAll(hub, second)
+	shop := w.site("shop", hub.invitedToken("shop", "--send", "orders"), []*node{hub})
+	shop.startReady()
+	second.stop()
+	hub.kill()
+	hub.wipe()
+	hub.startReady()
+	second.start()
+	hub.awaitOutput([]string{"status"}, "stuck", "shop", "set network.join")
+	hub.awaitOutput([]string{"sites", "adopt"}, "of another network is running")
+	if text, err := hub.cli("sites", "adopt", "--yes", "--force"); err == nil || hub.status().NetworkID == shop.status().NetworkID {
+		t.Errorf("the member has taken the id of a running network: %v\n%s", err, text)
+	}
+}

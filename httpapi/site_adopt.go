@@ -1,0 +1,37 @@
+package httpapi
+
+import "context"
+
+// SiteAdoption is the body of POST /v1/sites/adopt.
+type SiteAdoption struct {
+	// Network is the id of the network to continue. Without it, the member uses the id that the sites state.
+	Network string `json:"network,omitempty"`
+	// Revoke has the names of sites whose tokens are recorded as revoked.
+	Revoke []string `json:"revoke,omitempty"`
+	// Force changes the network id although other sites use the current id. Those sites then reject the member.
+	Force  bool `json:"force,omitempty"`
+	DryRun bool `json:"dry_run,omitempty"` // describe the effect without changing anything
+}
+
+// AdoptedSites is the response to POST /v1/sites/adopt.
+type AdoptedSites struct {
+	Network  string        `json:"network"`            // the network id after the request
+	Replaces string        `json:"replaces,omitempty"` // the network id before the request, if it differs
+	Sites    []AdoptedSite `json:"sites"`              // sorted by name
+	DryRun   bool          `json:"dry_run,omitempty"`
+}
+
+// AdoptedSite is a site that was adopted, or would be in a dry run.
+type AdoptedSite struct {
+	Name    string   `json:"name"`  // from its token; "token ID" if the token names no site
+	Token   string   `json:"token"` // id of its token
+	Scopes  []string `json:"scopes"`
+	Address string   `json:"address"`           // IP address of its last poll
+	Revoked bool     `json:"revoked,omitempty"` // the request revokes its token
+}
+
+// AdoptSites makes a member continue the network of a lost member, and records the tokens of the sites that have
+// contacted it. ErrConflict, ErrInvalid and ErrNotFound mean that nothing was changed. It is safe to repeat.
+func (c *Client) AdoptSites(ctx context.Context, a SiteAdoption) (AdoptedSites, error) {
+	return post[AdoptedSites](ctx, c, pathSites+"/adopt", a)
+}

@@ -1,0 +1,149 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+)
+
+// networkIDForm is the only form of a network id that gossip accepts.
+var networkIDForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// serveAdopt records the tokens of the orphans, and then takes the id of their network. In that order, a site
+// that the request revokes never gets a table that it accepts.
+func (n *Network) serveAdopt(w http.ResponseWriter, r *admin.Request) error {
+	var req httpapi.SiteAdoption
+	if err := r.Decode(&req); err != nil {
+		return err
+	}
+	m, err := n.asMember()
+	if err != nil {
+		return err
+	}
+	if err := n.Confirm(r.Context()); err != nil {
+		return err
+	}
+	orphans := m.orphans(req.Network != "" && req.Network != n.ID())
+	out, err := planAdoption(req, orphans, n.ID())
+	if err == nil && out.Replaces != "" {
+		err = m.checkNewID(out, req.Force)
+	}
+	if err != nil {
+		return err
+	}
+	if req.DryRun {
+		return admin.WriteJSON(w, out)
+	}
+	for i, v := range orphans {
+		if err := n.recordOrphan(r.Context(), m, v, out.Sites[i].Revoked); err != nil {
+			return fmt.Errorf("record the token of %s: %w", v.name(), err)
+		}
+		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked)
+	}
+	if out.Replaces != "" {
+		if err := m.peer.Adopt(r.Context(), out.Network); errors.Is(err, consensus.ErrNotAlone) {
+			return errNotAlone
+		} else if err != nil {
+			return apiError(err)
+		}
+		r.ChangeLog().Info("network id changed by request", "network_id", out.Network, "previous", out.Replaces)
+	}
+	_ = n.Confirm(r.Context()) // the changes are committed, and reach this member in any case
+	return admin.WriteJSON(w, out)
+}
+
+// planAdoption describes the effect of a request on a member of the network own. Its sites are in the order of orphans.
+func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out httpapi.AdoptedSites, err error) {
+	out = httpapi.AdoptedSites{Network: req.Network, Sites: []httpapi.AdoptedSite{}, DryRun: req.DryRun}
+	if out.Network == "" {
+		if out.Network, err = statedNetwork(orphans, own); err != nil {
+			return out, err
+		}
+	}
+	if out.Network != own {
+		if out.Replaces = own; !networkIDForm.MatchString(out.Network) {
+			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that `bucket-relay status` shows on a site", out.Network)
+		}
+	}
+	for _, name := range req.Revoke {
+		if !slices.ContainsFunc(orphans, func(v visitor) bool { return strings.EqualFold(v.name(), name) }) {
+			return out, httpapi.Problemf(httpapi.ErrNotFound, "no site %.100q waits for an adoption; a site without a record can be revoked only after it has contacted this member", name)
+		}
+	}
+	for _, v := range orphans {
+		revoked := slices.ContainsFunc(req.Revoke, func(name string) bool { return strings.EqualFold(v.name(), name) })
+		out.Sites = append(out.Sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
+	}
+	return out, nil
+}
+
+// statedNetwork returns the id of the network that the orphans belong to.
+func statedNetwork(orphans []visitor, own string) (string, error) {
+	const remedy = "give --snapshot FILE, or --network with the id that `bucket-relay status` shows on any site"
+	var foreign visitor
+	for _, v := range orphans {
+		if !v.isForeign(own) {
+			continue
+		}
+		if foreign.Network != "" && v.Network != foreign.Network {
+			return "", httpapi.Problemf(httpapi.ErrConflict, "%s and %s belong to different networks (%s and %s); %s", foreign.name(), v.name(), foreign.Network, v.Network, remedy)
+		}
+		foreign = v
+	}
+	if i := slices.IndexFunc(orphans, func(v visitor) bool { return v.Network == "" }); i >= 0 && foreign.Network == "" {
+		return "", httpapi.Problemf(httpapi.ErrConflict, "%s has not stated its network, as a version before 0.5.0 does only when it sends a file; %s", orphans[i].name(), remedy)
+	}
+	return cmp.Or(foreign.Network, own), nil
+}
+
+var errNotAlone = httpapi.Problemf(httpapi.ErrConflict, "only a network with one member can take another id; remove the other members, and let them join again afterwards")
+
+// checkNewID returns ErrConflict if a new network id would split a network or lock sites out.
+func (m *member) checkNewID(plan httpapi.AdoptedSites, force bool) error {
+	if slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != m.id.Get().NodeID && one.Reachable() }) {
+		return errNotAlone
+	}
+	for _, r := range m.pool.Refusals() {
+		if r.Foreign {
+			return httpapi.Problemf(httpapi.ErrConflict, "member %s of another network is running, and two networks must never have one id; "+
+				"set network.join to %s, stop this node, move its data_dir away and start it again", cmp.Or(r.Name, r.Address), r.Address)
+		}
+	}
+	if current := m.visitors.recent(time.Now(), func(v visitor) bool { return v.Network == plan.Replaces }); len(current) > 0 && !force {
+		return httpapi.Problemf(httpapi.ErrConflict, "these sites use this member's current network, and would reject the member afterwards: %s; add --force to continue without them",
+			listVisitors(current))
+	}
+	return nil
+}
+
+// recordOrphan stores the records that an orphan's token lacks, and revokes the token if revoke is set.
+func (n *Network) recordOrphan(ctx context.Context, m *member, v visitor, revoke bool) error {
+	if !m.peer.FSM().View().HasToken(v.Token.ID) {
+		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: "sites adopt"}
+		if err := n.PutToken(ctx, record); err != nil {
+			return err
+		}
+	}
+	if _, granted := m.peer.FSM().View().Table.Grant(v.Token.ID); !granted && v.Grant.Site != "" && n.CheckGrantLevel() == nil {
+		v.Grant.Revision = min(v.Grant.Revision, 1) // the highest of a new grant; a site treats 0 as its invitation's rights
+		if err := n.PutGrants(ctx, []fsm.Grant{v.Grant}); err != nil {
+			return err
+		}
+	}
+	if !revoke {
+		return nil
+	}
+	return n.RevokeToken(ctx, v.Token.ID)
+}

@@ -1,0 +1,167 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// visitLifetime is how long a poll counts. It exceeds the longest delay of a site that rejects its server.
+const visitLifetime = 20 * time.Minute
+
+// Visit is a site's poll with a valid token.
+type Visit struct {
+	Token   fsm.Token // the record that the token would have
+	Grant   fsm.Grant // likewise; it has no Site if the token names none
+	Address string    // IP address
+	// Network is the network id that the site states. It is empty for a new site, and for versions before 0.5.0.
+	Network string
+	// IsLongPoll is false for a site's first poll after a failure. The site continues with long polls only if it
+	// has accepted the table in the response.
+	IsLongPoll bool
+}
+
+// visitor is the last visit with a token. Its Network is the best evidence so far, and empty if there is none.
+type visitor struct {
+	Visit
+	at time.Time // zero until the first poll
+	// hasChecked is set after a poll that was not long. Before that, a long poll may be meant for a previous member at this address.
+	hasChecked bool
+}
+
+func (v visitor) name() string { return cmp.Or(v.Grant.Site, "token "+v.Token.ID) }
+
+// isForeign reports whether the site is known to belong to a network other than own.
+func (v visitor) isForeign(own string) bool { return v.Network != "" && v.Network != own }
+
+// visitors remembers the last visit with each token. Only the network key can create tokens, which bounds its size.
+// The zero value is empty. Safe for concurrent use.
+type visitors struct {
+	mu      sync.Mutex
+	byToken map[string]visitor
+}
+
+func (vs *visitors) update(token string, change func(*visitor)) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	if vs.byToken == nil {
+		vs.byToken = map[string]visitor{}
+	}
+	v := vs.byToken[token]
+	change(&v)
+	vs.byToken[token] = v
+}
+
+// record records a poll at a member of the network own.
+func (vs *visitors) record(visit Visit, own string, now time.Time) {
+	vs.update(visit.Token.ID, func(v *visitor) {
+		switch {
+		case visit.IsLongPoll && v.hasChecked:
+			visit.Network = own
+		case visit.Network == "" && v.isForeign(own): // from an upload of an older site
+			visit.Network = v.Network
+		}
+		*v = visitor{visit, now, v.hasChecked || !visit.IsLongPoll}
+	})
+}
+
+// recent returns the visitors that have polled lately and that match, sorted by name.
+func (vs *visitors) recent(now time.Time, matches func(visitor) bool) (found []visitor) {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	for _, v := range vs.byToken {
+		if now.Sub(v.at) < visitLifetime && v.Token.ExpiresMS > now.UnixMilli() && matches(v) {
+			found = append(found, v)
+		}
+	}
+	slices.SortFunc(found, func(a, b visitor) int {
+		return cmp.Or(httpapi.CompareNames(a.name(), b.name()), cmp.Compare(a.Token.ID, b.Token.ID))
+	})
+	return found
+}
+
+// CheckVisit records a site's poll on a member. It returns ErrWrongNetwork if the site states another network.
+func (n *Network) CheckVisit(visit Visit) error {
+	m, _ := n.parts()
+	own := n.ID()
+	if m == nil || own == "" {
+		return nil
+	}
+	m.visitors.record(visit, own, time.Now())
+	if visit.Network != "" && visit.Network != own {
+		return httpapi.Problemf(httpapi.ErrWrongNetwork, "member %s belongs to another network (%s), but this node belongs to network %s", n.cfg.Name, own, visit.Network)
+	}
+	return nil
+}
+
+// RecordOtherNetwork records that the holder of a token has addressed a collector of another network. Sites
+// before 0.5.0 state their network in no other request.
+func (n *Network) RecordOtherNetwork(token, networkID string) {
+	if m, _ := n.parts(); m != nil && token != "" {
+		m.visitors.update(token, func(v *visitor) { v.Network = networkID })
+	}
+}
+
+// orphans returns the sites that wait for an adoption. They belong to another network, or their tokens name a site
+// and have no record. Only a raft member that has caught up knows all records. withUndecided adds the sites that
+// have neither stated a network nor accepted this one.
+func (m *member) orphans(withUndecided bool) []visitor {
+	view := m.peer.FSM().View()
+	if !m.peer.Status().Role.InRaft() || view.NetworkID == "" || view.Table.Index < m.tables.index() {
+		return nil
+	}
+	return m.visitors.recent(time.Now(), func(v visitor) bool {
+		isUnrecorded := v.Grant.Site != "" && !view.HasToken(v.Token.ID)
+		return !m.tables.isRevoked(v.Token.ID) && (isUnrecorded || v.isForeign(view.NetworkID) || withUndecided && v.Network == "")
+	})
+}
+
+// checkNotOrphan rejects a new collector of a site that does not use this network's table. Senders would otherwise
+// deliver the files of a mode-all cluster to only some of the collectors that the site's own network has.
+func (n *Network) checkNotOrphan(ctx context.Context, id fsm.CollectorID) error {
+	m, _ := n.parts()
+	token := n.host.ShownToken(ctx)
+	if _, listed := n.tables.newest().Collector(id); m == nil || token == "" || listed {
+		return nil
+	}
+	if slices.ContainsFunc(m.orphans(false), func(v visitor) bool { return v.Token.ID == token && v.Network != n.ID() }) {
+		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", n.cfg.Name)
+	}
+	return nil
+}
+
+// orphanFault reports the sites that wait for an adoption.
+func (m *member) orphanFault() spool.Condition {
+	orphans, own := m.orphans(false), m.id.Get().NetworkID
+	if len(orphans) == 0 {
+		return spool.Condition{}
+	}
+	if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.Network != own }) {
+		return spool.Stuck("the network has no record of the tokens of these sites, so it can neither renew nor revoke them: "+listVisitors(orphans),
+			"run `bucket-relay sites adopt`, with `--revoke NAME` for a site that must have no access")
+	}
+	return spool.Stuck("sites of another network with the same network key contact this member, and exchange no files with it: "+listVisitors(orphans),
+		"if this node replaces the only member of their network, run `bucket-relay sites adopt`. "+
+			"If that network still has a member, set network.join to it, stop this node, move its data_dir away and start it again")
+}
+
+// listVisitors returns the first names for a message.
+func listVisitors(all []visitor) string {
+	const shown = 5
+	var names []string
+	for _, v := range all[:min(len(all), shown)] {
+		names = append(names, v.name())
+	}
+	if len(all) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), len(all)-shown)
+	}
+	return strings.Join(names, ", ")
+}
