@@ -1202,6 +1202,25 @@ components:
         received: { type: integer, format: int64, description: 'files published in the node''s inboxes' }
         queued: { type: integer, description: 'files in the node''s outboxes at the end of the interval' }
         sites_queued: { type: integer, description: 'Counts the files that were queued at client nodes at the end of the interval, according to their reports to this node.' }
+    AdoptedSite:
+      description: 'A site that was adopted, or would be in a dry run.'
+      type: object
+      required: [name, token, scopes, address]
+      properties:
+        name: { type: string, description: 'from its token; "token ID" if the token names no site' }
+        token: { type: string, description: 'id of its token' }
+        scopes: { type: array, items: { type: string } }
+        address: { type: string, description: 'IP address of its last poll' }
+        revoked: { type: boolean, description: 'the request revokes its token' }
+    AdoptedSites:
+      description: 'The response to POST /v1/sites/adopt.'
+      type: object
+      required: [network, sites]
+      properties:
+        network: { type: string, description: 'the network id after the request' }
+        replaces: { type: string, description: 'the network id before the request, if it differs' }
+        sites: { type: array, items: { $ref: '#/components/schemas/AdoptedSite' }, description: 'sorted by name' }
+        dry_run: { type: boolean }
     Certificate:
       description: 'Summarizes a TLS certificate.'
       type: object
@@ -1889,6 +1908,14 @@ components:
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes.' }
+    SiteAdoption:
+      description: 'The body of POST /v1/sites/adopt.'
+      type: object
+      properties:
+        network: { type: string, description: 'The id of the network to continue. Without it, the member uses the id that the sites state.' }
+        revoke: { type: array, items: { type: string }, description: 'Has the site names or the ids of the tokens that are recorded as revoked.' }
+        force: { type: boolean, description: 'Changes the network id although other sites use the current id. Those sites then reject the member.' }
+        dry_run: { type: boolean, description: 'describe the effect without changing anything' }
     SiteBeat:
       description: 'The last heartbeat of a site''s collector.'
       type: object

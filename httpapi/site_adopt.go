@@ -6,7 +6,7 @@ import "context"
 type SiteAdoption struct {
 	// Network is the id of the network to continue. Without it, the member uses the id that the sites state.
 	Network string `json:"network,omitempty"`
-	// Revoke has the names of sites whose tokens are recorded as revoked.
+	// Revoke has the site names or the ids of the tokens that are recorded as revoked.
 	Revoke []string `json:"revoke,omitempty"`
 	// Force changes the network id although other sites use the current id. Those sites then reject the member.
 	Force  bool `json:"force,omitempty"`

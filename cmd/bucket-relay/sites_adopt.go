@@ -39,7 +39,7 @@ a collector misses the files that are sent before it has registered again.`,
 	var req httpapi.SiteAdoption
 	file := cmd.Flags().String("snapshot", "", "restore this snapshot `FILE` of the lost network")
 	cmd.Flags().StringVar(&req.Network, "network", "", "the `ID` of the lost network, if no site states it")
-	cmd.Flags().StringSliceVar(&req.Revoke, "revoke", nil, "revoke this `SITE` instead of adopting it (repeatable)")
+	cmd.Flags().StringSliceVar(&req.Revoke, "revoke", nil, "revoke this `SITE` or token id instead of adopting it (repeatable)")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "continue even if other sites would reject this member afterwards")
 	yes := cmd.Flags().Bool("yes", false, "perform the adoption instead of a dry run")
 	completeFlag(cmd, "snapshot", anyFiles)
@@ -90,7 +90,7 @@ func withoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved n
 	req.Revoke = nil
 	for _, s := range plan.Sites {
 		if s.Revoked && !isRevokedIn(saved, s.Token) {
-			req.Revoke = append(req.Revoke, s.Name)
+			req.Revoke = append(req.Revoke, s.Token)
 		}
 	}
 	return req
@@ -102,13 +102,13 @@ func isRevokedIn(saved node.SnapshotInfo, token string) bool {
 
 // printAdoption prints the result. saved is zero without a snapshot.
 func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
-	t := console.NewTable("SITE", "ADDRESS", "RIGHTS IN ITS TOKEN", "ACTION")
+	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "RIGHTS IN ITS TOKEN", "ACTION")
 	for _, s := range result.Sites {
 		action := "adopt"
 		if s.Revoked || isRevokedIn(saved, s.Token) {
 			action = "revoke"
 		}
-		t.Add(s.Name, s.Address, strings.Join(s.Scopes, " "), action)
+		t.Add(s.Name, s.Token, s.Address, strings.Join(s.Scopes, " "), action)
 	}
 	if !t.Empty() {
 		t.Print(w)

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -78,12 +77,12 @@ func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out 
 		}
 	}
 	for _, name := range req.Revoke {
-		if !slices.ContainsFunc(orphans, func(v visitor) bool { return strings.EqualFold(v.name(), name) }) {
+		if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.isCalled(name) }) {
 			return out, httpapi.Problemf(httpapi.ErrNotFound, "no site %.100q waits for an adoption; a site without a record can be revoked only after it has contacted this member", name)
 		}
 	}
 	for _, v := range orphans {
-		revoked := slices.ContainsFunc(req.Revoke, func(name string) bool { return strings.EqualFold(v.name(), name) })
+		revoked := slices.ContainsFunc(req.Revoke, v.isCalled)
 		out.Sites = append(out.Sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
 	}
 	return out, nil

@@ -39,6 +39,11 @@ type visitor struct {
 
 func (v visitor) name() string { return cmp.Or(v.Grant.Site, "token "+v.Token.ID) }
 
+// isCalled reports whether name is the site's name or the id of its token. A replaced device has the name of its successor.
+func (v visitor) isCalled(name string) bool {
+	return name == v.Token.ID || strings.EqualFold(name, v.name())
+}
+
 // isForeign reports whether the site is known to belong to a network other than own.
 func (v visitor) isForeign(own string) bool { return v.Network != "" && v.Network != own }
 
@@ -58,6 +63,12 @@ func (vs *visitors) update(token string, change func(*visitor)) {
 	v := vs.byToken[token]
 	change(&v)
 	vs.byToken[token] = v
+}
+
+func (vs *visitors) get(token string) visitor {
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	return vs.byToken[token]
 }
 
 // record records a poll at a member of the network own.
@@ -110,12 +121,17 @@ func (n *Network) RecordOtherNetwork(token, networkID string) {
 	}
 }
 
+// tokenView returns raft's state. Only a raft member that has caught up has the complete records of tokens.
+func (m *member) tokenView() (view fsm.View, complete bool) {
+	view = m.peer.FSM().View()
+	return view, m.peer.Status().Role.InRaft() && view.NetworkID != "" && view.Table.Index >= m.tables.index()
+}
+
 // orphans returns the sites that wait for an adoption. They belong to another network, or their tokens name a site
-// and have no record. Only a raft member that has caught up knows all records. withUndecided adds the sites that
-// have neither stated a network nor accepted this one.
+// and have no record. withUndecided adds the sites that have neither stated a network nor accepted this one.
 func (m *member) orphans(withUndecided bool) []visitor {
-	view := m.peer.FSM().View()
-	if !m.peer.Status().Role.InRaft() || view.NetworkID == "" || view.Table.Index < m.tables.index() {
+	view, complete := m.tokenView()
+	if !complete {
 		return nil
 	}
 	return m.visitors.recent(time.Now(), func(v visitor) bool {
@@ -132,7 +148,9 @@ func (n *Network) checkNotOrphan(ctx context.Context, id fsm.CollectorID) error 
 	if _, listed := n.tables.newest().Collector(id); m == nil || token == "" || listed {
 		return nil
 	}
-	if slices.ContainsFunc(m.orphans(false), func(v visitor) bool { return v.Token.ID == token && v.Network != n.ID() }) {
+	v, own := m.visitors.get(token), n.ID() // the registration may arrive before the site's first poll
+	view, complete := m.tokenView()
+	if v.isForeign(own) || v.Network != own && complete && httpapi.SiteOf(ctx) != "" && !view.HasToken(token) {
 		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", n.cfg.Name)
 	}
 	return nil

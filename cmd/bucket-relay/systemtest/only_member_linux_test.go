@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"encoding/json"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -8,6 +9,17 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
+
+// networkID asks with the command, which has the token that a member with a network key requires.
+func (n *node) networkID() string {
+	n.w.t.Helper()
+	text, _ := n.cli("status", "--json") // a stuck node has an exit code
+	var status httpapi.Status
+	if err := json.NewDecoder(strings.NewReader(text)).Decode(&status); err != nil || status.NetworkID == "" {
+		n.w.t.Fatalf("status of %s: %v\n%s", n.name, err, text)
+	}
+	return status.NetworkID
+}
 
 // The commands are those of "Replace the only member" in the manual. No site is restarted.
 func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
@@ -41,7 +53,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 				adopt = append(adopt, filepath.Join(w.dir, "network.snap"))
 				hub.mustChange("snapshot", "save", adopt[1])
 			}
-			network := hub.status().NetworkID
+			network := hub.networkID()
 
 			hub.kill()
 			hub.wipe()
@@ -51,7 +63,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 			hub.awaitOutput([]string{"status"}, "stuck", "shop, stolen", "bucket-relay sites adopt")
 			shop.awaitBody("/v1/status", "bucket-relay sites adopt")
 			adopt = append([]string{"sites", "adopt"}, adopt...)
-			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || hub.status().NetworkID == network {
+			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || hub.networkID() == network {
 				t.Fatalf("without --yes: %v\n%s", err, text)
 			}
 			if text, _ := hub.cli("collectors"); strings.Contains(text, "prices") {
@@ -80,7 +92,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 			withKey(filepath.Join(w.dir, "key"), second)
 			joinVia(hub, second)
 			second.startReady()
-			if a, b := hub.status().NetworkID, second.status().NetworkID; a != network || b != network {
+			if a, b := hub.networkID(), second.networkID(); a != network || b != network {
 				t.Errorf("the members have the networks %s and %s, want %s", a, b, network)
 			}
 		})
@@ -106,7 +118,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	hub.startReady()
 	out.put("after")
 	hub.awaitOutput([]string{"status"}, "stuck", "shop", "bucket-relay sites adopt")
-	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network "+shop.status().NetworkID)
+	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network "+shop.networkID())
 	hub.mustChange("sites", "adopt", "--yes")
 	in.awaitFile("after")
 	hub.awaitSite("shop", "recorded", func(s httpapi.Site) bool { return s.Rights != nil })
@@ -129,7 +141,7 @@ func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 	second.start()
 	hub.awaitOutput([]string{"status"}, "stuck", "shop", "set network.join")
 	hub.awaitOutput([]string{"sites", "adopt"}, "of another network is running")
-	if text, err := hub.cli("sites", "adopt", "--yes", "--force"); err == nil || hub.status().NetworkID == shop.status().NetworkID {
+	if text, err := hub.cli("sites", "adopt", "--yes", "--force"); err == nil || hub.networkID() == shop.networkID() {
 		t.Errorf("the member has taken the id of a running network: %v\n%s", err, text)
 	}
 }
