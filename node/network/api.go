@@ -58,7 +58,7 @@ func (n *Network) DeleteCluster(ctx context.Context, name string) error {
 
 // PutCollector registers a collector, and gives it a port if it has none.
 func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
-	if err := n.checkNotOrphan(ctx, fsm.CollectorID(id)); err != nil {
+	if err := n.checkNotOrphan(ctx, fsm.ClusterName(cluster), fsm.CollectorID(id)); err != nil {
 		return httpapi.Registered{}, err
 	}
 	reg.Token = n.presentedToken(ctx, reg)

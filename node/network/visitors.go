@@ -142,13 +142,16 @@ func (m *member) orphans(withUndecided bool) []visitor {
 
 // checkNotOrphan rejects a new collector of a site that does not use this network's table. Senders would otherwise
 // deliver the files of a mode-all cluster to only some of the collectors that the site's own network has.
-func (n *Network) checkNotOrphan(ctx context.Context, id fsm.CollectorID) error {
+func (n *Network) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, id fsm.CollectorID) error {
 	m, _ := n.parts()
 	token := n.host.ShownToken(ctx)
-	if _, listed := n.tables.newest().Collector(id); m == nil || token == "" || listed {
+	if _, listed := n.tables.newest().Clusters[cluster].Collector(id); m == nil || token == "" || listed {
 		return nil
 	}
 	v, own := m.visitors.get(token), n.ID() // the registration may arrive before the site's first poll
+	if own == "" { // the write would wait for the first leader, and so bypass this check
+		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, errNoNetworkID)
+	}
 	view, complete := m.tokenView()
 	if v.isForeign(own) || v.Network != own && complete && httpapi.SiteOf(ctx) != "" && !view.HasToken(token) {
 		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", n.cfg.Name)
