@@ -62,7 +62,7 @@ var api = []Route{
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},
 	{"POST /v1/queues/skip?node", httpapi.RightOperate, proxied | forPage},
 
-	{"GET /v1/clusters?index&wait&consistent&site", httpapi.RightFollow, 0},
+	{"GET /v1/clusters?index&wait&consistent&site&network", httpapi.RightFollow, 0},
 	{"POST /v1/watch?index&tag&wait&alive&every&site&report", httpapi.RightFollow, consensus},
 	{"GET /v1/clusters/{name}", httpapi.RightFollow, 0},
 	{"PUT /v1/clusters/{name}", httpapi.RightOperate, consensus | forPage},
