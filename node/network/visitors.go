@@ -149,7 +149,7 @@ func (n *Network) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, i
 		return nil
 	}
 	v, own := m.visitors.get(token), n.ID() // the registration may arrive before the site's first poll
-	if own == "" { // the write would wait for the first leader, and so bypass this check
+	if own == "" {                          // the write would wait for the first leader, and so bypass this check
 		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, errNoNetworkID)
 	}
 	view, complete := m.tokenView()

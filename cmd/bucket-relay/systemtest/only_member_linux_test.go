@@ -110,6 +110,13 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	shop := w.site("shop", hub.invitedToken("shop", "--send", "orders"), []*node{hub}, out)
 	shop.bin = thirdRelease.binary(t)
 	shop.startReady()
+	snapshot := filepath.Join(w.dir, "network.snap")
+	hub.mustChange("snapshot", "save", snapshot)
+	for range 2 { // each restore advances the index by 10,000, as a long life of the network would
+		hub.mustChange("snapshot", "restore", snapshot)
+	}
+	hub.mustChange("cluster", "set", "orders", "--mode", "one")
+	shop.awaitBody("/v1/clusters", `"one"`)
 	out.put("before")
 	in.awaitFile("before")
 
