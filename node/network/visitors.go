@@ -148,8 +148,9 @@ func (n *Network) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, i
 	if _, listed := n.tables.newest().Clusters[cluster].Collector(id); m == nil || token == "" || listed {
 		return nil
 	}
-	v, own := m.visitors.get(token), n.ID() // the registration may arrive before the site's first poll
-	if own == "" {                          // the write would wait for the first leader, and so bypass this check
+	// The registration may arrive before the site's first poll.
+	v, own := m.visitors.get(token), n.ID()
+	if own == "" { // the write would wait for the first leader, and so bypass this check
 		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, errNoNetworkID)
 	}
 	view, complete := m.tokenView()
