@@ -130,20 +130,21 @@ func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if peer, remedy := m.peer.Status(), m.remedy(); remedy != "" && peer.Reason != "" {
-		outcome := "the request had no effect"
-		if inDoubt || httpapi.Forwarded(ctx) { // the forwarding node may have reached another leader
-			outcome = "the request may still take effect"
-		}
-		return fmt.Errorf("%w: %s, and %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(peer.Reason, "no leader: "), outcome, remedy)
+	peer, outcome := m.peer.Status(), "the request had no effect"
+	if inDoubt || httpapi.Forwarded(ctx) { // the forwarding node may have reached another leader
+		outcome = "the request may still take effect"
 	}
-	if reason := m.reason(m.peer.Status()); reason != "" {
-		return fmt.Errorf("%w: %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "))
+	reason := m.reason(peer)
+	if remedy := m.remedy(); remedy != "" {
+		reason, outcome = peer.Reason, outcome+"; "+remedy // without the failed attempts to join the missing nodes
+	}
+	if reason != "" {
+		return fmt.Errorf("%w: %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "), outcome)
 	}
 	if errors.Is(last, consensus.ErrUnavailable) || errors.Is(last, httpapi.ErrNoQuorum) {
-		return fmt.Errorf("%w: %w", httpapi.ErrNoQuorum, last)
+		return fmt.Errorf("%w: %w; %s", httpapi.ErrNoQuorum, last, outcome)
 	}
-	return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, last)
+	return fmt.Errorf("%w: %w; %s", httpapi.ErrNoLeader, last, outcome)
 }
 
 // apiErrors maps the errors of fsm and consensus to those of the admin API.
