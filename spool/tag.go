@@ -41,7 +41,7 @@ func SenderOf(tag string) string {
 }
 
 // TrackingID distinguishes a published file from others that have had the same name. It has 16 lower-case
-// hexadecimal digits, so that the tag fits into the inode and the id can be used as a file name.
+// hexadecimal digits, so that it can be used as a file name.
 type TrackingID string
 
 const trackingIDBytes = 8
