@@ -102,7 +102,7 @@ func isRevokedIn(saved node.SnapshotInfo, token string) bool {
 
 // printAdoption prints the result. saved is zero without a snapshot.
 func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
-	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "RIGHTS IN ITS TOKEN", "ACTION")
+	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "SCOPES", "ACTION")
 	for _, s := range result.Sites {
 		action := "adopt"
 		if s.Revoked || isRevokedIn(saved, s.Token) {
