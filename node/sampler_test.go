@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -87,7 +88,7 @@ func TestStatusIsComputedOncePerInterval(t *testing.T) {
 		defer n.stop()
 		var reported atomic.Pointer[httpapi.SiteReport]
 		n.loops.Go(func() {
-			for reports := site.NewReporter(time.Minute, siteSource{samples: n.reporter.Sampler(), config: func() Config { return Config{} }, access: n.access}); n.life.Err() == nil; {
+			for reports := site.NewReporter(time.Minute, siteSource{samples: n.reporter.Sampler(), config: func() Config { return Config{} }, access: new(access.Control)}); n.life.Err() == nil; {
 				poll := httpapi.Watch{Wait: time.Minute}
 				if reports.Attach(&poll); poll.Report != nil {
 					reported.Store(poll.Report)
