@@ -53,8 +53,8 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", command, errText, want)
 		}
 	}
-	n2.kill() // only the client has a record of b now, and it does not know the names of other nodes
-	if errText := client.awaitHistory(first, `n3 +c@c_1 .*  b`); !strings.Contains(errText, "the list may be incomplete: n2: ") {
+	n2.kill() // only the client has a record of b now
+	if errText := client.awaitHistory(first, second); !strings.Contains(errText, "the list may be incomplete: n2: ") {
 		t.Errorf("warning for a dead node: %q", errText)
 	}
 }

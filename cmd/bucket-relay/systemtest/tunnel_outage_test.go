@@ -26,7 +26,7 @@ func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
 	site.awaitBody("/v1/status", "no tunnel is open")
 	s := newSamples(1)
 	newProducer(t, out.dir, s).drop(3)
-	site.awaitBody("/v1/spools", "collector up is unreachable at", "(no server is usable: ")
+	site.awaitBody("/v1/spools", "collector up on hub is unreachable at", "(no server is usable: ")
 	site.awaitBody("/v1/status", `"status":"stuck"`, `"error":"no server is usable: `, "revoked")
 
 	_, renewed := hub.recordedToken(scopes...)
@@ -41,5 +41,5 @@ func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
 
 	hub.stop()
 	out.put("waits")
-	site.awaitBody("/v1/status", "queue up@up", "check this node's servers")
+	site.awaitBody("/v1/status", "queue up on hub", "check this node's servers")
 }
