@@ -60,6 +60,7 @@ func (q *Queue) Retain(items []Item) []RetainedFile {
 	defer q.mu.Unlock()
 	for _, it := range items {
 		delete(q.dequeued, it.key())
+		q.untrackRetainedLocked(it.key())
 		q.retained.add(diskFile{fileKey: it.key(), shared: it.Shared()})
 	}
 	q.released.remove(items)

@@ -224,3 +224,19 @@ func TestUnpackKeepsCorruptFilesOutOfTheOutbox(t *testing.T) {
 	want(t, "result", fmt.Sprint(done, err), fmt.Sprint(Unpacked{Files: 1, Dead: 1}, nil))
 	want(t, "outbox", d.names(), []string{items[1].Name})
 }
+
+func TestManyRetainedFilesAreSealedWithoutBeingTracked(t *testing.T) {
+	const files = 20
+	d := newOutboxDir(t)
+	o := d.mustOpen(func(c *Config) { c.Limits = Limits{Names: 100, Items: 2, Chunk: 8, Read: 100} })
+	for i := range files {
+		d.moveIn(fmt.Sprint("f", i), "content")
+	}
+	items := mustPick(t, o, files)
+	q := items[0].queue
+	q.Retain(items)
+	want(t, "retained files", q.Delivered().Retained, files)
+	want(t, "tracked files", len(q.unsealed.files), 2)
+	sealAt(t, o, time.Minute)
+	want(t, "records", d.digestRecords(), files)
+}

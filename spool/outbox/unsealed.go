@@ -61,12 +61,28 @@ func (q *Queue) trackLocked(f unsealedFile) {
 			u.oldest = f.since
 		}
 		u.files[f.fileKey] = f
-	case f.epoch == q.o.ids.epoch:
-		q.requestScanLocked(scanRequest{f.seq, f.since})
 	default:
-		q.requestScanLocked(scanRequest{0, f.since})
+		q.leaveToScanLocked(f)
 	}
 	q.o.sealing.signal()
+}
+
+// leaveToScanLocked requests a scan that finds an unsealed file, so that the file needs no memory.
+func (q *Queue) leaveToScanLocked(f unsealedFile) {
+	r := scanRequest{since: f.since}
+	if f.epoch == q.o.ids.epoch {
+		r.fromSeq = f.seq
+	}
+	q.requestScanLocked(r)
+}
+
+// untrackRetainedLocked leaves a retained file to a scan if many files are tracked. Retained files stay in the
+// queue, so a burst would otherwise fill the tracked files in addition to the list of retained files.
+func (q *Queue) untrackRetainedLocked(k fileKey) {
+	if f, ok := q.unsealed.files[k]; ok && len(q.unsealed.files) > q.o.cfg.Limits.Items {
+		delete(q.unsealed.files, k)
+		q.leaveToScanLocked(f)
+	}
 }
 
 func (q *Queue) track(files ...unsealedFile) {
