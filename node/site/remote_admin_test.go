@@ -2,10 +2,12 @@ package site
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -67,15 +69,47 @@ func TestThreatSiteServesItsAdminAPIOnlyToMembers(t *testing.T) {
 	}
 }
 
+func TestMembersChangeOnlyStrandedQueuesOfPermittedClusters(t *testing.T) {
+	t.Parallel()
+	token := keyring.Token{Scopes: []string{"send:sales", "send:empty"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+	text := keyring.NewRing(keyring.NewKey(time.Now())).Sign(&token, keyring.KeyID{})
+	control := mustOpenAccess(t, config.Security{Token: config.Secret(text)})
+	table := fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{"sales": {Collectors: []fsm.Collector{{ID: "listed"}}}}}
+	for name, tc := range map[string]struct {
+		table fsm.Table
+		queue string
+		want  error
+	}{
+		"the collector has left":        {table, "sales@gone", nil},
+		"the cluster has no collectors": {table, "empty@", nil},
+		"the collector is listed":       {table, "sales@listed", httpapi.ErrForbidden},
+		"the cluster has a collector":   {table, "sales@", httpapi.ErrForbidden},
+		"the right was withdrawn":       {table, "orders@hidden", httpapi.ErrForbidden},
+		"the site has no table":         {fsm.Table{}, "sales@gone", httpapi.ErrForbidden},
+	} {
+		site := &Tunnels{cfg: TunnelsConfig{Access: control, Network: fixedTable{table: tc.table}}}
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/queues/drop", strings.NewReader(`{"queue":"`+tc.queue+`"}`))
+		if err := site.authorizeQueueChange(r); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
+}
+
+// fixedTable is a Network that has only a table.
+type fixedTable struct {
+	Network
+	table fsm.Table
+}
+
+func (n fixedTable) Table() (fsm.Table, <-chan struct{}) { return n.table, nil }
+
 // emptyNetwork is a network without collectors or revoked tokens.
 type emptyNetwork struct{ access.Network }
 
 func (emptyNetwork) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
 func (emptyNetwork) IsRevoked(string) bool               { return false }
 
-// mustStartSite starts a site that has network.remote_admin and no server. Its admin API requires the
-// right that the path of the request names.
-func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
+func mustOpenAccess(t *testing.T, security config.Security) *access.Control {
 	t.Helper()
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	id, err := datadir.OpenIdentity(dir, "site")
@@ -83,12 +117,20 @@ func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
 		t.Fatal(err)
 	}
 	control, err := access.Open(access.Config{
-		Name: "site", DataDir: dir, Identity: id, Settings: access.Settings{Security: config.Security{Keys: ring}}, Logger: log,
+		Name: "site", DataDir: dir, Identity: id, Settings: access.Settings{Security: security}, Logger: log,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	control.Attach(emptyNetwork{})
+	return control
+}
+
+// mustStartSite starts a site that has network.remote_admin and no server. Its admin API requires the
+// right that the path of the request names.
+func mustStartSite(t *testing.T, ring *keyring.Ring) *Tunnels {
+	t.Helper()
+	control, log := mustOpenAccess(t, config.Security{Keys: ring}), slog.New(slog.DiscardHandler)
 	site := &Tunnels{cfg: TunnelsConfig{Access: control, Logger: log}, endpoints: new(tunnel.Endpoints), site: tunnel.NewSite(tunnel.SiteConfig{})}
 	site.cfg.Node.Network.RemoteAdmin = true
 	site.Start(t.Context(), func(authorize httpapi.Authorize) http.Handler {
