@@ -60,6 +60,10 @@ a collector misses the files that are sent before it has registered again.`,
 		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
 			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.node.Addr())
 		}
+		if err == nil && snap != nil && result.Replaces == "" { // a restore would undo all later changes
+			return fmt.Errorf("this member already belongs to the network of %s, so nothing was changed; "+
+				"omit --snapshot to adopt further sites, or run `bucket-relay snapshot restore` to return to the snapshot's state", *file)
+		}
 		if err == nil && *yes {
 			result, err = adoptSites(ctx, c.node, withoutRevoked(req, result, saved), snap)
 		}
@@ -80,6 +84,7 @@ func adoptSites(ctx context.Context, member *httpapi.Client, req httpapi.SiteAdo
 		if err := restoreSnapshot(ctx, member, snap, true); err != nil {
 			return httpapi.AdoptedSites{}, err
 		}
+		req.Force = true // the dry run has passed, and the snapshot's sites would now count as the member's own
 	}
 	req.DryRun = false
 	return member.AdoptSites(ctx, req)

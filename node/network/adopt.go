@@ -75,6 +75,9 @@ func planAdoption(req httpapi.SiteAdoption, orphans []visitor, own string) (out 
 		if out.Replaces = own; !networkIDForm.MatchString(out.Network) {
 			return out, httpapi.Problemf(httpapi.ErrInvalid, "network %.100q: want the id that `bucket-relay status` shows on a site", out.Network)
 		}
+		if err := checkStated(orphans, out.Network, own); err != nil && !req.Force {
+			return out, err
+		}
 	}
 	for _, name := range req.Revoke {
 		if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.isCalled(name) }) {
@@ -107,11 +110,22 @@ func statedNetwork(orphans []visitor, own string) (string, error) {
 	return cmp.Or(foreign.Network, own), nil
 }
 
+// checkStated returns ErrConflict if the orphans state only other networks than the chosen one, as with a wrong snapshot.
+func checkStated(orphans []visitor, chosen, own string) error {
+	i := slices.IndexFunc(orphans, func(v visitor) bool { return v.isForeign(own) })
+	if i < 0 || slices.ContainsFunc(orphans, func(v visitor) bool { return v.Network == chosen }) {
+		return nil
+	}
+	return httpapi.Problemf(httpapi.ErrConflict, "no waiting site belongs to network %s, and %s belongs to network %s; check --snapshot or --network, or add --force to continue without these sites",
+		chosen, orphans[i].name(), orphans[i].Network)
+}
+
 var errNotAlone = httpapi.Problemf(httpapi.ErrConflict, "only a network with one member can take another id; remove the other members, and let them join again afterwards")
 
 // checkNewID returns ErrConflict if a new network id would split a network or lock sites out.
 func (m *member) checkNewID(plan httpapi.AdoptedSites, force bool) error {
-	if slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != m.id.Get().NodeID && one.Reachable() }) {
+	isOther := func(one membership.Member) bool { return one.NodeID != m.id.Get().NodeID && one.Reachable() }
+	if len(m.peer.Servers()) > 1 || slices.ContainsFunc(m.pool.Members(), isOther) {
 		return errNotAlone
 	}
 	for _, r := range m.pool.Refusals() {
@@ -120,11 +134,24 @@ func (m *member) checkNewID(plan httpapi.AdoptedSites, force bool) error {
 				"set network.join to %s, stop this node, move its data_dir away and start it again", cmp.Or(r.Name, r.Address), r.Address)
 		}
 	}
-	if current := m.visitors.recent(time.Now(), func(v visitor) bool { return v.Network == plan.Replaces }); len(current) > 0 && !force {
+	if current := m.ownSites(plan.Replaces); len(current) > 0 && !force {
 		return httpapi.Problemf(httpapi.ErrConflict, "these sites use this member's current network, and would reject the member afterwards: %s; add --force to continue without them",
 			listVisitors(current))
 	}
 	return nil
+}
+
+// ownSites returns the sites that use the network own. A site that has not polled lately counts if it is in the list
+// of sites and its token has a record.
+func (m *member) ownSites(own string) []visitor {
+	now, view := time.Now(), m.peer.FSM().View()
+	found := m.visitors.recent(now, func(v visitor) bool { return v.Network == own })
+	for _, s := range m.sites.List() {
+		if !s.Revoked && view.HasToken(s.Token) && now.Sub(m.visitors.get(s.Token).at) >= visitLifetime {
+			found = append(found, visitor{Visit: Visit{Grant: fsm.Grant{Site: s.Name}}})
+		}
+	}
+	return found
 }
 
 // recordOrphan stores the records that an orphan's token lacks, and revokes the token if revoke is set.

@@ -70,6 +70,11 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 				t.Errorf("a site has registered its collector in a network that it rejects:\n%s", text)
 			}
 			hub.mustChange(append(adopt, "--yes")...)
+			if slices.Contains(adopt, "--snapshot") {
+				if text, err := hub.cli(append(adopt, "--yes")...); err == nil || !strings.Contains(text, "nothing was changed") {
+					t.Errorf("a second run has restored the snapshot again: %v\n%s", err, text)
+				}
+			}
 
 			awaitFiles(t, names, orders)
 			for _, name := range names {
