@@ -48,7 +48,7 @@ type Watch struct {
 	// concern that node, and sends only the difference from Base.
 	Site string
 	// Network is the id of the site's network. A current member of another network then returns ErrWrongNetwork,
-	// and tells its operator. Only a poll with Site and without Tag carries it.
+	// and reports that in its status. Only a poll with Site and without Tag carries it.
 	Network string
 	Base    *Clusters // the table that Tag identifies; required with Site and Tag
 	// Serial identifies the site's current report, and Report is that report if the member may lack it.

@@ -1713,7 +1713,7 @@ components:
       properties:
         files: { type: integer }
         left: { type: integer, description: 'Counts the files that remain because they are in flight or could not be moved or dropped. Repeat the request for them. In a move without `to`, files that other collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files behind a file that cannot be routed.' }
-        delivered: { type: integer, description: 'Counts those of `files` that a collector has received, and that the outbox was keeping until they are processed.' }
+        delivered: { type: integer, description: 'Counts the affected files that a collector has received, and that the outbox was keeping until they are processed.' }
         at_stand_ins: { type: integer, description: 'Counts the retained files that a move leaves alone, because another collector has received them in a fail-over. They are not part of `files` or `left`.' }
         time: { type: string, format: date-time, description: 'The effective `before` of the request. After a dry run, a request that passes this time affects only files that were counted.' }
     QueueList:

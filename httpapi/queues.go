@@ -78,7 +78,7 @@ type QueueChanged struct {
 	// collectors of a cluster in mode `all` also receive remain too. In an ordered queue, so do all files
 	// behind a file that cannot be routed.
 	Left int `json:"left,omitempty"`
-	// Delivered counts those of Files that a collector has received, and that the outbox was keeping until
+	// Delivered counts the affected files that a collector has received, and that the outbox was keeping until
 	// they are processed.
 	Delivered int `json:"delivered,omitempty"`
 	// AtStandIns counts the retained files that a move leaves alone, because another collector has received them

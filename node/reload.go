@@ -171,7 +171,7 @@ func (n *Node) followMoves(before []string, after []config.Collector) ([]network
 	return n.network.FollowMoves(network.InboxChange{Before: before, After: after, OwnerAt: n.inboxes.OwnerAt})
 }
 
-// describeMove tells the operator what happens to the unread files of an inbox that has moved.
+// describeMove explains what happens to the unread files of an inbox that has moved.
 func describeMove(m network.Move, collectors []config.Collector) string {
 	text := fmt.Sprintf("collector %s moved from %s to %s and keeps its queues; unread files were not moved", m.Collector, m.From, m.To)
 	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {

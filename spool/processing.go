@@ -22,7 +22,7 @@ const (
 // Final reports whether the state no longer changes, so that the sender may delete the file.
 func (s ProcessingState) Final() bool { return s == ProcessingDone || s == ProcessingDiscarded }
 
-// Processing is what a collector tells a sender about a published file.
+// Processing is the state of a published file, as a collector reports it to a sender.
 type Processing struct {
 	State ProcessingState
 	// Reason classifies a failure, such as "exit code 65". It is set only with [ProcessingFailed]. Every

@@ -34,7 +34,7 @@ A queue is kept when its collector is removed, and is delivered if a collector
 with the same id returns. If the collector will not return, redirect the files
 with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.
 
-Each node has its own queues. On a member, --site selects those of a site.`,
+Each node has its own queues. On a member, --site selects a site's queues.`,
 	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueSkip(), newQueueUnpack())
 }
 
@@ -147,7 +147,7 @@ func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 	}
 	switch {
 	case len(found) == 0:
-		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; 'bucket-relay queue ls' lists the queues, and --site selects those of a site",
+		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; 'bucket-relay queue ls' lists the queues, and --site selects a site's queues",
 			name, queueOwner(ctx, c, site))
 	case len(found) > 1:
 		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",

@@ -100,7 +100,7 @@ func badStates(status int, detail string) *link.Error {
 	return &link.Error{Outcome: link.Refused, Status: status, Code: link.CodeBadStates, Detail: detail}
 }
 
-// asksToRetain reports whether a response with receipts tells the sender to retain their files.
+// asksToRetain reports whether a response with receipts asks the sender to retain their files.
 func asksToRetain(resp *http.Response) bool {
 	return resp.Header.Get(headerAcknowledge) == acknowledgeProcessed
 }

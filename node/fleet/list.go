@@ -127,7 +127,7 @@ func (e entry) sharedName(sites []httpapi.Site, machines []int) spool.Condition 
 	if len(machines) < 2 {
 		return spool.Condition{}
 	}
-	return spool.Stuck(fmt.Sprintf("%d machines were invited as %s, so their files count as those of one sender: %s", len(machines), e.TokenName, machineNames(sites, machines)),
+	return spool.Stuck(fmt.Sprintf("%d machines were invited as %s, so they count as one sender: %s", len(machines), e.TokenName, machineNames(sites, machines)),
 		fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine; invite each other machine under its own name", e.TokenName))
 }
 

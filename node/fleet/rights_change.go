@@ -111,7 +111,7 @@ func (c rightsChange) optionsOf(g fsm.Grant) (fsm.InboxOptions, error) {
 			return nil, fmt.Errorf("it may not collect for %s, so it has no inbox to set %s for", cluster, added[0])
 		case len(stopped) > 0 && !slices.Contains(c.StopCollect, cluster):
 			return nil, fmt.Errorf("it may not collect for %s, so it has no inbox to turn %s off for; check the cluster's name", cluster, stopped[0])
-		case len(options) > access.MaxScopes: // a grant has no room for more
+		case len(options) > access.MaxScopes: // the capacity of a grant
 			delete(options, cluster)
 		}
 	}

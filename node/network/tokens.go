@@ -84,7 +84,7 @@ func (n *Network) presentedToken(ctx context.Context, reg httpapi.Registration) 
 }
 
 // lacksToken reports whether raft has no record of a token. A view that is behind the member's saved table is still
-// replaying the log and cannot tell. A site that registers then must not lose the token id of its collector.
+// replaying the log and does not know yet. A site that registers then must not lose the token id of its collector.
 func lacksToken(view fsm.View, tableIndex uint64, id string) bool {
 	return view.Table.Index >= tableIndex && !view.HasToken(id)
 }

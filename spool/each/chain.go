@@ -60,7 +60,7 @@ func (c *chain) add(id spool.TrackingID, n note) {
 	}
 }
 
-// follow records a published output of a tracked input. It tells the operator and the node if the output is not protected.
+// follow records a published output of a tracked input. It reports to the operator and the node if the output is not protected.
 func (c *chain) follow(o *output) {
 	if o.id != "" {
 		c.add(o.id, o.note())

@@ -15,7 +15,7 @@
 // The packages remote/s3 and remote/sftp implement it.
 //
 // A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
-// [States] tells a node the state of such a file. notes.go stores the states, reconcile.go repairs them, and
+// [States] returns the state of such a file to a node. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
 // lost.go turns a file that only its sender still has into a dead letter. substitute.go tracks a file that has lost its tag.
 //

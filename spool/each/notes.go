@@ -25,7 +25,7 @@ const (
 // maxNoteBytes exceeds the size of a note with the longest paths.
 const maxNoteBytes = 1 << 14
 
-// note tells a node the state of a tracked file that is neither in the inbox nor in try/1.
+// note records the state of a tracked file that is neither in the inbox nor in try/1.
 type note struct {
 	kind noteKind
 	// detail is the Why.Code for noteFailed, and the path of the staging directory for noteOutput and noteLost.

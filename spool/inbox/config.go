@@ -40,7 +40,7 @@ type Config struct {
 	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
 	// Subdirectories, BySender and any OnConflict but ConflictSuffix. A name in use gets the next number.
 	Numbered bool
-	// AcknowledgeProcessed tells senders to retain each file until [Inbox.States] reports it as processed.
+	// AcknowledgeProcessed asks senders to retain each file until [Inbox.States] reports it as processed.
 	// It excludes ConflictReplace and needs extended attributes; see [CheckTags].
 	AcknowledgeProcessed bool
 	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.

@@ -8,7 +8,7 @@
 // sender.go puts files into the directories of their senders.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. follow.go and move.go continue in another directory.
-// tag.go writes a file's extended attribute, and processed.go tells senders whether their files are processed.
+// tag.go writes a file's extended attribute, and processed.go reports whether files are processed.
 // forget.go makes senders deliver a file again that its consumer has lost.
 // provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
 //

@@ -167,7 +167,7 @@ func noJournal(_ disk.Dir, files []Taken) ([]spool.Processing, error) {
 }
 
 // receiptOf returns the receipt that the sender of a row's item gets. A sender without an idempotency key
-// cannot ask for the file's state, so it is not told to retain the file.
+// cannot ask for the file's state, so its receipt does not ask it to retain the file.
 func (in *Inbox) receiptOf(r row, duplicate bool) spool.Receipt {
 	receipt := r.receipt(duplicate)
 	receipt.Retain = in.cfg.AcknowledgeProcessed && r.key.kind != keyPlain

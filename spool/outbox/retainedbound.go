@@ -75,7 +75,7 @@ func (q *Queue) writeBound(seq uint64) error {
 	return err
 }
 
-// loadRetainedBounds reads the bounds of the queues, and removes those of queues that no longer exist.
+// loadRetainedBounds reads the bounds of the queues, and removes the bounds of queues that no longer exist.
 func (o *Outbox) loadRetainedBounds() error {
 	d, err := o.dirs.relay.Sub(retainedName, false)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -62,7 +62,7 @@ type receipt struct {
 
 // chainCommand is the command of each. Its arguments are the run log, the machine and its generation. The
 // input is the number of a file, followed by a mark of every run that it has passed. The output has one
-// more mark, so the oracle can tell which run has produced an input.
+// more mark, so the oracle can determine which run has produced an input.
 const chainCommand = `read -r input
 output="$input/$2.$3.$$"
 echo "$2 $3 $RELAY_ATTEMPT ${RELAY_POSSIBLE_DUPLICATE:-0} $RELAY_NAME $input $output" >>"$1"

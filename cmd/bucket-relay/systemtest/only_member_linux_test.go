@@ -21,7 +21,7 @@ func (n *node) networkID() string {
 	return status.NetworkID
 }
 
-// The commands are those of "Replace the only member" in the manual. No site is restarted.
+// The commands come from "Replace the only member" in the manual. No site is restarted.
 func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	t.Parallel()
 	for name, adopt := range map[string][]string{"without a snapshot": {"--revoke", "stolen"}, "with a snapshot": {"--snapshot"}} {

@@ -84,7 +84,7 @@ func without(files, others []int) []int {
 	return slices.DeleteFunc(slices.Clone(files), func(file int) bool { return slices.Contains(others, file) })
 }
 
-// checkNoRepeat fails the test if a command has run twice for one of the files, or was told of a possible duplicate.
+// checkNoRepeat fails the test if a command has run twice for one of the files, or has run for a possible duplicate.
 func (c *chain) checkNoRepeat(files []int) {
 	c.t.Helper()
 	seen := map[int]bool{}
@@ -437,7 +437,7 @@ func TestQueueWithoutRetainedFilesSendsNothing(t *testing.T) {
 	}
 }
 
-// The commands are those of "Replace a device" in the manual. The new device has its inbox at another path,
+// The commands come from "Replace a device" in the manual. The new device has its inbox at another path,
 // and gets the setting from the invitation.
 func TestReplacedDeviceIsRefilledWithoutACommand(t *testing.T) {
 	t.Parallel()
