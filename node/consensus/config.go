@@ -56,5 +56,8 @@ type Config struct {
 	lead func(context.Context)
 }
 
+// maxMultiplier is the highest value of Config.Multiplier.
+const maxMultiplier = 10
+
 // scale scales a timeout by Multiplier.
 func (c Config) scale(d time.Duration) time.Duration { return d * time.Duration(c.Multiplier) }

@@ -158,6 +158,41 @@ func TestSingleLeaderLeadsAgainAfterItsDiskHung(t *testing.T) {
 	})
 }
 
+func TestSlowSyncAndTheTimeoutOfACommit(t *testing.T) {
+	three := []string{"n1", "n2", "n3"}
+	for _, tc := range []struct {
+		name       string
+		voters     []string
+		multiplier int
+		sync       time.Duration
+		want       error
+	}{
+		{"the only voter waits", three[:1], 1, 2 * time.Second, nil},
+		{"the only voter gives up on a hung disk", three[:1], 1, 10 * time.Second, ErrUnavailable},
+		{"one of three voters gives up", three, 1, time.Second, ErrUnavailable},
+		{"one of three voters waits with a multiplier", three, 3, time.Second, nil},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNodes(t, NewMemoryNetwork())
+				stores := useFaultyDisks(n)
+				useDisk := n.change
+				n.change = func(c *Config) { useDisk(c); c.Multiplier = tc.multiplier }
+				n.mustForm(tc.voters...)
+				leader := n.mustLead()
+				time.AfterFunc(tc.sync, stores[leader.cfg.NodeID].hang())
+				if err := propose(t.Context(), leader, "slow"); !errors.Is(err, tc.want) {
+					t.Errorf("got %v, want %v", err, tc.want)
+				}
+				pause(t.Context(), tc.sync)
+				for id := range n.by {
+					n.stop(id)
+				}
+			})
+		})
+	}
+}
+
 func TestFailedWritePoisonsTheStoreButIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t, NewMemoryNetwork())

@@ -13,8 +13,17 @@ import (
 )
 
 // proposeTimeout is how long a command or a linearizable read may wait for a quorum,
-// before Config.Multiplier.
+// before ScaleCommit.
 const proposeTimeout = 750 * time.Millisecond
+
+// ScaleCommit scales the timeout of a commit by Config.Multiplier. A network's only voter uses the
+// highest multiplier: it waits only for its own disk, and no other leader could respond sooner.
+func (p *Peer) ScaleCommit(timeout time.Duration) time.Duration {
+	if p.IsOnlyVoter() {
+		return timeout * maxMultiplier
+	}
+	return p.cfg.scale(timeout)
+}
 
 // Propose commits c, waits until it is applied on this node, and returns its result. It fills in
 // ReqID and Actor if they are empty. It always sets Time, to a value later than that of every
@@ -22,7 +31,7 @@ const proposeTimeout = 750 * time.Millisecond
 //
 // Errors:
 //   - *NotLeaderError: this node is not the leader. Nothing was changed.
-//   - ErrUnavailable: the call took longer than 750 ms, or leadership was lost. c may or may not be
+//   - ErrUnavailable: the call exceeded proposeTimeout, or leadership was lost. c may or may not be
 //     committed. Retry with the same ReqID, on this or the next leader, to learn the outcome.
 //   - ErrOutdated: some server does not support the command.
 //   - An error of package fsm: every replica rejected c.
@@ -37,7 +46,7 @@ func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 // The argument first may be nil. Its feature level is not checked, so it must be a command that
 // every release understands.
 func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(proposeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.ScaleCommit(proposeTimeout))
 	defer cancel()
 	if err := p.checkLeader(); err != nil {
 		return fsm.Result{}, err
@@ -98,17 +107,17 @@ func (p *Peer) enqueue(ctx context.Context, c fsm.Command) raft.Future {
 	if err != nil {
 		return doneFuture{err}
 	}
-	return p.engine.raft.Apply(b, p.cfg.scale(proposeTimeout))
+	return p.engine.raft.Apply(b, p.ScaleCommit(proposeTimeout))
 }
 
 // Confirm returns nil once FSM().View() includes everything that was committed before the call. A
 // view taken afterwards is linearizable.
 //
 // Confirm verifies with a quorum that this node is still the leader, and waits until the committed
-// entries are applied. It returns *NotLeaderError on any other node, and ErrUnavailable if it takes
-// longer than 750 ms.
+// entries are applied. It returns *NotLeaderError on any other node, and ErrUnavailable if it
+// exceeds proposeTimeout.
 func (p *Peer) Confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.scale(proposeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.ScaleCommit(proposeTimeout))
 	defer cancel()
 	if err := p.checkLeader(); err != nil {
 		return err
@@ -184,7 +193,7 @@ func (p *Peer) lastCommandIndex(index uint64) uint64 {
 // may call it.
 func (p *Peer) barrier(ctx context.Context) error {
 	err := p.engine.calls.await(ctx, func() raft.Future {
-		return p.engine.raft.Barrier(p.cfg.scale(proposeTimeout))
+		return p.engine.raft.Barrier(p.ScaleCommit(proposeTimeout))
 	})
 	if err != nil {
 		return p.translateError(ctx, err)

@@ -19,6 +19,12 @@ func (p *Peer) Servers() []voters.Server {
 	return servers
 }
 
+// IsOnlyVoter reports whether this node is a voter and no other server is.
+func (p *Peer) IsOnlyVoter() bool {
+	voting := slices.DeleteFunc(p.Servers(), func(s voters.Server) bool { return !s.Voter })
+	return len(voting) == 1 && voting[0].ID == p.cfg.NodeID
+}
+
 // configuration returns raft's latest configuration, sorted by id, and the index of the last
 // applied configuration. The index can be 0, for unknown, after a restart. While a change is in
 // progress, the list is already the new configuration, but the index is still that of the previous
@@ -75,7 +81,7 @@ func (p *Peer) changeConfig(ctx context.Context, step voters.Step, s voters.Serv
 	if err := p.checkLeader(); err != nil {
 		return err
 	}
-	id, address, timeout := raft.ServerID(s.ID), raft.ServerAddress(s.Address), p.cfg.scale(proposeTimeout)
+	id, address, timeout := raft.ServerID(s.ID), raft.ServerAddress(s.Address), p.ScaleCommit(proposeTimeout)
 	var changed raft.IndexFuture
 	err := p.engine.calls.await(ctx, func() raft.Future {
 		moved := p.holdMoving(ctx, s)

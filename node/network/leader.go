@@ -16,7 +16,7 @@ import (
 const (
 	// writeBudget bounds how long a write waits for a leader before it fails with 503. An election
 	// usually takes less time, and the caller gets a response within a second. An attempt at a known
-	// leader may take network.raft_multiplier times as long.
+	// leader may take longer; see [consensus.Peer.ScaleCommit].
 	writeBudget = 700 * time.Millisecond
 	// leaderCheckInterval is how often a waiting write looks for the leader. It does not grow, because the
 	// whole wait is shorter than the first few delays of a backoff.
@@ -58,7 +58,7 @@ func (m *member) longAtLeader(ctx context.Context, here func(context.Context) er
 // for the leader. It retries for up to writeBudget.
 func (m *member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
-	limit, cancel := context.WithTimeout(ctx, writeBudget*time.Duration(m.cfg.Network.RaftMultiplier))
+	limit, cancel := context.WithTimeout(ctx, m.peer.ScaleCommit(writeBudget))
 	defer cancel()
 	retries, stopRetries := context.WithTimeout(limit, writeBudget)
 	defer stopRetries()
@@ -140,6 +140,13 @@ func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	}
 	if reason != "" {
 		return fmt.Errorf("%w: %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "), outcome)
+	}
+	if errors.Is(last, context.DeadlineExceeded) { // a leader is known, and gossip sees a majority
+		if m.peer.IsOnlyVoter() {
+			return fmt.Errorf("%w: %s is the only voter and did not store the change in time; %s; check the load on its disk and processors",
+				httpapi.ErrNoQuorum, m.cfg.Name, outcome)
+		}
+		outcome += "; if this repeats while all members run, raise network.raft_multiplier"
 	}
 	if errors.Is(last, consensus.ErrUnavailable) || errors.Is(last, httpapi.ErrNoQuorum) {
 		return fmt.Errorf("%w: %w; %s", httpapi.ErrNoQuorum, last, outcome)

@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-func TestRaftMultiplierGivesASlowCommitMoreTime(t *testing.T) {
+func TestOnlyVoterGivesASlowCommitMoreTime(t *testing.T) {
 	t.Parallel()
-	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1, raft_multiplier: 6", "")))
+	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", "")))
 	eventually(t, "a leader", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
 	m, _ := n.parts()
 	slowCommit := func(ctx context.Context) error {
@@ -22,8 +23,13 @@ func TestRaftMultiplierGivesASlowCommitMoreTime(t *testing.T) {
 		t.Errorf("a slow commit failed: %v", err)
 	}
 
+	err := m.atLeader(t.Context(), "late", func(context.Context) error { return context.DeadlineExceeded }, nil)
+	if !errors.Is(err, httpapi.ErrNoQuorum) || !strings.Contains(err.Error(), "n1 is the only voter") {
+		t.Errorf("after a timeout: got %v, want ErrNoQuorum with the node's name", err)
+	}
+
 	attempts := 0
-	err := m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
+	err = m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
 	if most := int(writeBudget/leaderCheckInterval) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
 		t.Errorf("without a leader: got %v after %d attempts, want ErrNoLeader after at most %d", err, attempts, most)
 	}
