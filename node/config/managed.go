@@ -132,7 +132,13 @@ type derivation struct {
 }
 
 func (c *derivation) addOutbox(cluster fsm.ClusterName) {
-	if slices.ContainsFunc(c.Uploaders, func(u Uploader) bool { return slices.Contains(u.Nexthop.Clusters(), cluster) }) {
+	serves := func(u Uploader) bool {
+		if named := u.Nexthop.Clusters(); len(named) > 0 {
+			return slices.Contains(named, cluster)
+		}
+		return u.Spool == filepath.Join(c.Managed.BaseDir, OutDir, string(cluster)) // an expression names no cluster
+	}
+	if slices.ContainsFunc(c.Uploaders, serves) {
 		return
 	}
 	path, ok := c.reserve(roleOutbox, cluster)

@@ -82,6 +82,14 @@ func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
 	}
 }
 
+func TestOwnEntryWithAnExpressionWins(t *testing.T) {
+	token := keyring.Token{Scopes: []string{"send:a", "send:b"}}
+	c, dir := mustLoadSite(t, token, withBaseDir+`uploaders: [{spool: srv/out/a, nexthop: '"a"'}]`, "srv/out/a")
+	if got, want := describeSpools(c, dir), "srv/out/a[] srv/out/b[b]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestOwnEntryThatStillReplacesIsOverridden(t *testing.T) {
 	for want, token := range map[string]keyring.Token{
 		"own<b,replace overridden(b)": {Scopes: []string{"collect:b"}, Revision: 1},
