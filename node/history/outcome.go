@@ -84,6 +84,9 @@ func (s *outcomeSearch) advance(i int, e Event) (isFinal bool) {
 		return false
 	case e.Kind == Delivered && e.Repeated && e.Retained: // the sender has only asked for its receipt again
 		return false
+	case e.Kind == Delivered && !e.Repeated: // the new publication has its own outcome
+		*latest = e
+		return true
 	case latest.Kind == Failed && e.Kind != Failed && e.Kind != Processed && e.Kind != Discarded:
 		return true // the failure is the last that is known of this publication
 	default:

@@ -24,6 +24,7 @@ func TestOutcomesFollowEachDeliveryAcrossSegments(t *testing.T) {
 		{[]Event{retained, retained, {Kind: Processed}}, 1}, // the second publication was processed
 		{[]Event{retained, {Kind: Delivered, Repeated: true}}, 1},
 		{[]Event{retained, {Kind: Moved}}, 1},
+		{[]Event{retained, {Kind: Failed}, retained}, 2}, // the dead letter was lost with its inbox
 	}
 	l, _ := mustOpen(t, t.TempDir(), 1<<20)
 	at := func(step int) time.Time { return noon.Add(time.Duration(step) * time.Hour) }
