@@ -1754,7 +1754,7 @@ components:
         queue: { type: string }
         name: { type: string, description: 'The collector''s node. It is the collector''s name if the file goes to several clusters or twice to that node, and the queue if the node''s name is unknown.' }
         step: { type: string, description: 'Waiting, set-aside, removed or vanished in Missing, and retained, failed or discarded in Unprocessed.' }
-        reason: { type: string, description: 'why the file has failed, such as "exit code 65"' }
+        reason: { type: string, description: 'why the file has failed or waits, such as "exit code 65" or "revoked"' }
         silent_since: { type: string, format: date-time, description: 'The last contact of a silent site.' }
     Refusal:
       description: 'Describes a node that was not admitted to the network.'

@@ -35,7 +35,7 @@ type Recipient struct {
 	Name string `json:"name,omitempty"`
 	// Step is waiting, set-aside, removed or vanished in Missing, and retained, failed or discarded in Unprocessed.
 	Step   string `json:"step"`
-	Reason string `json:"reason,omitempty"` // why the file has failed, such as "exit code 65"
+	Reason string `json:"reason,omitempty"` // why the file has failed or waits, such as "exit code 65" or "revoked"
 	// SilentSince is the last contact of a silent site.
 	SilentSince *time.Time `json:"silent_since,omitempty"`
 }

@@ -128,6 +128,10 @@ func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
 			t.Errorf("site %s is %s, and late for %q", site.Name, site.Status, site.Late)
 		}
 	}
+	traced, err := clientOf(t, members[leader]).Search(t.Context(), httpapi.TraceQuery{Name: "sales-2.csv", Site: "shop-2"})
+	if err != nil || len(traced.Sites) != 1 || len(traced.Sites[0].Late) != 1 {
+		t.Errorf("the trace does not show shop-2 as late: %+v, %v", traced.Sites, err)
+	}
 	before := members[leader].Status()
 	_, metrics := fetch(t, hook.Client(), http.MethodGet, "http://"+members[leader].Addr()+"/metrics", "", "")
 	if before.Status != httpapi.StatusStuck || !before.Ready || !strings.Contains(metrics, `relay_expect_missing_senders{expect="sales"} 2`) {

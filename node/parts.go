@@ -117,7 +117,7 @@ func (n *Node) connectReporting() {
 		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
-		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer,
+		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
 		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, CollectorNames: n.collectorNames,
 	})
 }

@@ -41,6 +41,8 @@ type Config struct {
 	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
 	// CollectorNames returns the current names of the collectors. It may be nil.
 	CollectorNames func() httpapi.CollectorNames
+	// MarkLate sets the field Late of the sites whose expected file is overdue. It may be nil.
+	MarkLate func([]httpapi.Site)
 	// SiteClient returns a client that reaches the site with a node id through its tunnel.
 	SiteClient func(nodeID string) (*httpapi.Client, error)
 	// AuthorizeForward returns an error if a request that changes something may not be forwarded to

@@ -42,6 +42,9 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 		return c.Search(ctx, httpapi.TraceQuery{Name: name, Local: !o.cfg.IsClient, Before: before})
 	})
 	sites := o.cfg.Network.Sites()
+	if o.cfg.MarkLate != nil {
+		o.cfg.MarkLate(sites)
+	}
 	var placeholders []network.Other
 	for _, resp := range responses {
 		if resp.KnownBy != "" && resp.NodeID == "" {

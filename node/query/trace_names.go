@@ -51,13 +51,11 @@ func hasReceivingPeer(s httpapi.Step) bool {
 	return s.Step == httpapi.StepDelivered || isOutcome && s.Peer != ""
 }
 
-// nameRecipients names the collectors that the summary lists, and marks those on silent sites.
+// nameRecipients names the collectors that the summary lists, and marks those on silent or revoked sites.
 func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpapi.Site) {
-	silent, clusters := map[string]*httpapi.Site{}, map[string]bool{}
+	byName, clusters := map[string]*httpapi.Site{}, map[string]bool{}
 	for i, s := range sites {
-		if s.Silent {
-			silent[s.Name] = &sites[i]
-		}
+		byName[s.Name] = &sites[i]
 	}
 	for _, s := range t.Steps {
 		if cluster, _, _ := strings.Cut(s.Queue, "@"); s.ID == t.Summary.ID && cluster != "" {
@@ -77,8 +75,12 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 		default:
 			r.Name = node
 		}
-		if s := silent[node]; s != nil {
-			r.SilentSince = new(s.LastContact)
+		site := byName[node]
+		if site != nil && site.Silent {
+			r.SilentSince = new(site.LastContact)
+		}
+		if site != nil && site.Revoked {
+			r.Reason = cmp.Or(r.Reason, "revoked")
 		}
 	}
 	for _, list := range [][]httpapi.Recipient{t.Summary.Missing, t.Summary.Unprocessed} {

@@ -80,6 +80,9 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 			return receipt, fmt.Errorf("the collector requires a token (%s); %s", failed.Code, cmp.Or(c.cfg.NoTokenRemedy, "none was given"))
 		}
 		if since >= c.cfg.Timeout {
+			if failed.Code == link.CodeTokenOver {
+				err = fmt.Errorf("%w; `bucket-relay sites --problems` on a member shows the remedy", err)
+			}
 			if c.duplicate || !c.inDoubtSince.IsZero() {
 				err = fmt.Errorf("%w; the file may have been published, so sending it again can duplicate it", err)
 			}
