@@ -113,6 +113,7 @@ command makes it private. To cancel all invitations and tokens of a site, run
 			return inviteReplacement(ctx, c, inv, members, req)
 		}
 		if *member {
+			noteServersOfSites(ctx, c, inv.Name, members)
 			return inviteMember(c, inv, members, path())
 		}
 		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
@@ -220,6 +221,17 @@ func noteUsedName(ctx context.Context, c *call, name string) {
 			fmt.Fprintf(c.stderr, "warning: the invitation for %s of %s is still valid, and two devices with one name mix their files; to cancel it, run 'bucket-relay token revoke %s'\n",
 				t.Site, t.Made.Local().Format(expiryLayout), t.ID)
 		}
+	}
+}
+
+// noteServersOfSites points out that a second member does not by itself protect the existing sites. It prints
+// nothing if the node cannot list them.
+func noteServersOfSites(ctx context.Context, c *call, name string, members []httpapi.Member) {
+	if len(members) > 1 {
+		return
+	}
+	if sites, _ := c.node.Sites(ctx); len(sites.Sites) > 0 {
+		fmt.Fprintf(c.stderr, "note: sites do not learn of new members; to keep a site working while %s is down, list %s in network.servers at that site\n", members[0].Name, name)
 	}
 }
 

@@ -60,14 +60,16 @@ The exit code is 1 if a matching site had to be skipped.`,
 		}
 		change.Sites, change.DryRun = c.args, true
 		result, err := setSites(ctx, c.node, change)
-		if err == nil && !asking.dryRun {
-			result, err = applySiteChange(ctx, c, asking, change, result)
-		}
 		if err != nil {
 			return err
 		}
 		noteNewClusters(ctx, c, change)
 		noteAbsentRights(c.stderr, change, result)
+		if !asking.dryRun {
+			if result, err = applySiteChange(ctx, c, asking, change, result); err != nil {
+				return err
+			}
+		}
 		if err := show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(w, r, sites.Sites) }); err != nil {
 			return err
 		}
@@ -183,9 +185,9 @@ func applySiteChange(ctx context.Context, c *call, asking *siteChange, change ht
 	return result, nil
 }
 
-// noteNewClusters points out a destination that does not exist, which is often a typing error.
+// noteNewClusters points out a cluster that does not exist, which is often a typing error.
 func noteNewClusters(ctx context.Context, c *call, change httpapi.SiteChange) {
-	if len(change.Send) == 0 {
+	if len(change.Send)+len(change.Collect) == 0 {
 		return
 	}
 	table, err := c.node.Clusters(ctx, 0, 0)
@@ -195,6 +197,11 @@ func noteNewClusters(ctx context.Context, c *call, change httpapi.SiteChange) {
 	for _, cluster := range namedClusters(change.Send) {
 		if _, known := table.Clusters[cluster]; !known && !slices.Contains(change.Collect, cluster) {
 			fmt.Fprintf(c.stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+		}
+	}
+	for _, cluster := range namedClusters(change.Collect) {
+		if _, known := table.Clusters[cluster]; !known {
+			fmt.Fprintf(c.stderr, "note: the cluster %s does not exist yet; its first inbox creates it\n", cluster)
 		}
 	}
 }
@@ -269,6 +276,9 @@ func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 		notes = append(notes, "lists its inboxes in its own configuration, which wins over an option; make the same change there")
 	case s.Silent:
 		notes = append(notes, "silent, and catches up at its next contact")
+	}
+	if len(added(s.Before.Collect, s.After.Collect)) > 0 {
+		notes = append(notes, "a new inbox can miss the files that are sent before 'bucket-relay collectors' lists it")
 	}
 	if len(added(s.After.Send, s.Before.Send)) > 0 {
 		notes = append(notes, "files that are not sent yet stay in the site's outbox")
