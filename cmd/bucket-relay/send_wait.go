@@ -23,7 +23,10 @@ codes apply, the command uses the lowest one above 0:
   2  The command line is invalid.
   3  A file has failed at its consumer, or was discarded.
   4  The files were delivered, but the outcome of one is not known.
-  5  A collector does not acknowledge processed files. Nothing was sent.`
+  5  A collector does not acknowledge processed files. Nothing was sent.
+
+The outcome is that of the first consumer. With 'each --out', a failure at a
+later hop only prolongs the wait, until the dead letter is retried or removed.`
 
 // The exit codes of send --wait beyond the common ones.
 const (
