@@ -173,7 +173,7 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select files for this cluster")
 	cmd.Flags().StringVar(&f.Collector, "collector", "", "select files that this collector rejected, by node or id")
 	cmd.Flags().StringVar(&f.Code, "code", "", "select files with this error code, such as too-large")
-	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json'")
+	cmd.Flags().StringVar(&f.Name, "name", "", "select files whose names match this pattern, such as '*.json', or '*/*.json' in subdirectories")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
 	completeFlag(cmd, "collector", completeFromNode(completeCollectors))
 	noCompletion(cmd, "outbox", "code", "name")

@@ -122,7 +122,7 @@ func (t Tokens) CheckRequest(req httpapi.TokenRequest) error {
 func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
 	valid, err := time.ParseDuration(req.Valid)
 	if err != nil || valid < MinValidity || valid > MaxValidity {
-		return 0, fmt.Errorf("%w: valid %.40q: want a duration from %v to %v", httpapi.ErrInvalid, req.Valid, MinValidity, MaxValidity)
+		return 0, fmt.Errorf("%w: valid %.40q: want a duration from a minute to %d days", httpapi.ErrInvalid, req.Valid, MaxValidity/(24*time.Hour))
 	}
 	for _, scope := range req.Scopes {
 		if err := checkScope(scope); err != nil {

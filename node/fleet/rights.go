@@ -104,7 +104,7 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 	add := func(g fsm.Grant) *rightsHolder {
 		h := holder(g.Site)
 		if byID[g.Token].Revoked {
-			h.obstacle = fmt.Sprintf("it is revoked; run `bucket-relay invite %s --replace` first", h.name)
+			h.obstacle = fmt.Sprintf("it is revoked; run `bucket-relay invite %s --replace`, and then repeat this change", h.name)
 		} else if !slices.ContainsFunc(h.grants, g.Equal) {
 			h.grants = append(h.grants, g)
 		}
@@ -195,7 +195,7 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 	site = httpapi.SiteChanged{Name: h.name, Silent: !h.inContact}
 	live := slices.DeleteFunc(slices.Clone(h.grants), func(g fsm.Grant) bool { return !g.Renews() && g.ExpiresMS < now.UnixMilli() })
 	if len(live) == 0 {
-		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run `bucket-relay invite %s --replace`", h.name))
+		site.Skipped = cmp.Or(h.obstacle, fmt.Sprintf("its token has expired; run `bucket-relay invite %s --replace`, and then repeat this change", h.name))
 		return site, nil
 	}
 	site.Before = httpapi.RightsOf(live[0])

@@ -57,7 +57,7 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 	}
 	if req.Lifetime != "" {
 		if c.lifetime, err = time.ParseDuration(req.Lifetime); err != nil || c.lifetime < access.MinValidity || c.lifetime > access.MaxValidity {
-			return invalid("lifetime %.40q: want a duration from %v to %v", req.Lifetime, access.MinValidity, access.MaxValidity)
+			return invalid("lifetime %.40q: want a duration from a minute to %d days", req.Lifetime, access.MaxValidity/(24*time.Hour))
 		}
 	}
 	return c, nil

@@ -40,3 +40,11 @@ func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
 		}
 	}
 }
+
+func TestRemedyForARestoredRightIsToWait(t *testing.T) {
+	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Revision: 2, Scopes: []string{"collect:prices"}}}}
+	got := formerCollectorRemedy(table, delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: "t"})
+	if !strings.Contains(got, "until shop opens its inbox again") {
+		t.Errorf("got %q", got)
+	}
+}

@@ -172,6 +172,9 @@ func formerCollectorRemedy(table fsm.Table, q delivery.QueueStatus) string {
 		}
 		return remedy
 	}
+	if grant.Revision > 0 && !slices.ContainsFunc(table.Clusters[q.Cluster].Collectors, func(c fsm.Collector) bool { return c.Token == grant.Token }) {
+		return fmt.Sprintf("the files are kept until %s opens its inbox again; `bucket-relay sites` shows why it has not", grant.Site)
+	}
 	return ""
 }
 

@@ -50,7 +50,8 @@ func checkNumbered(root *disk.Tree) error {
 			"--by-sender and $RELAY_SENDER still tell the senders apart", root.Path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector and start the node first", root.Path())
+		return fmt.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector, "+
+			"and wait until `bucket-relay spools` shows the inbox as ok", root.Path())
 	}
 	return err
 }
