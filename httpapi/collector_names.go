@@ -109,7 +109,7 @@ func (n CollectorNames) WithNamesOf(queues []Queue) CollectorNames {
 }
 
 // ForSite is like For, but commands keep the ids of former collectors. Such a command changes a queue, so it runs
-// on the site, which knows no names.
+// on the site, which may be too old to know names.
 func (n CollectorNames) ForSite(site string) CollectorNames {
 	n.atSite = true
 	return n.For(site)
@@ -262,7 +262,7 @@ var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]
 // InText replaces the collector ids and queue names in a reason or remedy with names. Between backticks,
 // where the text is a command, it inserts the form of [CollectorNames.Argument].
 //
-// Messages are written with ids and named only for display, for two reasons. A site does not know the names
+// Messages are written with ids and named only for display, for two reasons. A site may not know the names
 // of other nodes, and the ids of notifications are derived from the messages.
 func (n CollectorNames) InText(text string) string {
 	if len(n.byID) == 0 || !strings.Contains(text, "@") && !strings.Contains(text, "ollector") && !strings.Contains(text, "inbox ") {
@@ -303,7 +303,7 @@ func (n CollectorNames) replace(mention string, inCommand bool) string {
 func (c Cluster) WithNodeNames(nodes map[string]string) Cluster {
 	c.Collectors = slices.Clone(c.Collectors)
 	for i, m := range c.Collectors {
-		c.Collectors[i].NodeName = nodes[m.Node]
+		c.Collectors[i].NodeName = cmp.Or(nodes[m.Node], m.NodeName)
 	}
 	return c
 }

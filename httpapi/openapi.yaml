@@ -1259,7 +1259,7 @@ components:
       properties:
         id: { type: string }
         node: { type: string, description: 'id of the node that runs the collector; empty if no node does' }
-        node_name: { type: string, description: 'Set only in the table of a client node, for the collectors that it may send to.' }
+        node_name: { type: string, description: 'Set for the collectors that a client node or a token without the scope read may send to.' }
         address: { type: string }
         port: { type: integer }
         state: { $ref: '#/components/schemas/CollectorState' }

@@ -45,7 +45,7 @@ type Cluster struct {
 type ClusterCollector struct {
 	ID   string `json:"id"`
 	Node string `json:"node"` // id of the node that runs the collector; empty if no node does
-	// NodeName is set only in the table of a client node, for the collectors that it may send to.
+	// NodeName is set for the collectors that a client node or a token without the scope read may send to.
 	NodeName string    `json:"node_name,omitempty"`
 	Address  string    `json:"address"`
 	Port     int       `json:"port"`

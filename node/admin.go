@@ -53,7 +53,7 @@ func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 
 // localHandlers returns the handlers for the node's own status, outboxes and inboxes.
 func (n *Node) localHandlers() []admin.Handlers {
-	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}
+	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.allNodeNames}
 	return []admin.Handlers{
 		n.reporter.Handlers(), n.activity.Handlers(), n.overview.Handlers(), n.overview.History(own).Handlers(),
 		n.outboxes.Handlers(), n.dead.Handlers(), {"POST /v1/reload": n.serveReload},

@@ -87,6 +87,7 @@ func (n *Node) openParts() (err error) {
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
+		OnMemberName:   n.network.RecordMemberName,
 		OnOtherNetwork: func(r *http.Request, id string) { n.network.RecordOtherNetwork(n.access.Sender(r).Token, id) },
 	}); err != nil {
 		return err
@@ -114,7 +115,7 @@ func (n *Node) connectReporting() {
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
-		NodeNames: n.nodeNames, SenderAddress: n.inboxes.SenderAddress,
+		NodeNames: n.nodeNames, KnownNames: n.network.KnownNames, SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
@@ -152,12 +153,19 @@ func (n *Node) nodeNames() map[string]string {
 	return names
 }
 
+// allNodeNames is like nodeNames, but includes the nodes that have left the network.
+func (n *Node) allNodeNames() map[string]string {
+	names := n.network.KnownNames()
+	maps.Copy(names, n.nodeNames())
+	return names
+}
+
 // collectorNames returns the names of the collectors in the node's table, and of those that have left it.
 func (n *Node) collectorNames() httpapi.CollectorNames {
 	table, _ := n.network.Table()
 	former := n.network.FormerCollectors()
 	maps.Copy(former, n.outboxes.FormerCollectors()) // a queue has the current name of a node that is still listed
-	return httpapi.NewCollectorNames(table, n.nodeNames()).WithFormer(former)
+	return httpapi.NewCollectorNames(table, n.allNodeNames()).WithFormer(former)
 }
 
 // recordTransfers passes the deliveries from and to other nodes to the list of sites.

@@ -36,14 +36,14 @@ type directory struct {
 	queues []string // one for each collector
 }
 
-// loadDirectory returns an empty directory if the node cannot list its members, as in a static network or
-// on a site. Commands then show and accept only ids.
+// loadDirectory returns the collectors that a node knows. They have no names in a static network, where
+// commands show and accept only ids.
 func loadDirectory(ctx context.Context, node *httpapi.Client) directory {
 	nodes := nodeNames(ctx, node)
-	if len(nodes) == 0 {
+	table, _ := node.Clusters(ctx, 0, 0) // the command's own request reports a failure
+	if len(nodes) == 0 && len(table.NodeNames()) == 0 {
 		return directory{}
 	}
-	table, _ := node.Clusters(ctx, 0, 0) // the command's own request reports a failure
 	return directory{table.CollectorNames(nodes), table.QueueNames()}
 }
 

@@ -231,7 +231,7 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 
 // describeOutcome describes the outcome of a retained file. A time has a date only if that differs from the delivery's.
 func describeOutcome(d httpapi.Delivery) string {
-	at, where := "", cmp.Or(d.CollectorName, d.Cluster) // a site knows no names of other nodes
+	at, where := "", cmp.Or(d.CollectorName, d.Cluster)
 	if d.OutcomeTime != nil {
 		at = " " + strings.TrimPrefix(d.OutcomeTime.UTC().Format(time.DateTime), d.Time.UTC().Format(time.DateOnly)+" ")
 	}

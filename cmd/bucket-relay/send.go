@@ -87,16 +87,16 @@ token file, and give --addr with http://, as in the last example.`,
 		if err != nil {
 			return err
 		}
+		source := newSendSource(c.node, *to)
 		sender, err := send.Open(ctx, send.Config{
-			Source: c.node, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode,
+			Source: source, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode,
 			NoTokenRemedy: "set " + tokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.node.Addr()),
 		})
 		if err != nil {
 			return err
 		}
 		defer sender.Close()
-		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now(), waits: *wait}
-		s.known = sync.OnceValue(func() directory { return promptDirectory(ctx, c.node) })
+		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now(), waits: *wait, label: source.label}
 		s.suggestTunnel.Store(!*alwaysTunnel)
 		if !*wait {
 			return sendFiles(ctx, sender, s)
@@ -126,8 +126,8 @@ type sendProgress struct {
 	*call
 	line    *console.Line
 	started time.Time
-	known   func() directory // may be nil
-	waits   bool             // a wait follows, which prints the JSON
+	label   func(collectorID string) string
+	waits   bool // a wait follows, which prints the JSON
 	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
 	suggestTunnel atomic.Bool
 
@@ -190,24 +190,11 @@ func (s *sendProgress) Waits(file, collector string, err error, pause time.Durat
 
 // collectorName returns the name of a collector, or else its id.
 func (s *sendProgress) collectorName(id string) string {
-	if s.known == nil {
-		return id
-	}
-	return console.Printable(s.known().label(id))
-}
-
-// promptDirectory returns an empty directory unless the node provides the names promptly.
-func promptDirectory(ctx context.Context, node *httpapi.Client) directory {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	return loadDirectory(ctx, node)
+	return console.Printable(s.label(id))
 }
 
 // printResult prints the result for one file.
 func (s *sendProgress) printResult(d send.Result) {
-	if !s.json || len(d.Errors) > 0 {
-		s.collectorName("") // the first call queries the node, which must not block the other files
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended++

@@ -22,7 +22,7 @@ import (
 
 // newSendProgress returns a sendProgress for the given files whose output is not a terminal.
 func newSendProgress(out, err *bytes.Buffer, files ...string) *sendProgress {
-	return &sendProgress{call: &call{args: files, stdout: out, stderr: err}, line: console.NewLine(err), started: time.Now()}
+	return &sendProgress{call: &call{args: files, stdout: out, stderr: err}, line: console.NewLine(err), started: time.Now(), label: directory{}.label}
 }
 
 func TestSendPrintsProgress(t *testing.T) {
@@ -77,9 +77,7 @@ func TestSendNamesTheNodeOfAFailingCollector(t *testing.T) {
 	var out, err bytes.Buffer
 	s := newSendProgress(&out, &err, "a")
 	table := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{"c": {Collectors: []httpapi.ClusterCollector{{ID: "k", Node: "id"}}}}}
-	s.known = func() directory {
-		return directory{CollectorNames: table.CollectorNames(map[string]string{"id": "lyon"})}
-	}
+	s.label = directory{CollectorNames: table.CollectorNames(map[string]string{"id": "lyon"})}.label
 	s.Waits("a", "k", errors.New("busy"), time.Second)
 	s.printResult(send.Result{File: "a", Errors: map[string]string{"k": "busy"}})
 	if want := "a: c on lyon: busy; retrying in 1s\na: c on lyon: not sent: busy\n"; err.String() != want {

@@ -25,7 +25,7 @@ codes apply, the command uses the lowest one above 0:
   4  The files were delivered, but the outcome of one is not known.
   5  A collector does not acknowledge processed files. Nothing was sent.
 
-The outcome is that of the first consumer. With 'each --out', a failure at a
+The first consumer decides the outcome. With 'each --out', a failure at a
 later hop only prolongs the wait, until the dead letter is retried or removed.`
 
 // The exit codes of send --wait beyond the common ones.

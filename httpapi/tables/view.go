@@ -19,20 +19,24 @@ type scope struct {
 	complete map[string]bool
 
 	isMember bool
-	sendsAll bool           // a site may send to every cluster
+	// A caller that cannot list the members gets the names of the nodes that it may send to.
+	sendsAll bool
+	sends    map[string]bool // by cluster
+
 	caller   httpapi.Caller // set only for a site
 	collects []string       // see collectedBy
 }
 
 // scopeOf returns the scope of a request. It fails if the caller's token is no longer valid.
 func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, error) {
-	sc := scope{site: site, complete: map[string]bool{}}
+	sc := scope{site: site, complete: map[string]bool{}, sends: map[string]bool{}}
 	err := r.Authorize(httpapi.RightFollow, httpapi.EveryCluster)
 	if site != "" {
 		sc.caller = r.Caller()
 		sc.collects = collectedBy(sc.caller)
-		sc.sendsAll = err == nil && r.Authorize(httpapi.RightDeliver, httpapi.EveryCluster) == nil
 	}
+	needsNames := site != "" || r.Authorize(httpapi.RightRead, "") != nil
+	sc.sendsAll = err == nil && needsNames && r.Authorize(httpapi.RightDeliver, httpapi.EveryCluster) == nil
 	sc.isMember = err == nil && site == "" && r.Authorize(httpapi.RightMember, "") == nil
 	if sc.all = err == nil; !errors.Is(err, httpapi.ErrForbidden) {
 		return sc, err
@@ -40,7 +44,7 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 	if site == "" {
 		visible, err := r.Visible(table)
 		for name := range visible.Clusters {
-			sc.complete[name] = true
+			sc.complete[name], sc.sends[name] = true, r.Authorize(httpapi.RightDeliver, name) == nil
 		}
 		return sc, err
 	}
@@ -48,7 +52,8 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 		if err := r.Authorize(httpapi.RightFollow, name); err != nil {
 			return sc, err
 		}
-		sc.complete[name] = r.Authorize(httpapi.RightDeliver, name) == nil
+		sc.sends[name] = r.Authorize(httpapi.RightDeliver, name) == nil
+		sc.complete[name] = sc.sends[name]
 	}
 	return sc, nil
 }
@@ -80,7 +85,7 @@ func (s *snapshot) viewOf(sc scope) view {
 		}
 		v.table.Clusters[name], sum = cluster, digestOf(sum[:], next[:])
 	}
-	if sc.site != "" && s.named != nil {
+	if s.named != nil && (sc.sendsAll || len(sc.sends) > 0) {
 		sum = v.addNames(sc, sum)
 	}
 	if visible := s.grants.visibleTo(sc); len(visible.grants) > 0 {
@@ -96,13 +101,13 @@ func (s *snapshot) viewOf(sc scope) view {
 	return v
 }
 
-// addNames names the nodes in the clusters that a site may send to, and extends the view's digest.
+// addNames names the nodes in the clusters that a caller may send to, and extends the view's digest.
 func (v *view) addNames(sc scope, sum digest) digest {
 	if sc.sendsAll {
 		v.table.Clusters, v.isWhole = maps.Clone(v.table.Clusters), false
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.table.Clusters)) {
-		if sc.sendsAll || sc.complete[name] {
+		if sc.sendsAll || sc.sends[name] {
 			named := v.of.named()[name]
 			v.table.Clusters[name], sum = named.Cluster, digestOf(sum[:], named.names[:])
 		}

@@ -45,13 +45,13 @@ const (
 	//
 	//	{"version":1,"outboxes":{"/srv/out.1":{"spool":"/srv/out","id":"2f1f3769-…"}}}
 	FormersFile = "former-outboxes.json"
-	// FormerCollectorsFile is a member's Index of the collectors that have left the table:
+	// FormerCollectorsFile is the Index of the collectors that have left the table:
 	//
 	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
 	FormerCollectorsFile = "former-collectors.json"
-	// NodeNamesFile is a client node's Index of the nodes that it may send to:
+	// NodeNamesFile is the Index of the nodes that this node has known. An entry may also be a bare name.
 	//
-	//	{"version":1,"nodes":{"83a64e97-…":"hub"}}
+	//	{"version":1,"nodes":{"83a64e97-…":{"name":"hub","seen_ms":1798371000000}}}
 	NodeNamesFile = "node-names.json"
 	// PausesFile is the Index of pauses set by operators, by kind and name:
 	//

@@ -287,7 +287,7 @@ func TestSitesSurviveARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := load(t, "net")
 		ctx, stop := context.WithCancel(t.Context())
-		go b.SaveLoop(ctx, path, func() string { return "net" })
+		go b.SaveLoop(ctx, path, func() string { return "net" }, func() {})
 		b.RecordContact(contactOf("a", "gone", ""))
 		time.Sleep(2 * savePause)
 		wantSites(t, load(t, "net"), "gone=a") // as after a crash

@@ -5,7 +5,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// withCollectorNames names the collectors in the reports of sites, which know other nodes only by id.
+// withCollectorNames names the collectors in the reports of sites, which refer to them by id.
 func (t *Tracker) withCollectorNames(sites []httpapi.Site, table fsm.Table) []httpapi.Site {
 	nodes := make(map[string]string, len(sites))
 	for _, s := range sites {

@@ -68,8 +68,9 @@ func (b *Book) Save(path, networkID string) error {
 }
 
 // SaveLoop saves the book after changes, and once more when ctx ends. It writes no file while the book is
-// empty. A failure does not affect the running node, so SaveLoop logs it once and retries.
-func (b *Book) SaveLoop(ctx context.Context, path string, networkID func() string) {
+// empty. A failure does not affect the running node, so SaveLoop logs it once and retries. It calls onSave
+// before each attempt.
+func (b *Book) SaveLoop(ctx context.Context, path string, networkID func() string, onSave func()) {
 	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()
 	for failing, stopped := false, false; !stopped; sleep(ctx, savePause) {
@@ -82,6 +83,7 @@ func (b *Book) SaveLoop(ctx context.Context, path string, networkID func() strin
 		if b.IsEmpty() {
 			continue
 		}
+		onSave()
 		err := b.Save(path, networkID())
 		if err != nil && !failing {
 			b.log.Warn("cannot save the list of sites; after a restart, this node would get it from the other members", "path", path, "err", err)

@@ -108,6 +108,7 @@ func (t *Tracker) removeDevice(node string) {
 	if i < 0 {
 		return
 	}
+	t.recordNames()
 	site := entries[i].TokenName
 	isHolder := site != "" && slices.ContainsFunc(t.List(), func(s httpapi.Site) bool { return s.NodeID == node && s.Verified })
 	t.book.Remove(node)

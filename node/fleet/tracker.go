@@ -27,6 +27,8 @@ type TrackerConfig struct {
 	Absent func() map[fsm.CollectorID]time.Time
 	// Former returns the names of the last nodes of the collectors that have left the table, by queue name.
 	Former func() map[string]string
+	// RecordNames keeps the names of sites, by node id, for the time after their removal. It must not block.
+	RecordNames func(map[string]string)
 	// Share sends records to the member whose admin API is at addr.
 	Share  func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
 	Logger *slog.Logger
@@ -74,6 +76,20 @@ func (t *Tracker) List() []httpapi.Site {
 	}
 	around.Tokens = t.cfg.Raft.FSM().View().Tokens
 	return t.withCollectorNames(t.book.List(around), around.Table)
+}
+
+// recordNames passes the names of the sites to RecordNames. A replaced device keeps the name in its token.
+func (t *Tracker) recordNames() {
+	names := map[string]string{}
+	for _, s := range t.List() {
+		names[s.NodeID] = s.Name
+	}
+	for _, e := range t.book.listed(time.Now()) {
+		if fsm.CheckIdent(e.TokenName) == nil {
+			names[e.NodeID] = e.TokenName
+		}
+	}
+	t.cfg.RecordNames(names)
 }
 
 // unrecordedReceivers returns what the table says about the client nodes with a token that have a

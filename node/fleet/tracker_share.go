@@ -32,7 +32,9 @@ type sharePeer struct {
 func (t *Tracker) Loop(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { t.book.SaveLoop(ctx, t.file(), func() string { return t.cfg.Identity.Get().NetworkID }) })
+	wg.Go(func() {
+		t.book.SaveLoop(ctx, t.file(), func() string { return t.cfg.Identity.Get().NetworkID }, t.recordNames)
+	})
 	running := map[sharePeer]context.CancelFunc{}
 	for {
 		raft, gossip := t.cfg.Raft.Changed(), t.cfg.Gossip.Changed()

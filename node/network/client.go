@@ -25,7 +25,6 @@ import (
 // balancer in front of members, or a legacy network server.
 type client struct {
 	deps
-	names    *datadir.Index[string] // of the nodes that it may send to, by id; may be nil
 	servers  *site.Servers
 	follower *follower
 	stop     context.CancelFunc
@@ -38,7 +37,6 @@ type client struct {
 // openClient starts to follow the table.
 func openClient(s deps) *client {
 	c := newClient(s)
-	c.keepNames()
 	c.start()
 	return c
 }
@@ -49,6 +47,7 @@ func newClient(s deps) *client {
 	c.follower = newFollower(s, func() []string { return slices.Clone(s.cfg.Network.Servers) }, c.checkNetwork)
 	c.servers = site.NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
+	c.follower.onTable = func(table *httpapi.Clusters) { c.names.add(table.NodeNames()) }
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
 	c.follower.poller = site.NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
 	return c

@@ -34,7 +34,7 @@ type follower struct {
 	// onForeign, if not nil, is called for a server that does not speak this API.
 	onForeign func(ctx context.Context, server *httpapi.Client) error
 	onNative  func(server string)     // if not nil, called for a server that speaks this API
-	onTable   func(*httpapi.Clusters) // if not nil, called for each accepted table
+	onTable   func(*httpapi.Clusters) // if not nil, called before a table is installed
 	// poller is set on a client node. It saves bytes, at the cost of slower retries after a long outage.
 	poller *site.Poller
 
@@ -203,13 +203,13 @@ func (f *follower) poll(ctx context.Context) error {
 	if index := f.tables.index(); table.Index < index {
 		return fmt.Errorf("%s: %w (index %d, this node has %d)", c.Addr(), errBehind, table.Index, index)
 	}
+	if f.onTable != nil {
+		f.onTable(doc)
+	}
 	if !f.tables.offer(table) && (f.poller != nil || len(table.Grants) > 0) {
 		f.tables.refresh(table)
 	}
 	f.tables.setAbsent(doc.Absent())
-	if f.onTable != nil {
-		f.onTable(doc)
-	}
 	return nil
 }
 

@@ -16,7 +16,7 @@ import (
 // maxFormerCollectors bounds the records of former collectors. Beyond it, the oldest go by their ids again.
 const maxFormerCollectors = 4096
 
-// FormerCollector is a member's record of a collector that has left the table. Queues, dead letters, pauses and
+// FormerCollector is a node's record of a collector that has left the table. Queues, dead letters, pauses and
 // the history may still refer to that collector.
 type FormerCollector struct {
 	Cluster  string `json:"cluster"`
@@ -81,6 +81,9 @@ func collectorsOnlyIn(a, b fsm.Table) (only []fsm.Collector) {
 // nodeNames returns the names of the collectors' last nodes by queue name, for [httpapi.CollectorNames.WithFormer].
 func (f formerCollectors) nodeNames() map[string]string {
 	names := map[string]string{}
+	if f.Index == nil {
+		return names
+	}
 	for id, c := range f.All() {
 		names[httpapi.QueueName(c.Cluster, id)] = c.NodeName
 	}
@@ -89,24 +92,23 @@ func (f formerCollectors) nodeNames() map[string]string {
 
 // formerLoop records the collectors that leave the table. previous is the saved table, so that the loop also
 // notices those that have left while this node was down.
-func (m *member) formerLoop(previous fsm.Table) {
-	members := map[string]string{} // only grows, because a member leaves together with its collectors
+func (n *Network) formerLoop(previous fsm.Table) {
 	for {
-		table, changed := m.tables.get()
-		maps.Copy(members, m.memberNames())
-		err := m.former.update(previous, table, func() map[string]string {
-			names := maps.Clone(members)
-			for _, s := range m.sites.List() {
+		table, changed := n.tables.get()
+		err := n.former.update(previous, table, func() map[string]string {
+			names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
+			maps.Copy(names, n.names.all())
+			for _, s := range n.Sites() {
 				names[s.NodeID] = s.Name
 			}
 			return names
 		})
 		if err != nil {
-			m.log.Warn("cannot save the names of removed collectors; messages may show their ids", "err", err)
+			n.log.Warn("cannot save the names of removed collectors; messages may show their ids", "err", err)
 		}
 		previous = table
 		select {
-		case <-m.ctx.Done():
+		case <-n.lifetime.Done():
 			return
 		case <-changed:
 		}
@@ -114,15 +116,10 @@ func (m *member) formerLoop(previous fsm.Table) {
 }
 
 // FormerCollectors returns the name of the last node of each collector that has left the table, by queue name.
-// Only a member has these records. The caller owns the map.
-func (n *Network) FormerCollectors() map[string]string {
-	if m, _ := n.parts(); m != nil {
-		return m.former.nodeNames()
-	}
-	return map[string]string{}
-}
+// The caller owns the map.
+func (n *Network) FormerCollectors() map[string]string { return n.former.nodeNames() }
 
-// Former returns the record of a collector that has left the table, or the zero value.
+// Former returns a member's record of a collector that has left the table, or the zero value.
 func (l LoopbackCheck) Former(id fsm.CollectorID) FormerCollector {
 	if m, _ := l.network.parts(); m != nil {
 		return m.former.Get(string(id))

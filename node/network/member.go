@@ -45,19 +45,17 @@ const announceTimeout = 2 * time.Second
 // unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
 // absentLoop watches the heartbeats. probeLoop probes collectors that send no heartbeats.
 // offers.loop watches the ports offered to legacy collectors. sites.Loop saves and shares the sites.
-// formerLoop records the collectors that leave the table.
 type member struct {
 	deps
 	peer        *consensus.Peer
 	pool        *membership.Pool
 	lastReached atomic.Value // map[fsm.CollectorID]time.Time: last successful probe of each collector without heartbeats
 
-	follower   *follower        // polls the table while this node is outside raft
-	sites      *fleet.Tracker   // the client nodes
-	offers     *portOffers      // used while this node is the leader
-	contenders contenders       // recorded by every raft member, used by the leader
-	quota      quota            // used while this node is the leader
-	former     formerCollectors // changed by formerLoop
+	follower   *follower      // polls the table while this node is outside raft
+	sites      *fleet.Tracker // the client nodes
+	offers     *portOffers    // used while this node is the leader
+	contenders contenders     // recorded by every raft member, used by the leader
+	quota      quota          // used while this node is the leader
 	visitors   visitors
 	gaps       gapFilter // owned by stateLoop
 
@@ -81,10 +79,6 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 		}
 	}()
 	cfg, id := s.cfg, s.id.Get()
-	saved, _ := s.tables.get()
-	if m.former, err = openFormerCollectors(cfg.DataDir, s.id.Backlog(), s.log); err != nil {
-		return nil, err
-	}
 	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Generation: id.Generation, Expect: expected(cfg), Alive: true})
 	m.peer, err = consensus.Open(ctx, consensus.Config{
 		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID,
@@ -105,7 +99,6 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 		m.wg.Go(loop)
 	}
 	m.wg.Go(func() { m.sites.Loop(m.ctx) })
-	m.wg.Go(func() { m.formerLoop(saved) })
 	m.wg.Go(func() { m.offers.loop(m.ctx) })
 	m.log.Info("raft and gossip started", "raft", m.peer.Addr(), "gossip", m.pool.Addr(), "network_id", id.NetworkID)
 	return m, nil

@@ -98,6 +98,7 @@ func (m *member) reachLoop() {
 				out[one.NodeID] = true
 			}
 		}
+		m.names.add(m.memberNames())
 		m.tables.setUnreachable(out)
 		m.host.DownChanged()
 		select {

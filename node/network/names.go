@@ -3,11 +3,9 @@ package network
 import (
 	"cmp"
 	"log/slog"
-	"maps"
 	"os"
-	"path/filepath"
 
-	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -52,28 +50,23 @@ func (m *member) memberNames() map[string]string {
 	return names
 }
 
-// keepNames makes a client node save the names in the tables that it receives, so that it has them after a start
-// without its servers.
-func (c *client) keepNames() {
-	index, err := openNames[string](filepath.Join(c.cfg.DataDir, datadir.NodeNamesFile), "nodes", c.id.Backlog(), c.log)
-	if err != nil {
-		c.log.Warn("cannot read the saved names; messages may show the ids of collectors", "err", err)
-		return
+// KnownNames returns the last name of each node that this node has known, by id. The result includes nodes that
+// have left. A client node knows the nodes that it may send to, and the members that have sent it files. The
+// caller owns the map.
+func (n *Network) KnownNames() map[string]string { return n.names.all() }
+
+// ReceivedNames is like KnownNames on a client node, which cannot tell whether a node has left. On other
+// nodes the map is empty.
+func (n *Network) ReceivedNames() map[string]string {
+	if n.cfg.Kind() != config.KindClient {
+		return map[string]string{}
 	}
-	c.names = index
-	c.follower.onTable = func(table *httpapi.Clusters) {
-		if err := index.Replace(table.NodeNames()); err != nil {
-			c.log.Warn("cannot save the names of nodes; messages may show the ids of collectors", "err", err)
-		}
-	}
+	return n.names.all()
 }
 
-// ReceivedNames returns the names of the nodes that a client node may send to, by id. The caller owns the map,
-// which is empty on other nodes.
-func (n *Network) ReceivedNames() map[string]string {
-	names := map[string]string{}
-	if _, c := n.parts(); c != nil && c.names != nil {
-		maps.Copy(names, c.names.All())
+// RecordMemberName records on a client node the name that a member has stated. It does not block.
+func (n *Network) RecordMemberName(id, name string) {
+	if n.cfg.Kind() == config.KindClient {
+		n.names.add(map[string]string{id: name})
 	}
-	return names
 }

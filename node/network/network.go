@@ -52,6 +52,8 @@ type deps struct {
 	beats   *site.Heartbeats // nil unless the node is a client
 	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast       // see Network.Resumed
+	names   *nameBook        // nil in a static network
+	former  formerCollectors // changed by formerLoop; zero in a static network
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -115,6 +117,12 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if id.Get().NetworkID == "" {
 		n.tables.forgetIndex()
 	}
+	if n.names, err = openNameBook(cfg.DataDir, id.Backlog(), log); err != nil {
+		return nil, err
+	}
+	if n.former, err = openFormerCollectors(cfg.DataDir, id.Backlog(), log); err != nil {
+		return nil, err
+	}
 	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
 	return n, err
 }
@@ -128,6 +136,7 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	if err := n.assignIDs(); err != nil {
 		return err
 	}
+	saved, _ := n.tables.get()
 	switch n.cfg.Kind() {
 	case config.KindMember:
 		if err := n.tryMember(ctx, http); lacksDisk(err) {
@@ -142,6 +151,8 @@ func (n *Network) Open(ctx context.Context, http string) error {
 		return nil
 	}
 	n.work.Go(func() { n.tables.saveLoop(n.lifetime.Done()) })
+	n.work.Go(func() { n.names.saveLoop(n.lifetime.Done(), n.log) })
+	n.work.Go(func() { n.formerLoop(saved) })
 	return nil
 }
 

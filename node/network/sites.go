@@ -55,7 +55,7 @@ func (n *Network) tracker() (*fleet.Tracker, error) {
 func (m *member) newTracker() *fleet.Tracker {
 	return fleet.NewTracker(fleet.TrackerConfig{
 		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
-		Former: m.former.nodeNames,
+		Former: m.former.nodeNames, RecordNames: m.names.add,
 		Absent: func() map[fsm.CollectorID]time.Time {
 			absent, _ := m.tables.absentees()
 			return absent

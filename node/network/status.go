@@ -35,7 +35,9 @@ func (n *Network) Clusters() httpapi.Clusters {
 	out := httpapi.NewClusters(table, n.alive())
 	out.MarkAbsent(n.tables.absentees())
 	out.NetworkID = n.ID()
-	if names := n.ReceivedNames(); len(names) > 0 {
+	if n.cfg.Kind() == config.KindClient {
+		names := n.ReceivedNames()
+		names[n.id.Get().NodeID] = n.cfg.Name
 		for name, cluster := range out.Clusters {
 			out.Clusters[name] = cluster.WithNodeNames(names)
 		}

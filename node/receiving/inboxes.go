@@ -43,7 +43,7 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Backlog, Guard, Tunnels, NodeNames and History are required.
+// Config configures Inboxes. All fields but Backlog, Guard, Tunnels, NodeNames, OnMemberName and History are required.
 type Config struct {
 	DataDir   string
 	Backlog   *datadir.Backlog // holds the writes that a full data directory rejects
@@ -61,10 +61,12 @@ type Config struct {
 	OnOtherNetwork func(r *http.Request, networkID string)
 	// NodeNames returns the names of the known nodes by id.
 	NodeNames func() map[string]string
-	History   *history.Log
-	Arrived   func(Arrival) // called for each published file; may be nil, and must not block
-	Fail      func(error)   // called when a collector stops listening, so that the node cannot continue
-	Logger    *slog.Logger
+	// OnMemberName gets the id and the name that a sender with the network key states. It must not block.
+	OnMemberName func(id, name string)
+	History      *history.Log
+	Arrived      func(Arrival) // called for each published file; may be nil, and must not block
+	Fail         func(error)   // called when a collector stops listening, so that the node cannot continue
+	Logger       *slog.Logger
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -96,7 +98,7 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 		return nil, err
 	}
 	return &Inboxes{
-		cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, names: &senderNames{list: cfg.NodeNames},
+		cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, names: &senderNames{list: cfg.NodeNames, onMember: cfg.OnMemberName},
 		added: make(chan struct{}), unbound: map[string]error{},
 	}, nil
 }

@@ -16,7 +16,8 @@ const (
 
 // senderNames decides under which name a consumer knows the sender of a file. Safe for concurrent use.
 type senderNames struct {
-	list func() map[string]string // the names of the known nodes by id; may be nil
+	list     func() map[string]string // the names of the known nodes by id; may be nil
+	onMember func(id, name string)    // may be nil
 
 	mu     sync.Mutex // guards the fields below; held during list, which does no I/O
 	byID   map[string]string
@@ -34,6 +35,9 @@ func (s *senderNames) of(from spool.Sender, statedName, statedID string) string 
 	case from.Proof != spool.ProofMember && from.Proof != spool.ProofUnavailable:
 		return spool.UnknownSender
 	case statedName != "":
+		if from.Proof == spool.ProofMember && s.onMember != nil {
+			s.onMember(statedID, statedName)
+		}
 		return statedName
 	case statedID == "":
 		return spool.UnknownSender

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,8 @@ type Config struct {
 	Locators     []Locator
 	// NodeNames returns the names of the known nodes by id.
 	NodeNames func() map[string]string
+	// KnownNames also returns the nodes that have left the network. The caller owns the map. It may be nil.
+	KnownNames func() map[string]string
 	// SenderAddress returns the IP address from which a node has sent files, or "".
 	SenderAddress func(nodeID string) string
 }
@@ -51,7 +54,12 @@ func New(cfg Config) *Tracer { return &Tracer{cfg} }
 func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpapi.Trace {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
-	s := &Search{node: t.cfg.Name, names: t.cfg.NodeNames()}
+	present := t.cfg.NodeNames()
+	s := &Search{node: t.cfg.Name, names: present}
+	if t.cfg.KnownNames != nil {
+		s.names = t.cfg.KnownNames()
+		maps.Copy(s.names, present)
+	}
 	if name == "" {
 		return t.latest(ctx, s)
 	}
@@ -80,7 +88,7 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 		self.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	isCut := found.More || errors.Join(errs...) != nil
-	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s)...), Summary: t.summarize(ctx, s, found, isCut)}
+	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s, present)...), Summary: t.summarize(ctx, s, found, isCut)}
 }
 
 // latest returns this node's latest events for all files.
@@ -119,20 +127,24 @@ func describeGaps(gaps []history.Gap) string {
 	return text
 }
 
-// unknownSenders returns the senders of the file that cannot be queried from here: clients and nodes of a
-// static network.
-func (t *Tracer) unknownSenders(s *Search) (all []httpapi.TracedNode) {
+// unknownSenders returns the senders of the file that cannot be queried from here: clients, nodes of a
+// static network, and nodes that have left. present has the names of the network's nodes by id.
+func (t *Tracer) unknownSenders(s *Search, present map[string]string) (all []httpapi.TracedNode) {
 	known := map[string]bool{"": true}
 	for _, e := range s.Events {
-		if e.Kind != history.Received || s.names[e.Peer] != "" || known[e.Peer] {
+		if e.Kind != history.Received || present[e.Peer] != "" || known[e.Peer] {
 			continue
 		}
 		known[e.Peer] = true
+		if name := s.names[e.Peer]; name != "" {
+			all = append(all, httpapi.TracedNode{Name: name, NodeID: e.Peer, Error: "the machine that sent the file was removed or replaced, so its history is not available"})
+			continue
+		}
 		where := "on its machine"
 		if host := t.cfg.SenderAddress(e.Peer); host != "" {
 			where += ", " + host
 		}
-		all = append(all, httpapi.TracedNode{Name: e.Peer, NodeID: e.Peer, Error: "sent the file but cannot be queried from this node; run `bucket-relay trace` " + where})
+		all = append(all, httpapi.TracedNode{Name: e.SenderName(s.names), NodeID: e.Peer, Error: "sent the file but cannot be queried from this node; run `bucket-relay trace` " + where})
 	}
 	return all
 }
