@@ -299,6 +299,37 @@ func TestOnlyTheLeaderReportsSites(t *testing.T) {
 	})
 }
 
+func TestStuckSiteIsReportedAgainForANewCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		set := func(reason, remedy string) {
+			s := status.Snapshot{Sites: []httpapi.Site{site("a", spool.StatusStuck, false)}}
+			s.Status.Role, s.Sites[0].Reason, s.Sites[0].Remedy = httpapi.RoleLeader, reason, remedy
+			f.with(func() { f.snapshot = s })
+		}
+		set("1 dead letter", "retry")
+		f.expect(time.Hour, "stuck a")
+		set("1 dead letter", "retry, reworded")
+		f.expect(time.Hour)
+		set("2 dead letters", "retry")
+		f.expect(time.Hour)
+		set("disk full", "free space")
+		if got := f.after(time.Hour); len(got) != 1 || got[0].Events[0].Reason != "disk full" {
+			t.Errorf("got %+v, want one message with the new cause", got)
+		}
+		set("2 dead letters", "retry")
+		f.expect(time.Hour)
+		messages := 2
+		for _, file := range "abcdefghijkl" {
+			set("cannot read "+string(file), "remove "+string(file))
+			messages += len(f.after(time.Hour))
+		}
+		if messages != maxSiteCauses {
+			t.Errorf("got %d messages, want %d", messages, maxSiteCauses)
+		}
+	})
+}
+
 func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := []*fixture{newFixture(t), newFixture(t)}

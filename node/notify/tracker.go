@@ -17,10 +17,13 @@ const (
 	leaderDelay = 2 * time.Minute
 	// maxRecoveryAge limits how long a webhook that fails keeps the problems that are over.
 	maxRecoveryAge = 24 * time.Hour
+	// maxSiteCauses limits the messages about a site that stays stuck, because a remedy may name a changing file.
+	maxSiteCauses = 8
 )
 
 // phase is the state of one problem for one webhook. The sampler decides when a problem is alarming and
-// when it has ended. A known problem becomes unreported again if its deadline advances.
+// when it has ended. A known problem becomes unreported again if its deadline advances, or if a stuck site
+// has a new cause.
 //
 //	──alarming──▶ unreported ──delivered──▶ reported
 //	                  │ ended                  │ ended
@@ -43,6 +46,7 @@ type problem struct {
 	absent   time.Time // since when the cause has been absent; zero while it is present
 	restored bool      // the cause has not been seen since the node started
 	newID    string    // the id that this version gives the cause, if it differs from the stored id
+	remedies []string  // of the delivered events of a site; a remedy identifies a cause
 }
 
 // tracker holds the reported and unreported problems of one webhook, by event id. It has no clock and does
@@ -53,7 +57,7 @@ type tracker map[string]*problem
 func newTracker(known []Event) tracker {
 	t := tracker{}
 	for _, e := range known {
-		t[e.ID] = &problem{event: e, phase: reported, known: true, restored: true}
+		t[e.ID] = &problem{event: e, phase: reported, known: true, restored: true, remedies: []string{e.Remedy}}
 	}
 	return t
 }
@@ -107,6 +111,9 @@ func (p *problem) seen(now time.Time, o observation) {
 	if p.known && o.Deadline.After(p.event.Deadline) { // another file is overdue
 		p.phase, p.entered = unreported, now
 	}
+	if p.known && p.phase != unreported && p.hasNewCause(o) {
+		p.phase, p.entered = unreported, now
+	}
 	if p.phase != reported { // a recovery repeats what was reported
 		o.Since = p.event.Since
 		p.event = o.Event
@@ -117,6 +124,13 @@ func (p *problem) seen(now time.Time, o observation) {
 	case p.phase == recovered:
 		p.phase, p.entered = unreported, now
 	}
+}
+
+// hasNewCause reports whether a site is stuck for a cause that the webhook does not know. All causes of a site
+// share one id, because a site reports only its worst.
+func (p *problem) hasNewCause(o observation) bool {
+	return o.Kind == string(health.KindSite) && o.Status == StatusStuck && o.Reason != p.event.Reason &&
+		len(p.remedies) < maxSiteCauses && !slices.Contains(p.remedies, o.Remedy)
 }
 
 // ended records that the node no longer has the problem. It reports whether the problem must be kept.
@@ -152,8 +166,11 @@ func (t tracker) delivered(events []Event) {
 	for _, e := range events {
 		if e.Status == StatusRecovered {
 			delete(t, e.ID)
-		} else {
-			t[e.ID].phase, t[e.ID].known = reported, true
+			continue
+		}
+		p := t[e.ID]
+		if p.phase, p.known = reported, true; e.Kind == string(health.KindSite) {
+			p.remedies = append(p.remedies, e.Remedy)
 		}
 	}
 }
