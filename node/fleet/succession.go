@@ -76,14 +76,18 @@ func isLockedOut(table fsm.Table, r httpapi.SiteRecord, now time.Time) bool {
 // site's next device, and is then listed only while it has a collector.
 func nameDevices(entries []entry, around Surroundings, collectors map[string][]string, now time.Time) (listed []entry, names []string) {
 	assigned := assignNames(entries, around.Members, func(e entry) bool { return isLockedOut(around.Table, e.SiteRecord, now) })
-	verified := map[string]bool{}
+	holders := map[string]int{} // indexes in listed, by verified name
 	for i, e := range entries {
 		requested, _ := requestedName(e.SiteRecord)
 		key := strings.ToLower(requested)
-		if verified[key] && len(collectors[e.NodeID]) == 0 && isLockedOut(around.Table, e.SiteRecord, now) {
+		holder, isHeld := holders[key]
+		if isHeld && len(collectors[e.NodeID]) == 0 && isLockedOut(around.Table, e.SiteRecord, now) {
+			listed[holder].inheritTransfers(e)
 			continue
 		}
-		verified[key] = verified[key] || assigned[i] == e.TokenName // assignNames sorts the name's holder first
+		if !isHeld && assigned[i] == e.TokenName { // assignNames sorts the name's holder first
+			holders[key] = len(listed)
+		}
 		listed, names = append(listed, e), append(names, assigned[i])
 	}
 	return listed, names

@@ -37,6 +37,16 @@ func (b *Book) mergeTransfersLocked(e *entry, records ...httpapi.SiteRecord) {
 	}
 }
 
+// inheritTransfers counts the transfers of a replaced device for its successor.
+func (e *entry) inheritTransfers(replaced entry) {
+	if replaced.LastSent.After(e.LastSent) {
+		e.LastSent = replaced.LastSent
+	}
+	if replaced.LastReceived.After(e.LastReceived) {
+		e.LastReceived = replaced.LastReceived
+	}
+}
+
 // timeOrNil returns nil for the zero time.
 func timeOrNil(t time.Time) *time.Time {
 	if t.IsZero() {

@@ -6,6 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 func TestMembersAgreeOnTheLastTransfersOfASite(t *testing.T) {
@@ -32,6 +35,23 @@ func TestMembersAgreeOnTheLastTransfersOfASite(t *testing.T) {
 			if len(got) != 1 || got[0].LastSent == nil || !got[0].LastSent.Equal(sent) || got[0].LastReceived == nil || !got[0].LastReceived.Equal(received) {
 				t.Errorf("book %d lists %+v", i, got)
 			}
+		}
+	})
+}
+
+func TestSiteKeepsItsLastTransfersWithANewDevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, before, after := newBook(), time.Now().Add(-time.Hour), time.Now()
+		for _, device := range []string{"old", "new"} {
+			c := contactOf(device, "shop", "")
+			c.Caller = httpapi.Caller{Token: device, Site: "shop", Expires: after.Add(time.Hour)}
+			b.RecordContact(c)
+		}
+		b.RecordTransfer("old", before, before)
+		b.RecordTransfer("new", time.Time{}, after)
+		got := b.List(Surroundings{Table: fsm.Table{Revoked: []string{"old"}}})
+		if len(got) != 1 || got[0].NodeID != "new" || got[0].LastSent == nil || !got[0].LastSent.Equal(before) || !got[0].LastReceived.Equal(after) {
+			t.Errorf("got %+v", got)
 		}
 	})
 }
