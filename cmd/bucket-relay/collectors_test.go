@@ -35,7 +35,7 @@ func TestCollectorsOutputStaysCompatibleWithScripts(t *testing.T) {
 func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 	handedOver := strings.Replace(twoClusters, "id-2", "id-3", 1)
 	f := newFakeNode(t, map[string][]string{
-		"GET /v1/clusters":                         {twoClusters, handedOver, twoClusters, handedOver, twoClusters, "503 no-leader"},
+		"GET /v1/clusters":                         {twoClusters, twoClusters, handedOver, twoClusters, twoClusters, handedOver, twoClusters, twoClusters, "503 no-leader"},
 		"GET /v1/members":                          {`{"members":[]}`},
 		"DELETE /v1/clusters/images/collectors/i1": {""},
 	})

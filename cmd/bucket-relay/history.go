@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +88,8 @@ apostrophe. Use --json for the exact names.`,
 		if err := f.Check(); err != nil {
 			return usageError{err}
 		}
-		var out httpapi.HistoryWriter = &historyTable{w: c.stdout, wide: *wide}
+		table := &historyTable{w: c.stdout, wide: *wide}
+		var out httpapi.HistoryWriter = table
 		switch {
 		case c.json && *asCSV:
 			return usageError{errors.New("--json and --csv cannot be combined")}
@@ -118,6 +118,7 @@ apostrophe. Use --json for the exact names.`,
 			}
 		}
 		if err != nil {
+			_ = table.flush() // the first error says why the list is incomplete
 			return err
 		}
 		err = out.End(nodes)
@@ -189,76 +190,4 @@ func printSkippedSites(w io.Writer, names []string) {
 		list += fmt.Sprintf(" and %d more (--json lists all)", len(names)-shown)
 	}
 	fmt.Fprintf(w, "the list may be incomplete: these sites were not queried: %s; add --site NAME or --all-sites\n", list)
-}
-
-// historyTable prints deliveries as they arrive. Its columns widen when a longer value appears, and the
-// name comes last, because its length varies most.
-type historyTable struct {
-	w                 io.Writer
-	wide              bool
-	sender, collector int // widths; 0 before the first row
-}
-
-// Add implements httpapi.HistoryWriter.
-func (t *historyTable) Add(d httpapi.Delivery) error {
-	sender, collector := console.Printable(cmp.Or(d.Sender, "-")),
-		console.Printable(withID(d.CollectorName, httpapi.QueueName(d.Cluster, d.Collector), t.wide))
-	isFirst := t.sender == 0
-	t.sender, t.collector = max(t.sender, len(sender), len("SENDER")), max(t.collector, len(collector), len("COLLECTOR"))
-	if isFirst {
-		if err := t.row("TIME (UTC)", "SENDER", "COLLECTOR", "BYTES", "SHA-256", "NAME"); err != nil {
-			return err
-		}
-	}
-	name := console.Printable(d.Name)
-	if d.PublishedAs != "" {
-		name += " (as " + console.Printable(d.PublishedAs) + ")"
-	}
-	if d.Outcome != "" {
-		name += " (" + console.Printable(describeOutcome(d)) + ")"
-	}
-	if d.PossibleDuplicate {
-		name += " (possible duplicate)"
-	}
-	if d.Sender != "" && !d.SenderVerified {
-		name += " (sender not verified)"
-	}
-	if len(d.ClaimedHops) > 0 {
-		name += " (unverified route: " + console.Printable(strings.Join(d.ClaimedHops, ", ")) + ")"
-	}
-	return t.row(d.Time.UTC().Format(stepTime), sender, collector, strconv.FormatInt(d.Size, 10), console.Printable(cmp.Or(d.SHA256, "-")), name)
-}
-
-// describeOutcome describes the outcome of a retained file. A time has a date only if that differs from the delivery's.
-func describeOutcome(d httpapi.Delivery) string {
-	at, where := "", cmp.Or(d.CollectorName, d.Cluster)
-	if d.OutcomeTime != nil {
-		at = " " + strings.TrimPrefix(d.OutcomeTime.UTC().Format(time.DateTime), d.Time.UTC().Format(time.DateOnly)+" ")
-	}
-	switch d.Outcome {
-	case httpapi.OutcomePending:
-		return "delivered, not yet processed"
-	case httpapi.OutcomeFailed:
-		return "failed at " + where + because(d.OutcomeReason)
-	case httpapi.OutcomeDiscarded:
-		return "discarded at " + where + "," + at
-	case httpapi.OutcomeRedelivered:
-		return "inbox lost, delivered again" + at
-	case httpapi.OutcomeUnknown:
-		return "outcome unknown"
-	}
-	return d.Outcome + at
-}
-
-func (t *historyTable) row(at, sender, collector, size, sum, name string) error {
-	_, err := fmt.Fprintf(t.w, "%-23s  %-*s  %-*s  %10s  %-64s  %s\n", at, t.sender, sender, t.collector, collector, size, sum, name)
-	return err
-}
-
-// End implements httpapi.HistoryWriter.
-func (t *historyTable) End([]httpapi.HistoryNode) (err error) {
-	if t.sender == 0 {
-		_, err = fmt.Fprintln(t.w, "no deliveries match")
-	}
-	return err
 }

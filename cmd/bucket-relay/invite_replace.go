@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -18,6 +19,34 @@ type replacementPreview struct {
 	Options  map[string][]string `json:"options,omitempty"` // of its inboxes
 	Replaces httpapi.RevokedSite `json:"replaces"`
 	DryRun   bool                `json:"dry_run"`
+
+	Subdirectories bool      `json:"subdirectories,omitempty"`
+	Renews         bool      `json:"renews"`
+	Expires        time.Time `json:"expires,omitzero"` // of a token that does not renew itself
+}
+
+func newReplacementPreview(r httpapi.ReplacedSite) replacementPreview {
+	p := replacementPreview{
+		Name: r.Old.Name, Scopes: r.Request.Scopes, Options: r.Request.Options, Replaces: r.Old, DryRun: true,
+		Subdirectories: r.Request.Subdirectories, Renews: r.Request.Renew,
+	}
+	if valid, err := time.ParseDuration(r.Request.Valid); err == nil && !p.Renews {
+		p.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)
+	}
+	return p
+}
+
+func (p replacementPreview) print(w io.Writer) {
+	fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", p.Name, describeScopes(p.Scopes, p.Options))
+	if p.Subdirectories {
+		fmt.Fprintln(w, "its outboxes and inboxes would include subdirectories")
+	}
+	if !p.Expires.IsZero() {
+		fmt.Fprintf(w, "its token would expire at %s, without renewal\n", p.Expires.Local().Format(expiryLayout))
+	}
+	if len(p.Replaces.Tokens) > 0 {
+		fmt.Fprintf(w, "this would revoke the old device's %s\n", describeTokens(p.Replaces.Tokens))
+	}
 }
 
 // inviteReplacement invites the next device of a site. inv has the clusters and directories from the flags,
@@ -29,11 +58,8 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 	}
 	name, scopes := result.Old.Name, result.Request.Scopes
 	if req.DryRun {
-		return show(c, replacementPreview{name, scopes, result.Request.Options, result.Old, true}, nil, func(w io.Writer, _ replacementPreview) {
-			fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", name, describeScopes(scopes, result.Request.Options))
-			if len(result.Old.Tokens) > 0 {
-				fmt.Fprintf(w, "this would revoke the old device's %s\n", describeTokens(result.Old.Tokens))
-			}
+		return show(c, newReplacementPreview(result), nil, func(w io.Writer, p replacementPreview) {
+			p.print(w)
 			printFateOfFiles(w, result.Old, countWaiting(ctx, c.node, []httpapi.RevokedSite{result.Old}))
 		})
 	}

@@ -25,10 +25,12 @@ func addSiteChangeFlags(cmd *cobra.Command) *siteChange {
 	return s
 }
 
+func (s *siteChange) needsConfirmation(sites []string) bool { return !s.yes && len(sites) > 1 }
+
 // confirm asks on the terminal before several sites change, and returns an error unless the answer is yes.
 // verb completes the sentence "This will VERB 3 sites", as in "revoke" or "change the rights of".
 func (s *siteChange) confirm(ctx context.Context, c *call, verb string, sites []string) error {
-	if s.yes || len(sites) < 2 {
+	if !s.needsConfirmation(sites) {
 		return nil
 	}
 	what := fmt.Sprintf("%s %d sites: %s", verb, len(sites), someSites(sites))

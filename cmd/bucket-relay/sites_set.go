@@ -173,6 +173,9 @@ func applySiteChange(ctx context.Context, c *call, asking *siteChange, change ht
 	if len(change.Sites) == 0 {
 		return httpapi.SitesChanged{Sites: others}, nil
 	}
+	if asking.needsConfirmation(change.Sites) {
+		printPlan(c.stderr, plan)
+	}
 	if err := asking.confirm(ctx, c, "change the rights of", change.Sites); err != nil {
 		return plan, err
 	}
@@ -183,6 +186,17 @@ func applySiteChange(ctx context.Context, c *call, asking *siteChange, change ht
 	result.Sites = append(result.Sites, others...)
 	slices.SortFunc(result.Sites, func(a, b httpapi.SiteChanged) int { return httpapi.CompareNames(a.Name, b.Name) })
 	return result, nil
+}
+
+// printPlan prints each change of a dry run once, with the sites that it applies to.
+func printPlan(w io.Writer, plan httpapi.SitesChanged) {
+	var changes siteNotes
+	for _, s := range plan.Sites {
+		if s.Changed {
+			changes.add("after the change, "+describeRightsChange(s.Before, s.After), s.Name)
+		}
+	}
+	changes.print(w)
 }
 
 // noteNewClusters points out a cluster that does not exist, which is often a typing error.

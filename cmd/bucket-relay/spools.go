@@ -102,7 +102,7 @@ func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 		return
 	}
 	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
-	for _, s := range spools.Spools {
+	for _, s := range inDisplayOrder(spools.Spools) {
 		addSpool(t, s, wide)
 	}
 	t.Print(w)
@@ -132,11 +132,16 @@ func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools, wide bool) {
 		if n.Site != nil && !slices.ContainsFunc(n.Spools, func(s httpapi.Spool) bool { return s.Remedy == n.Site.Remedy }) {
 			addRemedy(t, n.Site.Remedy)
 		}
-		for _, s := range n.Spools {
+		for _, s := range inDisplayOrder(n.Spools) {
 			addSpool(t, s, wide)
 		}
 	}
 	t.Print(w)
+}
+
+// inDisplayOrder returns the named inboxes last, sorted by name. The other spools keep their order.
+func inDisplayOrder(spools []httpapi.Spool) []httpapi.Spool {
+	return slices.SortedStableFunc(slices.Values(spools), func(a, b httpapi.Spool) int { return httpapi.CompareNames(a.CollectorName, b.CollectorName) })
 }
 
 func addSpool(t *console.Table, s httpapi.Spool, wide bool) {

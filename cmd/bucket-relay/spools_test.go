@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // An interrupt is the normal way to end --watch, so it is not a failure.
@@ -101,5 +103,15 @@ func TestSpoolsShowsPools(t *testing.T) {
 		"pools":[{"queue":"orders@","cluster":"orders","files":2,"oldest_s":5,"status":"waiting","reason":"paused"}]}]}`}})
 	if got := f.runAt(t, "spools"); !regexp.MustCompile(`(?m)^  to any collector of orders +2 +0 +5s +waiting: paused$`).MatchString(got.out) {
 		t.Errorf("got\n%s", got.out)
+	}
+}
+
+func TestSpoolsSortsInboxesByName(t *testing.T) {
+	var got string
+	for _, s := range inDisplayOrder([]httpapi.Spool{{Name: "d", CollectorName: "rota on shop"}, {Name: "b"}, {Name: "a"}, {Name: "e", CollectorName: "news on shop"}}) {
+		got += s.Name
+	}
+	if got != "baed" {
+		t.Errorf("got the order %s", got)
 	}
 }

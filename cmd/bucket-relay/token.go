@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -240,7 +241,10 @@ func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
 
 func printTokens(w io.Writer, all tokensReport, known directory) {
 	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
-	for _, t := range all.Tokens {
+	bySite := func(a, b usedToken) int {
+		return cmp.Or(httpapi.CompareNames(cmp.Or(a.Site, firstNames(a.Sites)), cmp.Or(b.Site, firstNames(b.Sites))), a.Made.Compare(b.Made))
+	}
+	for _, t := range slices.SortedStableFunc(slices.Values(all.Tokens), bySite) {
 		sites := firstNames(t.Sites)
 		if sites == "" && t.Site != "" {
 			sites = t.Site + " (no device)"

@@ -255,6 +255,7 @@ func TestPageOnAPhoneByKeyboard(t *testing.T) {
 	b.Visit(addr, 360, 800)
 	b.Want("the clusters", drawn)
 	b.Run(pagetest.Eval(`document.querySelector('#search button').focus()`), chromedp.KeyEvent(kb.Tab))
+	b.Want("no emphasis on a move that is not the remedy", `!document.activeElement.classList.contains('main')`)
 	b.Want("the first action of the first problem", `/^Move/.test(document.activeElement.textContent)`)
 	b.Run(chromedp.KeyEvent(kb.Enter))
 	b.Want("the dialog", `document.querySelector('#dialog').open && document.querySelector('#dialog').contains(document.activeElement)`)

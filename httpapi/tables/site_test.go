@@ -219,5 +219,9 @@ func TestSiteGetsOnlyTheNamesOfNodesThatItMaySendTo(t *testing.T) {
 		if diff := cmp.Diff(want, mustWatch(t, c, &httpapi.Watch{Site: "s0"}).Table.NodeNames()); diff != "" {
 			t.Errorf("%s: -want +got:\n%s", scopes, diff)
 		}
+		table, err := c.Clusters(t.Context(), 0, 0)
+		if diff := cmp.Diff(want, table.NodeNames()); err != nil || diff != "" {
+			t.Errorf("%s, as a command: %v; -want +got:\n%s", scopes, err, diff)
+		}
 	}
 }

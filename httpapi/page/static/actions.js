@@ -61,9 +61,10 @@ export function queueButtons(q, { brief = false } = {}) {
   const blocked = q.in.find((queue) => queue.blocked_by);
   const isDraining = q.state === 'draining';
   const awaitsWindow = q.reason_code === 'send-window'; // the window applies to every destination
+  const needsMove = q.status === 'stuck' && q.remedy?.includes('queue move');
   return [
     blocked && ['Skip the file …', () => skip(blocked, q.name), 'main'],
-    q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && q.status === 'stuck' ? 'main' : ''],
+    q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && needsMove ? 'main' : ''],
     q.state && !state.view.static && (!brief || (q.unreachable && !isDraining)) && [isDraining ? 'Stop draining …' : 'Drain …', () => drain(q)],
     !brief && q.nodes.length && ['Pause …', () => pause({ kind: 'queue', name: q.queue, label: `the queue for ${q.name}`, nodes: q.nodes }, q.files)],
   ];
