@@ -50,7 +50,8 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	if err == nil {
 		from.caller = cmp.Or(token.Holder, "token "+token.ID)
 		open := openRequest{token: token.ID}
-		if right == httpapi.RightDeliver {
+		// A poll of the table also tests for this right, and must not count as a forbidden upload.
+		if right == httpapi.RightDeliver && slices.ContainsFunc(scopesFor(right, cluster), token.May) {
 			open.deliversTo = cluster
 		}
 		err = c.admitToken(r, open)

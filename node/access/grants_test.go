@@ -102,6 +102,24 @@ func TestWithdrawnRightEndsForOldTokensCertificatesAndUploads(t *testing.T) {
 	}
 }
 
+func TestPollOfACollectingSiteSurvivesAWithdrawal(t *testing.T) {
+	t.Parallel()
+	c, network, conn := mustOpenMember(t), new(grantedNetwork), new(closeRecorder)
+	c.Attach(network)
+	token := keyring.Token{Holder: "shop", Scopes: []string{"collect:prices"}, Expires: time.Now().Add(time.Hour)}
+	r := httptest.NewRequestWithContext(withPeer(t.Context(), conn), http.MethodPost, "https://hub/v1/watch", nil)
+	r.Header.Set("Authorization", "Bearer "+c.guard.Ring().Sign(&token, keyring.KeyID{}))
+	if err := c.Authorize(r, httpapi.RightDeliver, "prices"); !errors.Is(err, httpapi.ErrForbidden) {
+		t.Fatal(err)
+	}
+	network.table = tableWith(fsm.Grant{Token: token.ID, Scopes: token.Scopes, Withdrawn: []string{"send:sales"}})
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if c.TokenLoop(ended); conn.closed {
+		t.Error("the poll was aborted")
+	}
+}
+
 func TestMemberIssuesTheNextToken(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
