@@ -33,7 +33,7 @@ func (s *sendSource) Clusters(ctx context.Context, index uint64, wait time.Durat
 		defer cancel()
 		nodes = nodeNames(ctx, s.Client)
 	}
-	names := table.CollectorNames(nodes)
+	names := httpapi.Clusters{Clusters: map[string]httpapi.Cluster{s.cluster: {Collectors: collectors}}}.CollectorNames(nodes)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range collectors {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -78,15 +79,13 @@ func (t *Tracker) List() []httpapi.Site {
 	return t.withCollectorNames(t.book.List(around), around.Table)
 }
 
-// recordNames passes the names of the sites to RecordNames. A replaced device keeps the name in its token.
+// recordNames passes the names of the sites to RecordNames. A revoked device that has lost its name to a
+// successor keeps the name under which it has worked.
 func (t *Tracker) recordNames() {
 	names := map[string]string{}
 	for _, s := range t.List() {
-		names[s.NodeID] = s.Name
-	}
-	for _, e := range t.book.listed(time.Now()) {
-		if fsm.CheckIdent(e.TokenName) == nil {
-			names[e.NodeID] = e.TokenName
+		if !s.Revoked || !strings.Contains(s.Name, "~") {
+			names[s.NodeID] = s.Name
 		}
 	}
 	t.cfg.RecordNames(names)

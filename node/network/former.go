@@ -93,7 +93,8 @@ func (f formerCollectors) nodeNames() map[string]string {
 // formerLoop records the collectors that leave the table. previous is the saved table, so that the loop also
 // notices those that have left while this node was down.
 func (n *Network) formerLoop(previous fsm.Table) {
-	for {
+	for isLast := false; !isLast; {
+		isLast = n.lifetime.Err() != nil // the last table is saved too
 		table, changed := n.tables.get()
 		err := n.former.update(previous, table, func() map[string]string {
 			names := map[string]string{n.id.Get().NodeID: n.cfg.Name}
@@ -109,7 +110,6 @@ func (n *Network) formerLoop(previous fsm.Table) {
 		previous = table
 		select {
 		case <-n.lifetime.Done():
-			return
 		case <-changed:
 		}
 	}

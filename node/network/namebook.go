@@ -17,13 +17,14 @@ import (
 const maxNodeNames = 32_768
 
 // nameBook keeps the name of each node that this node has known, because the history refers to a node by its id
-// long after the node has left. A nil book keeps nothing. Safe for concurrent use; only save waits for the disk.
+// long after the node has left. A nil book keeps nothing. Safe for concurrent use; only flush waits for the disk.
 type nameBook struct {
 	index   *datadir.Index[nodeName]
 	unsaved chan struct{} // capacity 1: a name is new or has changed
 
-	mu   sync.Mutex
-	byID map[string]nodeName
+	mu      sync.Mutex
+	byID    map[string]nodeName
+	isDirty bool // the file lacks a name
 }
 
 type nodeName struct {
@@ -63,6 +64,7 @@ func (b *nameBook) add(names map[string]string) {
 			continue
 		}
 		if b.byID[id].Name != name {
+			b.isDirty = true
 			select {
 			case b.unsaved <- struct{}{}:
 			default:
@@ -97,21 +99,29 @@ func (b *nameBook) saveLoop(stop <-chan struct{}, log *slog.Logger) {
 	for {
 		select {
 		case <-b.unsaved:
-			b.save(log)
+			b.flush(log)
 		case <-stop:
-			if len(b.unsaved) > 0 {
-				b.save(log)
-			}
 			return
 		}
 	}
 }
 
-func (b *nameBook) save(log *slog.Logger) {
+// flush saves the book if it has changed, or if the last attempt has failed. Calls must not overlap.
+func (b *nameBook) flush(log *slog.Logger) {
+	if b == nil {
+		return
+	}
 	b.mu.Lock()
-	names := maps.Clone(b.byID)
+	names, isDirty := maps.Clone(b.byID), b.isDirty
+	b.isDirty = false
 	b.mu.Unlock()
+	if !isDirty {
+		return
+	}
 	if err := b.index.Replace(names); err != nil {
 		log.Warn("cannot save the names of nodes; after a restart, messages may show their ids", "err", err)
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.isDirty = true
 	}
 }

@@ -22,8 +22,7 @@ func mustOpenNameBook(t *testing.T, dir string) *nameBook {
 
 func TestNamesOutliveTheirNodesAndARestart(t *testing.T) {
 	t.Parallel()
-	dir, stopped := t.TempDir(), make(chan struct{})
-	close(stopped)
+	dir := t.TempDir()
 	bareNames := []byte(`{"version":1,"nodes":{"a":"hub"}}`)
 	if err := os.WriteFile(filepath.Join(dir, datadir.NodeNamesFile), bareNames, 0o600); err != nil {
 		t.Fatal(err)
@@ -31,7 +30,7 @@ func TestNamesOutliveTheirNodesAndARestart(t *testing.T) {
 	b := mustOpenNameBook(t, dir)
 	b.add(map[string]string{"b": "lyon", "c": "oslo"})
 	b.add(map[string]string{"b": "b", "c": "bergen", "d": ""})
-	b.saveLoop(stopped, slog.New(slog.DiscardHandler))
+	b.flush(slog.New(slog.DiscardHandler))
 	if got, want := mustOpenNameBook(t, dir).all(), (map[string]string{"a": "hub", "b": "lyon", "c": "bergen"}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

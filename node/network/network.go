@@ -71,7 +71,7 @@ type Network struct {
 
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
-	work          sync.WaitGroup // the loop that saves the table, openLoop, and a running Leave
+	work          sync.WaitGroup // the loops that save the table and the names, openLoop, and a running Leave
 	gone          chan struct{}  // closed when the node has left
 	registrations sync.WaitGroup
 
@@ -216,6 +216,7 @@ func (n *Network) parts() (*member, *client) {
 // Close disconnects the node from the network. A member announces that it is stopping.
 func (n *Network) Close() error {
 	defer n.clients.close()
+	defer n.names.flush(n.log)
 	m, c := n.parts()
 	if c != nil {
 		c.close()

@@ -330,6 +330,19 @@ func TestStuckSiteIsReportedAgainForANewCause(t *testing.T) {
 	})
 }
 
+func TestKnownCauseOfASiteDoesNotDisplaceAPendingOne(t *testing.T) {
+	event := func(cause string) Event {
+		return Event{ID: "a", Status: StatusStuck, Kind: string(health.KindSite), Reason: cause, Remedy: cause}
+	}
+	problems := newTracker([]Event{event("known")})
+	for _, cause := range []string{"new", "known"} {
+		problems.observe(time.Now(), map[string]observation{"a": {Event: event(cause), alarming: true}})
+	}
+	if got := problems.due(func(Event, time.Time) bool { return true }); !slices.Equal(got, []Event{event("new")}) {
+		t.Errorf("due: %+v", got)
+	}
+}
+
 func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := []*fixture{newFixture(t), newFixture(t)}

@@ -111,8 +111,13 @@ func (p *problem) seen(now time.Time, o observation) {
 	if p.known && o.Deadline.After(p.event.Deadline) { // another file is overdue
 		p.phase, p.entered = unreported, now
 	}
-	if p.known && p.phase != unreported && p.hasNewCause(o) {
-		p.phase, p.entered = unreported, now
+	if p.known && o.Kind == string(health.KindSite) && o.Status == StatusStuck {
+		switch isNew := p.isNewCause(o); {
+		case p.phase == unreported && !isNew: // the pending cause is still to be sent
+			return
+		case p.phase != unreported && isNew:
+			p.phase, p.entered = unreported, now
+		}
 	}
 	if p.phase != reported { // a recovery repeats what was reported
 		o.Since = p.event.Since
@@ -126,11 +131,10 @@ func (p *problem) seen(now time.Time, o observation) {
 	}
 }
 
-// hasNewCause reports whether a site is stuck for a cause that the webhook does not know. All causes of a site
+// isNewCause reports whether a site is stuck for a cause that the webhook does not know. All causes of a site
 // share one id, because a site reports only its worst.
-func (p *problem) hasNewCause(o observation) bool {
-	return o.Kind == string(health.KindSite) && o.Status == StatusStuck && o.Reason != p.event.Reason &&
-		len(p.remedies) < maxSiteCauses && !slices.Contains(p.remedies, o.Remedy)
+func (p *problem) isNewCause(o observation) bool {
+	return o.Reason != p.event.Reason && len(p.remedies) < maxSiteCauses && !slices.Contains(p.remedies, o.Remedy)
 }
 
 // ended records that the node no longer has the problem. It reports whether the problem must be kept.

@@ -115,6 +115,15 @@ func TestReceiverFilter(t *testing.T) {
 	}
 }
 
+func TestNodeIDSelectsOneDeviceOfASite(t *testing.T) {
+	nodes, d := map[string]string{"old": "shop", "new": "shop"}, httpapi.Delivery{Receiver: "shop", ReceiverID: "new"}
+	for to, want := range map[string]bool{"shop": true, "new": true, "old": false} {
+		if got := receiverFilter(to, nodes)(d); got != want {
+			t.Errorf("--to %s selects the new device: %t", to, got)
+		}
+	}
+}
+
 func TestOlderMemberIsAskedWithoutTheReceiver(t *testing.T) {
 	old := httptest.NewServer(admin.New(admin.Config{}, admin.Handlers{"GET /v1/history/page": func(w http.ResponseWriter, r *admin.Request) error {
 		if r.URL.Query().Has("to") {

@@ -137,7 +137,7 @@ func (t *Tracer) unknownSenders(s *Search, present map[string]string) (all []htt
 		}
 		known[e.Peer] = true
 		if name := s.names[e.Peer]; name != "" {
-			all = append(all, httpapi.TracedNode{Name: name, NodeID: e.Peer, Error: "the machine that sent the file was removed or replaced, so its history is not available"})
+			all = append(all, httpapi.TracedNode{Name: name, NodeID: e.Peer, Error: "sent the file from a machine that this node no longer lists; if that machine still exists, run `bucket-relay trace` on it"})
 			continue
 		}
 		where := "on its machine"
