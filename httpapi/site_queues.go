@@ -38,8 +38,21 @@ func NewSiteTexts(s Site, table fsm.Table, names CollectorNames) SiteTexts {
 // queueCommand matches a command for a queue in a remedy. The groups are the subcommand and the queue.
 var queueCommand = regexp.MustCompile("`bucket-relay queue (move|drop|skip|unpack) ?([^ `]*)")
 
-// remedy names the collectors in a remedy, and says where its commands for queues run.
-func (t SiteTexts) remedy(text string) string {
+// localCommand matches a command in a remedy that acts on the node that receives it.
+var localCommand = regexp.MustCompile("`bucket-relay (queue|resume|dead) (move|drop|skip|unpack|outbox|queue|collector|retry) ")
+
+// RemedyOn adds to another node's remedy where its commands must run, unless the remedy says so. The reader's
+// node may have a queue of the same name.
+func RemedyOn(node, remedy string) string {
+	m := localCommand.FindStringSubmatch(remedy)
+	if m == nil || strings.Contains(remedy, " commands on ") || strings.Contains(remedy, " --site ") {
+		return remedy
+	}
+	return remedy + "; run the " + m[1] + " commands on " + node
+}
+
+// Remedy names the collectors in a remedy, and says where its commands for queues run.
+func (t SiteTexts) Remedy(text string) string {
 	text = t.names.InText(text)
 	for _, m := range queueCommand.FindAllStringSubmatch(text, -1) {
 		if !t.managed || m[1] != "move" && m[1] != "drop" || !IsStranded(t.table, t.names, m[2]) {
@@ -51,7 +64,7 @@ func (t SiteTexts) remedy(text string) string {
 
 // InSite changes the messages in a site's entry of the list.
 func (t SiteTexts) InSite(s *Site) {
-	s.Reason, s.Remedy = t.names.InText(s.Reason), t.remedy(s.Remedy)
+	s.Reason, s.Remedy = t.names.InText(s.Reason), t.Remedy(s.Remedy)
 	t.InSpools(s.Spools)
 }
 
@@ -60,9 +73,9 @@ func (t SiteTexts) InSpools(spools []Spool) {
 	t.names.InSpools(spools)
 	for i := range spools {
 		s := &spools[i]
-		s.Remedy = t.remedy(s.Remedy)
+		s.Remedy = t.Remedy(s.Remedy)
 		for j := range s.Targets {
-			s.Targets[j].Remedy = t.remedy(s.Targets[j].Remedy)
+			s.Targets[j].Remedy = t.Remedy(s.Targets[j].Remedy)
 		}
 	}
 }
@@ -72,6 +85,6 @@ func (t SiteTexts) InQueues(queues []Queue) {
 	for i := range queues {
 		q := &queues[i]
 		q.CollectorName = cmp.Or(t.names.OfQueue(q.Queue), q.CollectorName)
-		q.Reason, q.Remedy, q.Retained.Remedy = t.names.InText(q.Reason), t.remedy(q.Remedy), t.remedy(q.Retained.Remedy)
+		q.Reason, q.Remedy, q.Retained.Remedy = t.names.InText(q.Reason), t.Remedy(q.Remedy), t.Remedy(q.Retained.Remedy)
 	}
 }

@@ -128,7 +128,8 @@ func namesOf(members httpapi.Members) map[string]string {
 }
 
 func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members, wide bool) {
-	names, sites := namesOf(members), map[string]httpapi.Site{}
+	names, sites := table.NodeNames(), map[string]httpapi.Site{}
+	maps.Copy(names, namesOf(members))
 	for _, s := range members.Sites {
 		sites[s.NodeID] = s
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -74,6 +75,9 @@ func explain(err error) string {
 			text = p.Title
 		}
 		text = fmt.Sprintf("%s (%s)", text, p.Code)
+		if _, remedy, found := strings.Cut(err.Error(), p.Error()+"; "); found { // added by the command
+			text += "; " + remedy
+		}
 		if errors.Is(err, httpapi.ErrNoToken) {
 			text += "\n" + tokenHint
 		}

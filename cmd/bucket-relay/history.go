@@ -150,7 +150,7 @@ func warnOfUnknownCluster(ctx context.Context, c *call, name string) {
 func warnOfUnknownReceiver(ctx context.Context, c *call, to string) {
 	known := loadDirectory(ctx, c.node)
 	if queue, err := known.findQueue(to, known.queues); queue == "" && err == nil && len(known.queues) > 0 && !spool.HasWildcards(to) {
-		fmt.Fprintf(c.stderr, "the node knows no collector or receiving node named %s; 'bucket-relay collectors' lists the names\n", console.Printable(to))
+		fmt.Fprintf(c.stderr, "no registered collector has the name or node %s; 'bucket-relay collectors' lists the names\n", console.Printable(to))
 	}
 }
 

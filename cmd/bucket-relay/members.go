@@ -134,14 +134,19 @@ that has been unreachable for 72 hours is removed automatically.`,
 	}, func(ctx context.Context, c *call) error {
 		lost := collectorsOfNode(ctx, c.node, c.args[0])
 		if err := c.node.RemoveMember(ctx, c.args[0]); err != nil {
-			return err
+			return withSiteHint(ctx, c, err, "rm")
 		}
-		if len(lost) > 0 {
-			fmt.Fprintf(c.stderr, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
-				"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show how to move or drop them\n", console.Printable(strings.Join(lost, ", ")))
-		}
+		warnOfRemovedCollectors(c.stderr, lost)
 		return c.done("removed", c.args[0], "node %s is removed")
 	})
+}
+
+// warnOfRemovedCollectors says what happens to the files for the result of collectorsOfNode.
+func warnOfRemovedCollectors(w io.Writer, lost []string) {
+	if len(lost) > 0 {
+		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
+			"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show how to move or drop them\n", console.Printable(strings.Join(lost, ", ")))
+	}
 }
 
 // collectorsOfNode returns the sorted names of the collectors on the node with a name or id. It returns nil if
@@ -151,7 +156,7 @@ func collectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (foun
 	table, _ := c.Clusters(ctx, 0, 0) // the command's own request reports a failure
 	for name, cluster := range table.Clusters {
 		for _, m := range cluster.Collectors {
-			if m.Node != "" && (m.Node == node || nodes[m.Node] == node) {
+			if m.Node != "" && (m.Node == node || strings.EqualFold(nodes[m.Node], node)) {
 				found = append(found, "collector "+httpapi.CollectorName(name, cmp.Or(nodes[m.Node], node)))
 			}
 		}

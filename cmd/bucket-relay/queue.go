@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -132,8 +133,10 @@ func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 		return httpapi.Queue{}, err
 	}
 	d := loadDirectory(ctx, c)
-	if _, id, _ := d.Resolve(name, d.queues); id == "" { // a registered collector takes precedence
+	if _, id, _ := d.Resolve(name, d.queues); id == "" {
 		d.CollectorNames = d.WithNamesOf(list.Queues)
+	} else if err := checkNameReuse(d, name, id, list.Queues); err != nil {
+		return httpapi.Queue{}, usageError{err}
 	}
 	if name, err = expandQueueName(d, name, namesOfQueues(list)); err != nil {
 		return httpapi.Queue{}, usageError{err}
@@ -154,6 +157,19 @@ func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool))}
 	}
 	return found[0], nil
+}
+
+// checkNameReuse returns an error if arg selects the registered collector id by a name that a removed collector
+// with a queue has too. A remedy from before the reuse would otherwise change the wrong queue.
+func checkNameReuse(d directory, arg, id string, queues []httpapi.Queue) error {
+	_, word := httpapi.CutCollectorArgument(arg)
+	for _, q := range queues {
+		if word != id && strings.HasPrefix(q.CollectorName, d.Name(id)+" (") {
+			return fmt.Errorf("%q matches a removed and a registered collector; give %s for the removed one, or %s for the registered one",
+				arg, console.Printable(q.Queue), console.Printable(httpapi.QueueName(q.Cluster, id)))
+		}
+	}
+	return nil
 }
 
 func namesOfQueues(list httpapi.QueueList) (names []string) {

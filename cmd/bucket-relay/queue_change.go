@@ -135,7 +135,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	}
 	found, err := q.act(c.node.QueuesAt(q.site), ctx, change)
 	if err != nil {
-		return err
+		return withLabel(err, queue.Queue, queue.Label())
 	}
 	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
 		console.Printable(queue.Label()), console.Printable(queue.Spool))

@@ -225,6 +225,7 @@ first. The files that are queued for the site's collectors are not lost; see
 	force := cmd.Flags().Bool("force", false, "remove the site although it is not silent yet")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		name := c.args[0]
+		lost := collectorsOfNode(ctx, c.node, name)
 		before, err := fetchSites(ctx, c.node)
 		if err == nil {
 			err = c.node.RemoveSite(ctx, name, *force)
@@ -232,8 +233,23 @@ first. The files that are queued for the site's collectors are not lost; see
 		if err != nil {
 			return err
 		}
+		warnOfRemovedCollectors(c.stderr, lost)
 		return c.done("removed", name, "site %s is removed"+revokeHint(before.Sites, name))
 	})
+}
+
+// withSiteHint adds a subcommand of 'sites' to the error of a command whose argument turns out to be a site.
+func withSiteHint(ctx context.Context, c *call, err error, subcommand string) error {
+	if !errors.Is(err, httpapi.ErrNotFound) && !errors.Is(err, httpapi.ErrInvalid) {
+		return err
+	}
+	list, _ := c.node.Sites(ctx) // the error needs no hint
+	for _, s := range list.Sites {
+		if strings.EqualFold(s.Name, c.args[0]) {
+			return fmt.Errorf("%w; for the site of that name, run 'bucket-relay sites %s %s'", err, subcommand, s.Name)
+		}
+	}
+	return err
 }
 
 // revokeHint says how to revoke the token of a removed site, unless the token is no longer valid or another

@@ -177,6 +177,7 @@ func contents(s node.SnapshotInfo) string {
 func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
 	fmt.Fprintln(w, contents(s))
 	nodes := console.NewTable("NODE", "HTTP", "NODE ID")
+	slices.SortFunc(s.Nodes, func(a, b node.SnapshotNode) int { return httpapi.CompareNames(a.Name, b.Name) })
 	for _, n := range s.Nodes {
 		nodes.Add(n.Name, n.HTTP, n.NodeID)
 	}
@@ -191,6 +192,9 @@ func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
 			state := m.State
 			if m.External {
 				state += ", external"
+			}
+			if m.Tunnel {
+				m.Address = "tunnel"
 			}
 			collectors.Add(withID(m.Name, m.ID, wide), c.Name, m.Address, cmp.Or(m.NodeName, m.Node), state)
 		}

@@ -298,7 +298,7 @@ rotate the network key.`,
 		ValidArgsFunction: firstArgOnly(completeFromNode(tokenIDs)),
 	}, func(ctx context.Context, c *call) error {
 		if err := c.node.RevokeToken(ctx, c.args[0]); err != nil {
-			return err
+			return withSiteHint(ctx, c, err, "revoke")
 		}
 		printRevokedCollectors(ctx, c)
 		return c.done("revoked", c.args[0], "token %s is revoked")

@@ -38,6 +38,7 @@ type SnapshotCollector struct {
 	Address  string     `json:"address"` // host:port
 	State    string     `json:"state"`   // active or draining
 	External bool       `json:"external,omitempty"`
+	Tunnel   bool       `json:"tunnel,omitempty"`         // it is reached through a tunnel, so Address names no machine
 	LastBeat *time.Time `json:"last_heartbeat,omitempty"` // last heartbeat of an external collector
 }
 
@@ -104,7 +105,7 @@ func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat, names ht
 	}
 	for _, m := range c.Collectors {
 		one := SnapshotCollector{
-			ID: string(m.ID), Node: m.Node, Address: m.HostPort(), State: string(m.State), External: m.External,
+			ID: string(m.ID), Node: m.Node, Address: m.HostPort(), State: string(m.State), External: m.External, Tunnel: m.Tunneled(),
 			Name: names.Name(string(m.ID)), NodeName: names.Node(string(m.ID)),
 		}
 		if beat, ok := beats[m.ID]; ok {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -78,4 +79,17 @@ func (h *History) receiversAmong(sites []network.Other, to string) []network.Oth
 	_, word := httpapi.CutCollectorArgument(to)
 	isNode, owner := nodeFilter(word, h.NodeNames()), h.overview.collectorNames().Node(word)
 	return slices.DeleteFunc(sites, func(s network.Other) bool { return !isNode(s.Name) && s.Name != owner && s.KnownBy != word })
+}
+
+// isFormerNode reports whether the filter To selects only nodes that have left the network.
+func (h *History) isFormerNode(to string, others []network.Other) bool {
+	if to == "" {
+		return false
+	}
+	_, word := httpapi.CutCollectorArgument(to)
+	names := h.NodeNames()
+	isNode := nodeFilter(word, names)
+	isPresent := isNode(h.Name) || slices.ContainsFunc(others, func(o network.Other) bool { return isNode(o.Name) }) ||
+		slices.ContainsFunc(h.overview.Sites(), func(s httpapi.Site) bool { return isNode(s.Name) })
+	return !isPresent && slices.ContainsFunc(slices.Collect(maps.Values(names)), isNode)
 }

@@ -25,7 +25,7 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 		}
 	}
 	named, omitted := h.namedSites(collecting, f.Sites)
-	if f.Outcome != "" {
+	if f.Outcome != "" || h.isFormerNode(f.To, others) {
 		sending, skipped := h.sendingSites(named, f)
 		return slices.Concat(queried, sending, named), append(omitted, skipped...)
 	}
@@ -49,7 +49,8 @@ func (h *History) selectNodes(ctx context.Context, others []network.Other, f htt
 	return append(queried, named...), omitted
 }
 
-// sendingSites selects the sites other than the named ones for a history of outcomes, which only senders record.
+// sendingSites selects the sites other than the named ones for records that only senders have: outcomes, and
+// deliveries to a node that has left.
 func (h *History) sendingSites(named []network.Other, f httpapi.HistoryFilter) (queried []network.Other, omitted []httpapi.HistoryNode) {
 	for _, site := range h.overview.Sites() {
 		if !site.Revoked && !hasNode(named, site.NodeID) {

@@ -86,6 +86,25 @@ func TestTraceOfABroadcastQueriesNoSite(t *testing.T) {
 	}
 }
 
+func TestRemediesInATraceSayWhereTheyRun(t *testing.T) {
+	const drop = "run `bucket-relay queue drop orders@gone`"
+	o, sites := shops(2).overview(t), shops(2).Sites()
+	sites[0].Managed = httpapi.ManagedAll
+	for node, want := range map[string]string{
+		"hq":     drop,
+		"hq-2":   drop + "; run the queue commands on hq-2",
+		"shop-1": "run `bucket-relay queue drop orders@gone --site shop-1`",
+		"shop-2": drop + "; run the queue commands on shop-2",
+	} {
+		steps := []httpapi.Step{{Node: node, Remedy: drop}}
+		for range 2 { // a client node receives the result of its server
+			if o.locateRemedies(steps, sites); steps[0].Remedy != want {
+				t.Errorf("%s: got %q, want %q", node, steps[0].Remedy, want)
+			}
+		}
+	}
+}
+
 func TestHistoryByReceiverQueriesNoSite(t *testing.T) {
 	n := shops(5)
 	all, nodes := n.overview(t).History(HistoryReader{Name: "hq", NodeID: "hq", NodeNames: n.nodeNames}).Deliveries(t.Context(), httpapi.HistoryFilter{To: "shop-4"})

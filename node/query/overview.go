@@ -78,7 +78,24 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 		}
 		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
 	}
+	for _, n := range all[1:] {
+		locateSpoolRemedies(n)
+	}
 	return sortByName(withSiteSpools(all, o.cfg.Network.Sites()), func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
+}
+
+// locateSpoolRemedies makes the remedies of another node say where their commands run.
+func locateSpoolRemedies(n httpapi.NodeSpools) {
+	for i := range n.Spools {
+		s := &n.Spools[i]
+		s.Remedy = httpapi.RemedyOn(n.Name, s.Remedy)
+		for j := range s.Targets {
+			s.Targets[j].Remedy = httpapi.RemedyOn(n.Name, s.Targets[j].Remedy)
+		}
+		for j := range s.Pools {
+			s.Pools[j].Remedy = httpapi.RemedyOn(n.Name, s.Pools[j].Remedy)
+		}
+	}
 }
 
 // At returns a client for the node with the given id or name, or nil for this node. It returns ErrNotFound

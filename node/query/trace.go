@@ -74,6 +74,7 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	namePeers(out)
 	nameCollectors(out, o.collectorNames(), sites)
+	o.locateRemedies(out.Steps, sites)
 	if name == "" {
 		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
 	}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
@@ -42,6 +44,22 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 	trace.SortSteps(t.Steps)
 	if t.Summary != nil {
 		nameRecipients(t, names, sites)
+	}
+}
+
+// locateRemedies makes the remedies of other nodes say where their commands run.
+func (o *Overview) locateRemedies(steps []httpapi.Step, sites []httpapi.Site) {
+	names := sync.OnceValue(o.collectorNames)
+	table := sync.OnceValues(func() (fsm.Table, error) { return o.cfg.Network.Clusters().Table() })
+	for i, s := range steps {
+		if s.Node == o.cfg.Name || httpapi.RemedyOn(s.Node, s.Remedy) == s.Remedy {
+			continue
+		}
+		if site, isSite := findSite(sites, s.Node); isSite && !o.cfg.IsClient {
+			own, _ := table() // the node's own table is valid
+			s.Remedy = httpapi.NewSiteTexts(site, own, names()).Remedy(s.Remedy)
+		}
+		steps[i].Remedy = httpapi.RemedyOn(s.Node, s.Remedy)
 	}
 }
 

@@ -146,14 +146,17 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 }
 
 // formerCollectorRemedy returns the remedy for a site's collector that has left the table, because its right was
-// withdrawn or its device was replaced. It returns "" in other cases.
+// withdrawn or its device was replaced or revoked. It returns "" in other cases.
 func formerCollectorRemedy(table fsm.Table, q delivery.QueueStatus) string {
 	last, _ := table.Grant(q.Token)
 	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
 	i := slices.IndexFunc(table.Grants, func(g fsm.Grant) bool {
 		return site != "" && strings.EqualFold(g.Site, site) && !slices.Contains(table.Revoked, g.Token)
 	})
-	if i < 0 {
+	if i < 0 && !q.Ordered && slices.Contains(table.Revoked, q.Token) {
+		return fmt.Sprintf("its token was revoked; move the files with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
+			"or delete them with `bucket-relay queue drop %[1]s`", q.Name)
+	} else if i < 0 {
 		return ""
 	}
 	grant := table.Grants[i]

@@ -175,7 +175,7 @@ func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
 	})
 }
 
-// SortSteps sorts past events by time, followed by the file's current locations.
+// SortSteps sorts past events by time, followed by the file's current locations by name.
 func SortSteps(steps []httpapi.Step) {
 	at := func(step httpapi.Step) time.Time {
 		if step.At == nil {
@@ -187,10 +187,10 @@ func SortSteps(steps []httpapi.Step) {
 		if a.Now != b.Now {
 			return map[bool]int{true: 1, false: -1}[a.Now]
 		}
-		if order := at(a).Compare(at(b)); order != 0 || !a.Now {
+		if order := httpapi.CompareNames(a.CollectorName, b.CollectorName); order != 0 && a.Now {
 			return order
 		}
-		return httpapi.CompareNames(a.CollectorName, b.CollectorName)
+		return at(a).Compare(at(b))
 	})
 }
 
