@@ -55,7 +55,7 @@ func (m *member) memberNames() map[string]string {
 // caller owns the map.
 func (n *Network) KnownNames() map[string]string { return n.names.all() }
 
-// ReceivedNames is like KnownNames on a client node, which cannot tell whether a node has left. On other
+// ReceivedNames is like KnownNames on a client node, which does not know whether a node has left. On other
 // nodes the map is empty.
 func (n *Network) ReceivedNames() map[string]string {
 	if n.cfg.Kind() != config.KindClient {

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"sync"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
@@ -49,15 +47,20 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 
 // locateRemedies makes the remedies of other nodes say where their commands run.
 func (o *Overview) locateRemedies(steps []httpapi.Step, sites []httpapi.Site) {
-	names := sync.OnceValue(o.collectorNames)
-	table := sync.OnceValues(func() (fsm.Table, error) { return o.cfg.Network.Clusters().Table() })
+	lacksNode := func(s httpapi.Step) bool {
+		return s.Node != o.cfg.Name && httpapi.RemedyOn(s.Node, s.Remedy) != s.Remedy
+	}
+	if !slices.ContainsFunc(steps, lacksNode) {
+		return
+	}
+	names := o.collectorNames()
+	table, _ := o.cfg.Network.Clusters().Table() // the node's own table is valid
 	for i, s := range steps {
-		if s.Node == o.cfg.Name || httpapi.RemedyOn(s.Node, s.Remedy) == s.Remedy {
+		if !lacksNode(s) {
 			continue
 		}
 		if site, isSite := findSite(sites, s.Node); isSite && !o.cfg.IsClient {
-			own, _ := table() // the node's own table is valid
-			s.Remedy = httpapi.NewSiteTexts(site, own, names()).Remedy(s.Remedy)
+			s.Remedy = httpapi.NewSiteTexts(site, table, names).Remedy(s.Remedy)
 		}
 		steps[i].Remedy = httpapi.RemedyOn(s.Node, s.Remedy)
 	}
