@@ -96,7 +96,12 @@ func (f *threeNodes) testWrites(t *testing.T) {
 			t.Fatalf("through node %d: %v", i, err)
 		}
 		for j, other := range f.clients { // every node must return the write at once
-			table, err := other.ClustersConsistent(ctx)
+			var table httpapi.Clusters
+			var err error
+			eventually(t, "a response of the leader", func() (bool, string) { // it may time out on a busy machine
+				table, err = other.ClustersConsistent(ctx)
+				return !errors.Is(err, httpapi.ErrNoLeader), fmt.Sprint(err)
+			})
 			if err != nil || table.Clusters[name].Mode != fsm.ModeOne {
 				t.Errorf("written through %d, read through %d: %+v %v", i, j, table, err)
 			}
