@@ -50,3 +50,12 @@ func TestFullNameBookForgetsTheNodeThatLeftFirst(t *testing.T) {
 		t.Errorf("%d names: listed %q, oldest %q, new %q", len(got), got["0"], got["1"], got["new"])
 	}
 }
+
+func TestStartingMemberNamesTheNodesOfItsSavedTable(t *testing.T) {
+	t.Parallel()
+	n := &Network{deps: deps{tables: newTableStore(pricesTable("a")), names: mustOpenNameBook(t, t.TempDir())}}
+	n.names.add(map[string]string{"a": "shop"})
+	if got := n.nonMembers(map[string]bool{}); len(got) != 1 || got[0].Name != "shop" {
+		t.Errorf("got %+v", got)
+	}
+}

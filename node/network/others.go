@@ -3,6 +3,7 @@ package network
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
@@ -16,7 +17,7 @@ type Other struct {
 	Why          string          // why Client is nil
 	Lost         bool            // gossip cannot reach the node, but it may still respond
 	IsSite       bool            // the node is a client node; see Network.Sites
-	// KnownBy is the id of a collector if nothing else is known about its node. Name then describes the node.
+	// KnownBy is the id of a collector whose node is not listed. Name is then a saved name, or describes the node.
 	KnownBy string
 }
 
@@ -83,6 +84,7 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 		}
 	}
 	table, _ := n.tables.get()
+	saved := sync.OnceValue(n.names.all) // a starting member lists no sites yet
 	for _, cl := range table.Clusters {
 		for _, c := range cl.Collectors {
 			node := cmp.Or(c.Node, string(c.ID))
@@ -96,7 +98,7 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 			}
 			other := Other{Name: sites[c.Node], NodeID: c.Node, IsSite: true, Why: why}
 			if other.Name == "" {
-				other.Name, other.IsSite, other.KnownBy = "node of "+string(c.ID), false, string(c.ID)
+				other.Name, other.IsSite, other.KnownBy = cmp.Or(saved()[c.Node], "node of "+string(c.ID)), false, string(c.ID)
 			}
 			others = append(others, other)
 		}
