@@ -122,14 +122,9 @@ func (p *Peer) Confirm(ctx context.Context) error {
 	if err := p.checkLeader(); err != nil {
 		return err
 	}
-	// A new leader does not know which entries earlier leaders committed until it has committed an
-	// entry of its own term. The barrier is such an entry.
 	term := p.engine.raft.CurrentTerm()
-	if p.confirmed.Load() != term {
-		if err := p.barrier(ctx); err != nil {
-			return err
-		}
-		p.confirmed.Store(term)
+	if err := p.CatchUp(ctx); err != nil {
+		return err
 	}
 	index := p.engine.raft.CommitIndex()
 	if err := p.verify(ctx); err != nil {
@@ -143,6 +138,20 @@ func (p *Peer) Confirm(ctx context.Context) error {
 		return p.translateError(ctx, err)
 	}
 	return nil
+}
+
+// CatchUp returns once FSM().View() includes everything that earlier leaders committed. It waits for a quorum only
+// at the start of a term. Unlike Confirm, it does not detect that another leader has been elected since. Only the
+// leader may call it, and the errors are those of Confirm.
+func (p *Peer) CatchUp(ctx context.Context) error {
+	// A new leader does not know which entries are committed until it has committed an entry of its own term.
+	// The barrier is such an entry.
+	if p.confirmed.Load() == p.engine.raft.CurrentTerm() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.ScaleCommit(proposeTimeout))
+	defer cancel()
+	return p.barrier(ctx)
 }
 
 // verify returns once a quorum has acknowledged this node as leader in response to requests sent
@@ -192,12 +201,14 @@ func (p *Peer) lastCommandIndex(index uint64) uint64 {
 // barrier returns once all previously committed entries are applied on this node. Only the leader
 // may call it.
 func (p *Peer) barrier(ctx context.Context) error {
+	term := p.engine.raft.CurrentTerm()
 	err := p.engine.calls.await(ctx, func() raft.Future {
 		return p.engine.raft.Barrier(p.ScaleCommit(proposeTimeout))
 	})
 	if err != nil {
 		return p.translateError(ctx, err)
 	}
+	p.confirmed.Store(term)
 	return nil
 }
 

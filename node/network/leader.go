@@ -92,6 +92,9 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 		if st.NetworkID == "" {
 			return errNoNetworkID
 		}
+		if err := m.peer.CatchUp(ctx); err != nil { // a restarted member can win an election before it replays its log
+			return err
+		}
 		err := here(ctx)
 		if err == nil {
 			httpapi.TellIndex(ctx, m.peer.FSM().View().Table.Index)

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
 )
 
 func TestOnlyVoterGivesASlowCommitMoreTime(t *testing.T) {
@@ -32,5 +34,42 @@ func TestOnlyVoterGivesASlowCommitMoreTime(t *testing.T) {
 	err = m.atLeader(t.Context(), "lost", func(context.Context) error { attempts++; return errNoLeader }, nil)
 	if most := int(writeBudget/leaderCheckInterval) + 1; !errors.Is(err, httpapi.ErrNoLeader) || attempts > most {
 		t.Errorf("without a leader: got %v after %d attempts, want ErrNoLeader after at most %d", err, attempts, most)
+	}
+}
+
+// A restarted member can win an election before it has replayed its log.
+func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
+	t.Parallel()
+	cfg := mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1", ""))
+	n := mustOpen(t, cfg)
+	for round := range 6 {
+		token := httpapi.Token{ID: fmt.Sprintf("%016x", round), Scopes: []string{"read"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
+		eventually(t, "the token's record", func() (bool, string) { err := n.PutToken(t.Context(), token); return err == nil, fmt.Sprint(err) })
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+		n = mustOpen(t, cfg)
+		m, _ := n.parts()
+		for changed := m.peer.Changed(); m.peer.Status().Role != consensus.RoleLeader; changed = m.peer.Changed() {
+			<-changed
+		}
+		request := func() error { return n.RevokeToken(t.Context(), token.ID) }
+		if round%2 == 1 {
+			request = func() error {
+				return m.atLeader(t.Context(), "read", func(context.Context) error {
+					if !m.peer.FSM().View().HasToken(token.ID) {
+						return httpapi.ErrNotFound
+					}
+					return nil
+				}, nil)
+			}
+		}
+		eventually(t, "a response", func() (bool, string) {
+			err := request()
+			if errors.Is(err, httpapi.ErrNotFound) {
+				t.Errorf("round %d: %v", round, err)
+			}
+			return err == nil, fmt.Sprint(err)
+		})
 	}
 }

@@ -103,7 +103,7 @@ func (m *member) checkLeaderLevel(level int) error {
 	return fmt.Errorf("%w: first upgrade %s", httpapi.ErrOutdated, strings.Join(names, ", "))
 }
 
-// Tokens returns the leader's token records.
+// Tokens returns the leader's token records. The read is linearizable, so that a revocation misses no token.
 func (n *Network) Tokens(ctx context.Context) (out httpapi.TokenList, err error) {
 	m, err := n.asMember()
 	if err == nil {
@@ -113,9 +113,10 @@ func (n *Network) Tokens(ctx context.Context) (out httpapi.TokenList, err error)
 		return out, err
 	}
 	err = m.atLeader(ctx, datadir.NewID(),
-		func(context.Context) error {
+		func(ctx context.Context) error {
+			err := m.peer.Confirm(ctx)
 			out = tokensOf(m.peer.FSM().View())
-			return nil
+			return err
 		},
 		func(ctx context.Context, c *httpapi.Client) (err error) {
 			out, err = c.Tokens(ctx)
