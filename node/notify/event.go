@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +68,7 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 			cause = node + " " + cause
 		}
 		o := observe(cause, p)
-		o.CollectorName, o.Reason, o.Remedy = s.NameOf(p), s.Names().InText(o.Reason), s.Names().InText(o.Remedy)
+		o.CollectorName, o.Reason, o.Remedy = s.NameOf(p.Subject), s.Names().InText(o.Reason), s.Names().InText(o.Remedy)
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
@@ -93,6 +94,17 @@ func observe(cause string, p status.Problem) observation {
 		},
 		alarming: p.Alarming, absent: p.Absent, idReason: p.Reason,
 	}
+}
+
+// nameRecoveries names the collectors that had no known name when their problems were reported. It modifies events.
+func nameRecoveries(s *status.Snapshot, events []Event) []Event {
+	for i := range events {
+		if e := &events[i]; e.Status == StatusRecovered && e.CollectorName == "" {
+			e.CollectorName, e.Reason = s.NameOf(health.Subject{Kind: health.Kind(e.Kind), Name: e.Name}), s.Names().InText(e.Reason)
+		}
+	}
+	slices.SortFunc(events, compareEvents)
+	return events
 }
 
 // label returns what a text calls the subject of the event.

@@ -48,3 +48,17 @@ func TestUpgradeThatAddsNamesKeepsTheProblem(t *testing.T) {
 		f.expect(time.Hour)
 	})
 }
+
+func TestRecoveryHasANameThatTheProblemLacked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.set(stuckQueue("adopt the site"))
+		problem := f.after(time.Minute)[0].Events[0]
+		f.with(func() { f.snapshot.CollectorNames = namesOfShop })
+		f.set()
+		got := f.after(time.Hour)[0]
+		if e := got.Events[0]; e.ID != problem.ID || e.Name != problem.Name || !strings.Contains(got.Text, "RECOVERED queue prices on shop-4") || strings.Contains(got.Text, "p-1") {
+			t.Errorf("got %+v after %+v", got, problem)
+		}
+	})
+}

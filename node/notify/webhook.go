@@ -79,7 +79,7 @@ func (w *webhook) observe(ctx context.Context, now time.Time, s *status.Snapshot
 	case len(events) == 0:
 		w.clearFailure()
 	case !now.Before(w.nextAttempt) && w.limiter.TokensAt(now) >= 1:
-		w.send(ctx, now, events[:min(len(events), maxEvents)])
+		w.send(ctx, now, nameRecoveries(s, events[:min(len(events), maxEvents)]))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/health"
 )
 
 // This file adds the names of collectors to responses. Issues and snapshots keep the ids.
@@ -46,8 +47,8 @@ func nameQueues(names httpapi.CollectorNames, queues []httpapi.Queue) []httpapi.
 	return queues
 }
 
-// NameOf returns the name of the collector that a problem of a queue or inbox concerns, or "".
-func (s *Snapshot) NameOf(p Problem) string {
+// NameOf returns the name of the collector of a queue or inbox, or "".
+func (s *Snapshot) NameOf(p health.Subject) string {
 	switch string(p.Kind) {
 	case httpapi.SourceQueue:
 		return s.Names().OfQueue(p.Name)
@@ -68,6 +69,6 @@ func (s *Snapshot) Names() httpapi.CollectorNames {
 
 // named returns a problem as the log shows it.
 func (s *Snapshot) named(p Problem) Problem {
-	p.Name, p.Reason, p.Remedy = cmp.Or(s.NameOf(p), p.Name), s.Names().InText(p.Reason), s.Names().InText(p.Remedy)
+	p.Name, p.Reason, p.Remedy = cmp.Or(s.NameOf(p.Subject), p.Name), s.Names().InText(p.Reason), s.Names().InText(p.Remedy)
 	return p
 }
