@@ -14,9 +14,10 @@ import (
 // CollectorNames translates between the ids of collectors and the names that operators read and type.
 // It is immutable, and the zero value knows no names.
 type CollectorNames struct {
-	byID   map[string]namedCollector
-	self   string // see For
-	atSite bool   // see ForSite
+	byID       map[string]namedCollector
+	self       string // see For
+	atSite     bool   // see ForSite
+	onlyFormer bool   // see OnlyFormer
 }
 
 type namedCollector struct {
@@ -93,6 +94,12 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 		}
 	}
 	n.byID = byID
+	return n
+}
+
+// OnlyFormer makes [CollectorNames.InText] keep the ids of the collectors that are in the table.
+func (n CollectorNames) OnlyFormer() CollectorNames {
+	n.onlyFormer = true
 	return n
 }
 
@@ -233,7 +240,8 @@ func (n CollectorNames) InSpools(spools []Spool) {
 		}
 		for j := range s.Targets {
 			t := &s.Targets[j]
-			t.CollectorName, t.Reason, t.Remedy = n.OfQueue(QueueName(t.Cluster, t.Collector)), n.InText(t.Reason), n.InText(t.Remedy)
+			t.CollectorName = cmp.Or(n.OfQueue(QueueName(t.Cluster, t.Collector)), t.CollectorName)
+			t.Reason, t.Remedy = n.InText(t.Reason), n.InText(t.Remedy)
 			t.Retained.Remedy, t.Retained.StandIns, t.Unprotected = n.InText(t.Retained.Remedy), n.InText(t.Retained.StandIns), n.InText(t.Unprotected)
 		}
 		slices.SortStableFunc(s.Targets, func(a, b Target) int {
@@ -287,7 +295,7 @@ func (n CollectorNames) replace(mention string, inCommand bool) string {
 		colon, after = after, ""
 	}
 	switch {
-	case !named, cluster != "" && cluster != c.cluster, after != "" && after != " on "+c.node:
+	case !named, n.onlyFormer && !c.isFormer, cluster != "" && cluster != c.cluster, after != "" && after != " on "+c.node:
 		return mention
 	case !inCommand && after != "" && id == c.cluster: // it reads like a name, and may be one
 		return mention

@@ -194,7 +194,7 @@ type siteSource struct {
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
-	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
+	report := reportManaged(site.WithFormerNames(site.ReportOf(latest.Status, latest.Spools), latest.Names), s.config())
 	report.FallbackExpires = s.access.FallbackExpiry()
 	return report, latest.Outdated()
 }

@@ -207,6 +207,23 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	return r.Bounded()
 }
 
+// WithFormerNames names the collectors that have left the table in a report's messages. Members name the other
+// collectors, but a member that has joined after a removal does not know these. names is called only for a problem.
+func WithFormerNames(r httpapi.SiteReport, names func() httpapi.CollectorNames) httpapi.SiteReport {
+	r.Spools = slices.Clone(r.Spools)
+	name := func(s *httpapi.SiteState) {
+		if s.Status != httpapi.StatusOK {
+			former := names().OnlyFormer()
+			s.Reason, s.Remedy = former.InText(s.Reason), former.InText(s.Remedy)
+		}
+	}
+	name(&r.SiteState)
+	for i := range r.Spools {
+		name(&r.Spools[i].SiteState)
+	}
+	return r.Bounded()
+}
+
 func stateOf(c spool.Condition) httpapi.SiteState {
 	s := httpapi.SiteState{Status: string(cmp.Or(c.Status, spool.StatusOK)), Reason: c.Reason, Remedy: c.Remedy}
 	if !c.Since.IsZero() {
