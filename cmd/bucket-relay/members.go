@@ -145,7 +145,7 @@ that has been unreachable for 72 hours is removed automatically.`,
 func warnOfRemovedCollectors(w io.Writer, lost []string) {
 	if len(lost) > 0 {
 		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
-			"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show how to move or drop them\n", console.Printable(strings.Join(lost, ", ")))
+			"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show the next step\n", console.Printable(strings.Join(lost, ", ")))
 	}
 }
 

@@ -141,6 +141,8 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		console.Printable(queue.Label()), console.Printable(queue.Spool))
 	if q.site != "" {
 		what += " of site " + console.Printable(q.site)
+	} else if q.verb == "drop" { // other nodes have queues of the same name
+		what += " on " + queueOwner(ctx, c.node, "")
 	}
 	if change.To != "" {
 		what += " to " + console.Printable(known.queueLabel(change.To))
@@ -161,6 +163,9 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		if change.To != "" {
 			fmt.Fprintln(c.stderr, "warning: the moved files arrive after any later files that the destination already has")
 		}
+	}
+	if !q.confirmed && found.Files > 0 {
+		fmt.Fprintln(c.stderr, "note: if another collector needs these files, use 'bucket-relay queue move' with --to instead")
 	}
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {

@@ -75,19 +75,15 @@ func (d diagnosis) sending() spool.Condition {
 	return healthy
 }
 
-// unlisted describes a collector that is not in the table.
+// unlisted describes a collector that is not in the table. Package sending replaces the remedy if another
+// step applies.
 func (d diagnosis) unlisted() spool.Condition {
 	q := d.q
 	if d.files == 0 {
 		return spool.Condition{Status: spool.StatusOK, Reason: "the collector is no longer registered"}
 	}
 	c := spool.Stuck(fmt.Sprintf("%s is not registered in cluster %s", d.collector(), q.cluster),
-		fmt.Sprintf("start its node again, move the files to a collector that does not have them with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
-			"or delete them with `bucket-relay queue drop %[1]s`", q.name))
-	if q.u.outbox.Ordered() { // with --to, later files may have arrived already or go to another collector
-		c.Remedy = fmt.Sprintf("start its node again, or start another collector with the id %[2]s; in mode one or key, "+
-			"`bucket-relay queue move %[1]s` gives the files to the other collectors in order; `bucket-relay queue drop %[1]s` deletes them", q.name, q.id)
-	}
+		fmt.Sprintf("the files are kept; start a collector in cluster %s", q.cluster))
 	c.Since = q.collector.unlistedSince
 	return c
 }

@@ -240,9 +240,6 @@ func TestMoveKeepsTheOrderOfSharedAndOtherFiles(t *testing.T) {
 			lost, other := b.lostCollector()
 			b.move("c@"+lost, Changed{Left: len(mixed)}) // the collector still has its routing key
 			b.routes(withAudit(), cluster("c", fsm.ModeOne, other), cluster("audit", fsm.ModeAll, "z"))
-			if remedy := b.status(fsm.CollectorID(lost)).Condition.Remedy; !strings.Contains(remedy, "`bucket-relay queue move c@"+lost+"`") {
-				t.Errorf("got the remedy %q", remedy)
-			}
 			if n, err := b.up.CountMove(t.Context(), "c@"+lost, ""); n != (Changed{Files: len(mixed)}) || err != nil {
 				t.Errorf("counted %+v, %v", n, err)
 			}

@@ -116,6 +116,7 @@ type LoopbackCheck struct {
 	tunneled bool // this node sends through gateways, which reach the loopback addresses of members
 	network  *Network
 	contacts func() map[string]time.Time
+	adoption func() bool
 }
 
 // Loopback returns a check against the current table.
@@ -123,7 +124,7 @@ func (n *Network) Loopback() LoopbackCheck {
 	table, _ := n.tables.get()
 	return LoopbackCheck{
 		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
-		network: n, contacts: sync.OnceValue(n.lastContacts),
+		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption),
 	}
 }
 

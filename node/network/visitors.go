@@ -175,6 +175,21 @@ func (m *member) orphanFault() spool.Condition {
 			"If that network still has a member, set network.join to it, stop this node, move its data_dir away and start it again")
 }
 
+// awaitsAdoption reports whether sites of another network contact this member.
+func (n *Network) awaitsAdoption() bool {
+	m, _ := n.parts()
+	return m != nil && slices.ContainsFunc(m.orphans(false), func(v visitor) bool { return v.isForeign(n.ID()) })
+}
+
+// AdoptionRemedy returns the remedy for a queue of an unknown collector while sites wait for an adoption.
+// Otherwise it returns "".
+func (l LoopbackCheck) AdoptionRemedy() string {
+	if !l.adoption() {
+		return ""
+	}
+	return "the files are kept; if this node replaces the only member of the collector's network, run `bucket-relay sites adopt`"
+}
+
 // listVisitors returns the first names for a message.
 func listVisitors(all []visitor) string {
 	const shown = 5

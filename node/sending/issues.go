@@ -70,6 +70,9 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && (q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained)
 		if Exists(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Remedy}
+			if q.State == delivery.StateGone { // its remedy changes with the table, which must not look like a recovery
+				issue.Cause = "stranded " + q.Name
+			}
 			all = append(all, issue.Affecting(q.Depth.Files, q.Depth.Oldest))
 		}
 	}
@@ -127,10 +130,13 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		fault.Since = c.Since
 		return fault
 	}
-	if q.State == delivery.StateGone {
+	if q.State == delivery.StateGone && q.Depth.Files > 0 {
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
 		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
-		c.Remedy = cmp.Or(formerCollectorRemedy(loopback.Table(), q), c.Remedy)
+		c.Remedy = stranded{q, loopback.Table()}.remedy()
+		if q.NodeName == "" { // the collector was never in this node's table, so it may belong to a lost network
+			c.Remedy = cmp.Or(loopback.AdoptionRemedy(), c.Remedy)
+		}
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
 		c.Remedy = cmp.Or(formerDeviceRemedy(q), tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
@@ -143,42 +149,6 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		}
 	}
 	return c
-}
-
-// formerCollectorRemedy returns the remedy for a site's collector that has left the table, because its right was
-// withdrawn or its device was replaced or revoked. It returns "" in other cases.
-func formerCollectorRemedy(table fsm.Table, q delivery.QueueStatus) string {
-	last, _ := table.Grant(q.Token)
-	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
-	i := slices.IndexFunc(table.Grants, func(g fsm.Grant) bool {
-		return site != "" && strings.EqualFold(g.Site, site) && !slices.Contains(table.Revoked, g.Token)
-	})
-	if i < 0 && !q.Ordered && slices.Contains(table.Revoked, q.Token) {
-		return fmt.Sprintf("its token was revoked; move the files with `bucket-relay queue move %[1]s --to COLLECTOR`, "+
-			"or delete them with `bucket-relay queue drop %[1]s`", q.Name)
-	} else if i < 0 {
-		return ""
-	}
-	grant := table.Grants[i]
-	if !grant.Allows("collect:" + string(q.Cluster)) {
-		return fmt.Sprintf("the site's right was withdrawn; deliver the files with `bucket-relay sites set %s --collect %s`, "+
-			"or delete them with `bucket-relay queue drop %s`", grant.Site, q.Cluster, q.Name)
-	}
-	for _, c := range table.Clusters[q.Cluster].Collectors {
-		if c.Token != grant.Token || c.Token == q.Token {
-			continue
-		}
-		remedy := fmt.Sprintf("the site has a new device; move the files to it with `bucket-relay queue move %s --to %s`",
-			q.Name, httpapi.QueueName(string(q.Cluster), string(c.ID)))
-		if q.Ordered {
-			remedy += "; they keep their order, but arrive after any later files that the new device already has"
-		}
-		return remedy
-	}
-	if grant.Revision > 0 && !slices.ContainsFunc(table.Clusters[q.Cluster].Collectors, func(c fsm.Collector) bool { return c.Token == grant.Token }) {
-		return fmt.Sprintf("the files are kept until %s opens its inbox again; `bucket-relay sites` shows why it has not", grant.Site)
-	}
-	return ""
 }
 
 // formerDeviceRemedy returns the remedy for a locked-out collector whose node has lost its name to another

@@ -54,6 +54,9 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 				hub.mustChange("snapshot", "save", adopt[1])
 			}
 			network := hub.networkID()
+			hub.mustChange("pause", "queue", "prices@shop") // the pause is lost with the data directory
+			prices.put("queued")
+			hub.awaitOutput([]string{"queue", "ls", "--json"}, `"files": 1`)
 
 			hub.kill()
 			hub.wipe()
@@ -61,6 +64,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 			hub.startReady()
 			stolen.start()
 			hub.awaitOutput([]string{"status"}, "stuck", "shop, stolen", "bucket-relay sites adopt")
+			hub.awaitOutput([]string{"queue", "ls"}, "is not registered", "bucket-relay sites adopt")
 			shop.awaitBody("/v1/status", "bucket-relay sites adopt")
 			adopt = append([]string{"sites", "adopt"}, adopt...)
 			if text, err := hub.cli(adopt...); err == nil || !strings.Contains(text, "--yes") || hub.networkID() == network {
@@ -82,6 +86,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 					t.Errorf("%s is not flagged as a possible duplicate", name)
 				}
 			}
+			in.awaitFile("queued")
 			prices.put("list")
 			in.awaitFile("list")
 			stolen.awaitBody("/v1/status", "the token was revoked")

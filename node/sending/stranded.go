@@ -1,0 +1,86 @@
+package sending
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/delivery"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+)
+
+// stranded is a queue whose collector is not in the table. Its methods choose the operator's next step.
+type stranded struct {
+	delivery.QueueStatus
+	table fsm.Table
+}
+
+// remedy returns one step. If no collector can take the files, that is the uploader's remedy, which keeps them.
+func (q stranded) remedy() string {
+	if remedy := q.siteRemedy(); remedy != "" {
+		return remedy
+	}
+	remedy := cmp.Or(q.clusterRemedy(), q.Condition.Remedy)
+	if slices.Contains(q.table.Revoked, q.Token) {
+		return "its token was revoked; " + remedy
+	}
+	return remedy
+}
+
+// siteRemedy returns the step for the collector of a site that has a valid token: its right was withdrawn or
+// restored, or its device was replaced. It returns "" in other cases.
+func (q stranded) siteRemedy() string {
+	last, _ := q.table.Grant(q.Token)
+	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
+	i := slices.IndexFunc(q.table.Grants, func(g fsm.Grant) bool {
+		return site != "" && strings.EqualFold(g.Site, site) && !slices.Contains(q.table.Revoked, g.Token)
+	})
+	if i < 0 {
+		return ""
+	}
+	grant, collectors := q.table.Grants[i], q.table.Clusters[q.Cluster].Collectors
+	current := slices.IndexFunc(collectors, func(c fsm.Collector) bool { return c.Token == grant.Token })
+	switch {
+	case !grant.Allows("collect:" + string(q.Cluster)):
+		return "the site's right was withdrawn; " + cmp.Or(q.clusterRemedy(),
+			fmt.Sprintf("deliver the files with `bucket-relay sites set %s --collect %s`", grant.Site, q.Cluster))
+	case current >= 0 && grant.Token != q.Token:
+		return "the site has a new device; " + q.moveTo(collectors[current:current+1])
+	case current < 0 && grant.Revision > 0:
+		return fmt.Sprintf("the files are kept until %s opens its inbox again; `bucket-relay sites` shows why it has not", grant.Site)
+	}
+	return ""
+}
+
+// clusterRemedy returns the step that follows from the cluster's mode, or "" if the cluster has no active
+// collector. It suggests discarding the files only if each of them was also queued for another collector.
+func (q stranded) clusterRemedy() string {
+	const condition = "if the collector will not return"
+	cluster := q.table.Clusters[q.Cluster]
+	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining })
+	switch {
+	case len(active) == 0:
+		return ""
+	case !routing.IsAll(cluster.Mode):
+		return fmt.Sprintf("%s, give the files to the other collectors with `bucket-relay queue move %s`", condition, q.Name)
+	case q.Depth.Shared == q.Depth.Files && !q.Depth.AtLeast:
+		return fmt.Sprintf("%s and has no successor, discard its copy of the files with `bucket-relay queue drop %s`", condition, q.Name)
+	}
+	return condition + ", " + q.moveTo(active)
+}
+
+// moveTo returns the step that moves the files to one of the candidates. The operator chooses among several.
+func (q stranded) moveTo(candidates []fsm.Collector) string {
+	to := "COLLECTOR"
+	if len(candidates) == 1 {
+		to = httpapi.QueueName(string(q.Cluster), string(candidates[0].ID))
+	}
+	step := fmt.Sprintf("move the files with `bucket-relay queue move %s --to %s`", q.Name, to)
+	if q.Ordered {
+		step += "; they keep their order, but arrive after any later files that the destination already has"
+	}
+	return step
+}
