@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +58,14 @@ type observation struct {
 	alarming bool
 	absent   time.Time // see status.Problem.Absent
 	idReason string    // Reason with the ids of collectors, as version 0.4.0 and older reported it
+}
+
+// onNode matches the node in a collector's description. After a restart, a queue does not know a removed collector's node.
+var onNode = regexp.MustCompile(`^(collector \S+) on \S+`)
+
+// hasReason reports whether a stored reason describes the observed problem.
+func (o observation) hasReason(stored string) bool {
+	return stored == o.Reason || stored == o.idReason || onNode.ReplaceAllString(stored, "$1") == o.idReason
 }
 
 // observations returns the problems in a snapshot by id. silentAfter is how long a silent site must

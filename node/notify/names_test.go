@@ -62,3 +62,16 @@ func TestRecoveryHasANameThatTheProblemLacked(t *testing.T) {
 		}
 	})
 }
+
+func TestUpgradeKeepsTheProblemOfAQueueThatHasForgottenItsNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, before := newFixture(t), stuckQueue("start it")
+		before.Reason = "collector p-1 on shop-4 is gone"
+		f.set(before)
+		f.expect(time.Minute, "stuck prices@p-1")
+		f.stop()
+		f.set(stuckQueue("move the files"))
+		f.start()
+		f.expect(time.Hour)
+	})
+}

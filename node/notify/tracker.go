@@ -80,7 +80,7 @@ func (t tracker) observe(now time.Time, current map[string]observation) {
 }
 
 // keepStoredIDs gives current problems the ids under which an earlier version reported them. The id of a
-// queue's problem is derived from its remedy, which an upgrade may reword. The webhook would otherwise
+// queue's problem is usually derived from its remedy, which an upgrade may reword. The webhook would otherwise
 // receive the recovery of a problem that lasts.
 func (t tracker) keepStoredIDs(current map[string]observation) {
 	for id, p := range t {
@@ -89,7 +89,7 @@ func (t tracker) keepStoredIDs(current map[string]observation) {
 		}
 		if p.restored && p.event.Kind == string(health.KindQueue) {
 			for newID, o := range current {
-				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && (o.Reason == p.event.Reason || o.idReason == p.event.Reason) {
+				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && o.hasReason(p.event.Reason) {
 					p.newID = newID
 				}
 			}
