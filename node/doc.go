@@ -22,6 +22,7 @@
 //	<data_dir>/pauses.json           paused queues
 //	<data_dir>/former-outboxes.json  former outboxes that still hold files
 //	<data_dir>/former-collectors.json  names of the collectors that have left the table
+//	<data_dir>/listed-collectors.json  since when each collector in the table has been active
 //	<data_dir>/node-names.json         names of the present and former nodes
 //	<data_dir>/client.json           private key and certificate of a client node; secret
 //	<data_dir>/token                 token for local commands, if a network key is set; secret

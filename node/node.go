@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -46,6 +47,8 @@ type Node struct {
 
 	reloaded chan struct{} // capacity 1: wakes rightsLoop after a reload
 
+	logNames atomic.Pointer[network.Network] // see namingHandler
+
 	historyErr error // why the history could not be opened, or nil
 
 	// The parts, in the order of their construction.
@@ -82,7 +85,8 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	n := &Node{cfg: cfg, inForce: cfg, log: log, state: status.NewState(version, log), failed: make(chan error, 1)}
+	n := &Node{cfg: cfg, inForce: cfg, state: status.NewState(version, log), failed: make(chan error, 1)}
+	n.log = slog.New(namingHandler{log.Handler(), &n.logNames})
 	n.reloaded = make(chan struct{}, 1)
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)
@@ -167,7 +171,7 @@ func (n *Node) logWarnings(ctx context.Context) {
 	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))
 	for _, id := range n.network.Abandoned(n.cfg.Collectors) {
 		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
-			"remedy", "configure an inbox for its cluster, or run `bucket-relay collectors rm "+string(id)+"`")
+			"remedy", "configure an inbox for its cluster, or run `bucket-relay collectors rm "+n.collectorNames().Argument(string(id))+"`")
 	}
 	if warning := n.access.InsecureWarning(); warning != "" {
 		n.log.Warn("insecure", "warning", warning)

@@ -49,6 +49,10 @@ const (
 	//
 	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node_name":"shop-2","token":"…","left_ms":1798371000000}}}
 	FormerCollectorsFile = "former-collectors.json"
+	// ListedCollectorsFile is the Index of the collectors in the table, with the time since which each has been active:
+	//
+	//	{"version":1,"collectors":{"c-1f0a…":{"cluster":"prices","node":"83a64e97-…","active_ms":1798371000000}}}
+	ListedCollectorsFile = "listed-collectors.json"
 	// NodeNamesFile is the Index of the nodes that this node has known. An entry may also be a bare name.
 	//
 	//	{"version":1,"nodes":{"83a64e97-…":{"name":"hub","seen_ms":1798371000000}}}

@@ -90,9 +90,9 @@ func (f formerCollectors) nodeNames() map[string]string {
 	return names
 }
 
-// formerLoop records the collectors that leave the table. previous is the saved table, so that the loop also
+// recordLoop records the collectors that join or leave the table. previous is the saved table, so that the loop also
 // notices those that have left while this node was down.
-func (n *Network) formerLoop(previous fsm.Table) {
+func (n *Network) recordLoop(previous fsm.Table) {
 	for isLast := false; !isLast; {
 		isLast = n.lifetime.Err() != nil // the last table is saved too
 		table, changed := n.tables.get()
@@ -106,6 +106,9 @@ func (n *Network) formerLoop(previous fsm.Table) {
 		})
 		if err != nil {
 			n.log.Warn("cannot save the names of removed collectors; messages may show their ids", "err", err)
+		}
+		if err := n.listed.update(table, time.Now()); err != nil {
+			n.log.Warn("cannot save the list of collectors; messages may show their ids", "err", err)
 		}
 		previous = table
 		select {

@@ -80,6 +80,16 @@ func (b *nameBook) add(names map[string]string) {
 	}
 }
 
+// get returns the name of a node, or "".
+func (b *nameBook) get(id string) string {
+	if b == nil {
+		return ""
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.byID[id].Name
+}
+
 // all returns the names by node id. The caller owns the map.
 func (b *nameBook) all() map[string]string {
 	if b == nil {

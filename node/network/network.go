@@ -53,7 +53,8 @@ type deps struct {
 	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast       // see Network.Resumed
 	names   *nameBook        // nil in a static network
-	former  formerCollectors // changed by formerLoop; zero in a static network
+	former  formerCollectors // changed by recordLoop; zero in a static network
+	listed  listedCollectors // likewise
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -123,6 +124,9 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	if n.former, err = openFormerCollectors(cfg.DataDir, id.Backlog(), log); err != nil {
 		return nil, err
 	}
+	if n.listed, err = openListedCollectors(cfg.DataDir, id.Backlog(), log); err != nil {
+		return nil, err
+	}
 	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
 	return n, err
 }
@@ -152,7 +156,7 @@ func (n *Network) Open(ctx context.Context, http string) error {
 	}
 	n.work.Go(func() { n.tables.saveLoop(n.lifetime.Done()) })
 	n.work.Go(func() { n.names.saveLoop(n.lifetime.Done(), n.log) })
-	n.work.Go(func() { n.formerLoop(saved) })
+	n.work.Go(func() { n.recordLoop(saved) })
 	return nil
 }
 

@@ -61,8 +61,8 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	return all
 }
 
-// queueIssues returns the issues of the queues that hold files, sorted by queue. Queues with the same
-// remedy share a cause, so the log has one line for a collector that several outboxes wait for. Retained
+// queueIssues returns the issues of the queues that hold files, sorted by queue. Queues of listed collectors with
+// the same remedy share a cause, so the log has one line for a collector that several outboxes wait for. Retained
 // files are never late, so a queue that has no other files counts only if it is stuck or its
 // queries fail.
 func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
@@ -133,7 +133,7 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	if q.State == delivery.StateGone && q.Depth.Files > 0 {
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
 		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
-		c.Remedy = stranded{q, loopback.Table()}.remedy()
+		c.Remedy = stranded{q, loopback.Table(), loopback.ActiveSince}.remedy()
 		if q.NodeName == "" { // the collector was never in this node's table, so it may belong to a lost network
 			c.Remedy = cmp.Or(loopback.AdoptionRemedy(), c.Remedy)
 		}

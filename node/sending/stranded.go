@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -15,7 +16,8 @@ import (
 // stranded is a queue whose collector is not in the table. Its methods choose the operator's next step.
 type stranded struct {
 	delivery.QueueStatus
-	table fsm.Table
+	table       fsm.Table
+	activeSince func(fsm.CollectorID, time.Time) bool // see network.LoopbackCheck.ActiveSince
 }
 
 // remedy returns one step. If no collector can take the files, that is the uploader's remedy, which keeps them.
@@ -55,8 +57,7 @@ func (q stranded) siteRemedy() string {
 	return ""
 }
 
-// clusterRemedy returns the step that follows from the cluster's mode, or "" if the cluster has no active
-// collector. It suggests discarding the files only if each of them was also queued for another collector.
+// clusterRemedy returns the step that follows from the cluster's mode, or "" if the cluster has no active collector.
 func (q stranded) clusterRemedy() string {
 	const condition = "if the collector will not return"
 	cluster := q.table.Clusters[q.Cluster]
@@ -64,12 +65,19 @@ func (q stranded) clusterRemedy() string {
 	switch {
 	case len(active) == 0:
 		return ""
-	case !routing.IsAll(cluster.Mode):
+	case !routing.IsAll(cluster.Mode) && (q.Ordered || q.Depth.Shared == 0): // a shared file from a time of mode all needs --to
 		return fmt.Sprintf("%s, give the files to the other collectors with `bucket-relay queue move %s`", condition, q.Name)
-	case q.Depth.Shared == q.Depth.Files && !q.Depth.AtLeast:
+	case routing.IsAll(cluster.Mode) && q.hasOnlyCopies(active):
 		return fmt.Sprintf("%s and has no successor, discard its copy of the files with `bucket-relay queue drop %s`", condition, q.Name)
 	}
 	return condition + ", " + q.moveTo(active)
+}
+
+// hasOnlyCopies reports whether each file was also queued for one of the active collectors. It is not enough that
+// the files are shared, because their other collectors may have been removed too.
+func (q stranded) hasOnlyCopies(active []fsm.Collector) bool {
+	return q.Depth.Shared == q.Depth.Files && !q.Depth.AtLeast &&
+		slices.ContainsFunc(active, func(c fsm.Collector) bool { return q.activeSince(c.ID, q.Depth.Oldest) })
 }
 
 // moveTo returns the step that moves the files to one of the candidates. The operator chooses among several.

@@ -3,12 +3,15 @@ package sending
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
+
+func isSenior(id fsm.CollectorID, _ time.Time) bool { return id != "new" }
 
 func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 	scopes := []string{"collect:prices"}
@@ -21,14 +24,14 @@ func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 	if got := formerDeviceRemedy(q); !strings.Contains(got, "sites rm shop~1`") {
 		t.Errorf("before the removal: got %q", got)
 	}
-	if got := (stranded{q, table}).remedy(); !strings.Contains(got, "queue move prices@a --to prices@b`") {
+	if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, "queue move prices@a --to prices@b`") {
 		t.Errorf("after the removal: got %q", got)
 	}
 	q.NodeName, q.Ordered = "shop", true
 	if got := formerDeviceRemedy(q); got != "" {
 		t.Errorf("a device that has its name: got %q", got)
 	}
-	if got := (stranded{q, table}).remedy(); !strings.Contains(got, "--to prices@b`") || !strings.Contains(got, "after any later files") {
+	if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, "--to prices@b`") || !strings.Contains(got, "after any later files") {
 		t.Errorf("an ordered queue: got %q", got)
 	}
 }
@@ -36,7 +39,7 @@ func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
 	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Scopes: []string{"send:sales"}}}}
 	for name, want := range map[string]bool{"shop": true, "other": false, "": false} {
-		got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: name}, table}.remedy()
+		got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: name}, table, isSenior}.remedy()
 		if strings.Contains(got, "sites set shop --collect prices`") != want {
 			t.Errorf("node %q: got %q", name, got)
 		}
@@ -45,7 +48,7 @@ func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
 
 func TestRemedyForARestoredRightIsToWait(t *testing.T) {
 	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Revision: 2, Scopes: []string{"collect:prices"}}}}
-	got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: "t"}, table}.remedy()
+	got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: "t"}, table, isSenior}.remedy()
 	if !strings.Contains(got, "until shop opens its inbox again") {
 		t.Errorf("got %q", got)
 	}
@@ -67,8 +70,9 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 		"one file has no copy":   {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 1}, "queue move prices@a --to prices@b`"},
 		"an incomplete count":    {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 2, AtLeast: true}, "--to prices@b`"},
 		"several destinations":   {fsm.ModeAll, two, outbox.Depth{Files: 2}, "--to COLLECTOR`"},
-		"shared files, mode one": {fsm.ModeOne, one, copies, "queue move prices@a`"},
-		"shared files, mode key": {fsm.ModeKey, two, copies, "queue move prices@a`"},
+		"a later collector":      {fsm.ModeAll, []fsm.Collector{{ID: "new"}}, copies, "--to prices@new`"},
+		"shared files, mode one": {fsm.ModeOne, one, copies, "--to prices@b`"},
+		"mode key":               {fsm.ModeKey, two, outbox.Depth{Files: 2}, "queue move prices@a`"},
 	} {
 		table := fsm.Table{
 			Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": {Mode: c.mode, Collectors: c.others}},
@@ -80,7 +84,7 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 				want = "sites set shop --collect prices`"
 			}
 			q := delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: token, Depth: c.depth, Condition: spool.Stuck("gone", keep)}
-			if got := (stranded{q, table}).remedy(); !strings.HasSuffix(got, want) || strings.Count(got, "`") != 2 || !strings.Contains(got, token) {
+			if got := (stranded{q, table, isSenior}).remedy(); !strings.HasSuffix(got, want) || strings.Count(got, "`") != 2 || !strings.Contains(got, token) {
 				t.Errorf("%s, token %q: got %q, want only %q", name, token, got, want)
 			}
 		}
