@@ -381,3 +381,12 @@ func TestReceiverWithoutARecordIsListed(t *testing.T) {
 		t.Errorf("the sites are %+v", sites)
 	}
 }
+
+// A restored snapshot has the collectors and the rights of a site, but no record of it.
+func TestReceiverHasTheNameInItsGrant(t *testing.T) {
+	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop-5", Revision: 1}}}
+	sites := newBook().List(Surroundings{Table: table, Receivers: map[string]Receiver{"id": {Token: "t", Contact: time.Now()}}})
+	if len(sites) != 1 || sites[0].Name != "shop-5" || sites[0].Rights.State != httpapi.RightsPending {
+		t.Errorf("the sites are %+v", sites)
+	}
+}

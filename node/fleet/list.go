@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,7 +35,7 @@ type Receiver struct {
 // List returns the sites, sorted by name.
 func (b *Book) List(around Surroundings) []httpapi.Site {
 	now, collectors := time.Now(), collectorsByNode(around.Table)
-	entries := withReceivers(b.listed(now), around.Receivers, now)
+	entries := withReceivers(b.listed(now), around, now)
 	entries, names := nameDevices(entries, around, collectors, now)
 	sites := make([]httpapi.Site, len(entries))
 	machines := map[string][]int{} // indexes in sites, by the id of a token that names a site
@@ -86,22 +87,23 @@ func (b *Book) listed(now time.Time) []entry {
 	return entries
 }
 
-// withReceivers adds an entry for each receiver that has none. The table does not say which site a token
-// names, so that comes from another entry with the same token.
-func withReceivers(entries []entry, receivers map[string]Receiver, now time.Time) []entry {
-	if len(receivers) == 0 {
+// withReceivers adds an entry for each receiver that has none. The site's name comes from another entry with the
+// same token, or else from the token's grant.
+func withReceivers(entries []entry, around Surroundings, now time.Time) []entry {
+	if len(around.Receivers) == 0 {
 		return entries
 	}
-	missing, byToken := maps.Clone(receivers), map[string]httpapi.SiteRecord{}
+	missing, byToken := maps.Clone(around.Receivers), map[string]httpapi.SiteRecord{}
 	for _, e := range entries {
 		if delete(missing, e.NodeID); e.Token != "" {
 			byToken[e.Token] = e.SiteRecord
 		}
 	}
 	for node, r := range missing {
+		grant, _ := around.Table.Grant(r.Token)
 		entries = append(entries, entry{heard: now, SiteRecord: httpapi.SiteRecord{
 			NodeID: node, Contact: r.Contact.UTC(), Silent: r.Silent,
-			Token: r.Token, TokenName: byToken[r.Token].TokenName, TokenExpires: byToken[r.Token].TokenExpires,
+			Token: r.Token, TokenName: cmp.Or(byToken[r.Token].TokenName, grant.Site), TokenExpires: byToken[r.Token].TokenExpires,
 		}})
 	}
 	return entries

@@ -232,6 +232,8 @@ func (e entry) rights(around Surroundings) *httpapi.SiteRights {
 	}
 	r := httpapi.RightsOf(g)
 	switch isCurrent := g.Revision == e.TokenRevision; {
+	case e.Report == nil && e.TokenExpires.IsZero(): // only the table lists the site, so its version is unknown
+		r.State = httpapi.RightsPending
 	case (e.Report == nil || e.Report.Managed == "") && (g.Renews() || !isCurrent):
 		r.State = httpapi.RightsUpgrade
 	case isCurrent:
