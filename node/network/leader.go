@@ -108,7 +108,10 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 	if err != nil {
 		return err
 	}
-	return shorten(call(httpapi.Forward(ctx, requestID), c))
+	if err = call(httpapi.Forward(ctx, requestID), c); errors.Is(err, httpapi.ErrNotInNetwork) {
+		return errNoLeader // the last known leader is restarting
+	}
+	return shorten(err)
 }
 
 // leaderClient returns a client for the leader's admin API, if another node is the leader.
@@ -144,6 +147,7 @@ func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if reason != "" {
 		return fmt.Errorf("%w: %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "), outcome)
 	}
+	outcome += "; try again"
 	if errors.Is(last, context.DeadlineExceeded) { // a leader is known, and gossip sees a majority
 		if m.peer.IsOnlyVoter() {
 			return fmt.Errorf("%w: %s is the only voter and did not store the change in time; %s; check the load on its disk and processors",
