@@ -265,7 +265,7 @@ const identText = `[A-Za-z0-9](?:[\w.:-]*[\w-])?` // punctuation at the end belo
 
 // collectorMention matches a queue name, or an id after a word that announces a collector. The node that
 // follows, a slash and a colon are part of the match, so that InText can examine them.
-var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm ))(` + identText + `)( on [\w.:~-]*[\w-]|[/:])?`)
+var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm |bucket-relay drain ))(` + identText + `)( on [\w.:~-]*[\w-]|[/:])?`)
 
 // InText replaces the collector ids and queue names in a reason or remedy with names. Between backticks,
 // where the text is a command, it inserts the form of [CollectorNames.Argument].

@@ -59,6 +59,7 @@ func TestMessagesGetNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"queue prices@prices-e87b: collector prices-e87b on shop-4 is unreachable":           "queue prices on shop-4: collector prices on shop-4 is unreachable",
 		"inbox prices-11aa: full. Check collector prices-e87b.":                              "inbox prices on shop-5: full. Check collector prices on shop-4.",
+		"restore the collector, or run `bucket-relay drain prices-e87b`":                     "restore the collector, or run `bucket-relay drain prices@shop-4`",
 		"run `bucket-relay queue drop prices@prices-e87b` or `x collectors rm prices-11aa`":  "run `bucket-relay queue drop prices@shop-4` or `x collectors rm prices@shop-5`",
 		"collector a1 is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`": "collector alarms on hq (a1) is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`",
 		"open /out/.relay/queues/prices@prices-e87b: denied; file prices@prices-e87b/a.csv":  "",

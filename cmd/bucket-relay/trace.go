@@ -250,6 +250,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 	case httpapi.StepRetried:
 		return "was requeued for a retry"
 	case httpapi.StepRemoved:
+		if s.Queue != "" {
+			return "was removed from the queue for " + recipient + because(s.Reason)
+		}
 		return "was removed" + because(s.Reason)
 	case httpapi.StepVanished:
 		return fmt.Sprintf("disappeared from queue %s for an unknown reason", queue)

@@ -160,3 +160,13 @@ func TestOlderMemberIsAskedWithoutTheReceiver(t *testing.T) {
 		t.Errorf("got %+v, %v", page, err)
 	}
 }
+
+func TestUnknownCollectorHasTheNameOfTheNodeThatPublishedTheFile(t *testing.T) {
+	found := httpapi.Trace{
+		Nodes: []httpapi.TracedNode{{Name: "shop-1", NodeID: "id"}},
+		Steps: []httpapi.Step{{Step: httpapi.StepReceived, Node: "shop-1", Queue: "prices@prices-6cacc8a77864"}},
+	}
+	if nameCollectors(found, httpapi.CollectorNames{}, nil); found.Steps[0].CollectorName != "prices on shop-1" {
+		t.Errorf("got %+v", found.Steps[0])
+	}
+}

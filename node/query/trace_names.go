@@ -34,6 +34,9 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 				s.CollectorName = ""
 			}
 		}
+		if cluster, id, _ := strings.Cut(s.Queue, "@"); s.Step == httpapi.StepReceived && isNode[s.Node] && httpapi.IsDerivedID(cluster, id) {
+			s.CollectorName = cmp.Or(s.CollectorName, httpapi.CollectorName(cluster, s.Node))
+		}
 		if s.Queue == "" && s.Step == httpapi.StepSetAside { // in an inbox
 			s.CollectorName = cmp.Or(names.Name(s.Spool), s.CollectorName)
 		}
