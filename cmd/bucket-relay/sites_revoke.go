@@ -111,7 +111,7 @@ func printFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting waitingFiles) 
 		fmt.Fprintf(w, "  %s on %s: %s%s\n", inbox.Cluster, s.Name, waiting.describe(inbox.Collector), fate)
 	}
 	if len(s.Inboxes) == 0 {
-		fmt.Fprintf(w, "  no files wait for %s, because it has no inbox\n", s.Name)
+		fmt.Fprintf(w, "  %s has no inbox, so no new files wait for it; 'bucket-relay queue ls' lists any files for a former inbox\n", s.Name)
 	}
 	if s.Backlog > 0 {
 		fmt.Fprintf(w, "  the device cannot send the %s that its last report listed in its outboxes\n", console.Count(s.Backlog, "file", "files"))

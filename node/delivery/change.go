@@ -58,6 +58,12 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 	return c, d.Shared + max(0, delivered.Shared-shared), err
 }
 
+// HasQueue reports whether the outbox has a directory for a queue or pool.
+func (u *Uploader) HasQueue(name string) bool {
+	_, err := u.find(name)
+	return err == nil
+}
+
 // handle gives access to a queue or a pool. Holding turn suspends its loop.
 type handle struct {
 	files *outbox.Queue

@@ -120,7 +120,13 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Queues[i].Condition = token.explainQueue(q)
 	}
 
-	s.Issues = s.issues(claims)
+	s.Issues = s.issues(claims) // their causes do not depend on the outbox
+	for i, issue := range s.Issues {
+		s.Issues[i].Remedy = o.selectOutbox(r, issue.Remedy)
+	}
+	for i, q := range s.Queues {
+		s.Queues[i].Condition.Remedy = o.selectOutbox(r, q.Condition.Remedy)
+	}
 	if sample := r.fetchers.Load(); sample != nil && !r.former {
 		var issues []health.Issue
 		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))

@@ -25,8 +25,11 @@ func (q stranded) remedy() string {
 	if remedy := q.siteRemedy(); remedy != "" {
 		return remedy
 	}
+	if site := q.possibleOwner(); site != "" {
+		return fmt.Sprintf("the files are kept; they may be for %s, which has not registered its inbox; check that site's power and its link", site)
+	}
 	remedy := cmp.Or(q.clusterRemedy(), q.Condition.Remedy)
-	if slices.Contains(q.table.Revoked, q.Token) {
+	if q.isRevoked(q.Token) {
 		return "its token was revoked; " + remedy
 	}
 	return remedy
@@ -38,7 +41,7 @@ func (q stranded) siteRemedy() string {
 	last, _ := q.table.Grant(q.Token)
 	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
 	i := slices.IndexFunc(q.table.Grants, func(g fsm.Grant) bool {
-		return site != "" && strings.EqualFold(g.Site, site) && !slices.Contains(q.table.Revoked, g.Token)
+		return site != "" && strings.EqualFold(g.Site, site) && !q.isRevoked(g.Token)
 	})
 	if i < 0 {
 		return ""
@@ -57,11 +60,32 @@ func (q stranded) siteRemedy() string {
 	return ""
 }
 
+// possibleOwner returns a site that may collect for the cluster and has no collector, if the queue's collector was
+// never in this node's table. That happens after `sites adopt`, until each site has registered again.
+func (q stranded) possibleOwner() string {
+	if q.NodeName != "" || q.Address != "" || !httpapi.IsDerivedID(string(q.Cluster), string(q.Collector)) {
+		return ""
+	}
+	registered := map[string]bool{}
+	for _, c := range q.table.Clusters[q.Cluster].Collectors {
+		if c.Tunneled() && c.Token == "" { // only raft members know the tokens
+			return ""
+		}
+		registered[c.Token] = true
+	}
+	for _, g := range q.table.Grants {
+		if !registered[g.Token] && g.Allows("collect:"+string(q.Cluster)) && !q.isRevoked(g.Token) {
+			return g.Site
+		}
+	}
+	return ""
+}
+
 // clusterRemedy returns the step that follows from the cluster's mode, or "" if the cluster has no active collector.
 func (q stranded) clusterRemedy() string {
 	const condition = "if the collector will not return"
 	cluster := q.table.Clusters[q.Cluster]
-	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining })
+	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.isRevoked(c.Token) })
 	switch {
 	case len(active) == 0:
 		return ""
@@ -91,4 +115,9 @@ func (q stranded) moveTo(candidates []fsm.Collector) string {
 		step += "; they keep their order, but arrive after any later files that the destination already has"
 	}
 	return step
+}
+
+func (q stranded) isRevoked(token string) bool {
+	_, found := slices.BinarySearch(q.table.Revoked, token)
+	return found
 }

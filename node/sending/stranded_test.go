@@ -66,6 +66,7 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 	}{
 		"no collector":           {fsm.ModeAll, nil, copies, keep},
 		"a draining collector":   {fsm.ModeAll, []fsm.Collector{{ID: "b", State: fsm.StateDraining}}, copies, keep},
+		"a revoked collector":    {fsm.ModeAll, []fsm.Collector{{ID: "b", Token: "revoked"}}, copies, keep},
 		"copies":                 {fsm.ModeAll, one, copies, "queue drop prices@a`"},
 		"one file has no copy":   {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 1}, "queue move prices@a --to prices@b`"},
 		"an incomplete count":    {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 2, AtLeast: true}, "--to prices@b`"},
@@ -99,5 +100,19 @@ func TestNextStepOfAStrandedQueueIsNoNewProblem(t *testing.T) {
 	}
 	if a, b, other := causeOf("c@a", "start"), causeOf("c@a", "move"), causeOf("c@b", "start"); a != b || a == other {
 		t.Errorf("the causes are %q and %q, and %q for another queue", a, b, other)
+	}
+}
+
+func TestUnknownCollectorMayBelongToAnAdoptedSite(t *testing.T) {
+	scopes := []string{"collect:prices"}
+	table := fsm.Table{
+		Grants:   []fsm.Grant{{Token: "t4", Site: "shop-4", Scopes: scopes}, {Token: "t5", Site: "shop-5", Scopes: scopes}},
+		Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": {Collectors: []fsm.Collector{{ID: "b", Token: "t4"}}}},
+	}
+	for node, want := range map[string]string{"": "may be for shop-5,", "hub-2": "queue move"} {
+		q := delivery.QueueStatus{Cluster: "prices", Collector: "prices-819047c99577", NodeName: node, Depth: outbox.Depth{Files: 1}}
+		if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, want) {
+			t.Errorf("node %q: got %q, want %q", node, got, want)
+		}
 	}
 }

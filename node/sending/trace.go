@@ -66,7 +66,9 @@ func (o *Outboxes) explainer(r *role) func(queue string, c spool.Condition) spoo
 		}
 		q := queues()[queue]
 		q.Condition = queueCondition(q, o.network.Loopback())
-		return o.ownToken(r).explainQueue(q)
+		c = o.ownToken(r).explainQueue(q)
+		c.Remedy = o.selectOutbox(r, c.Remedy)
+		return c
 	}
 }
 
