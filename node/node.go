@@ -47,7 +47,7 @@ type Node struct {
 
 	reloaded chan struct{} // capacity 1: wakes rightsLoop after a reload
 
-	logNames atomic.Pointer[network.Network] // see namingHandler
+	logging namingHandler // of log; wraps the handler that Open has received
 
 	historyErr error // why the history could not be opened, or nil
 
@@ -86,7 +86,8 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 		log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{cfg: cfg, inForce: cfg, state: status.NewState(version, log), failed: make(chan error, 1)}
-	n.log = slog.New(namingHandler{log.Handler(), &n.logNames})
+	n.logging = namingHandler{log.Handler(), new(atomic.Pointer[network.Network])}
+	n.log = slog.New(n.logging)
 	n.reloaded = make(chan struct{}, 1)
 	n.life, n.stop = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.closeAll)

@@ -59,7 +59,7 @@ func (n *Node) openParts() (err error) {
 	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), outgoing); err != nil {
 		return err
 	}
-	n.logNames.Store(n.network)
+	n.logging.network.Store(n.network)
 	n.access.Attach(n.network)
 	n.tunnels = site.NewTunnels(site.TunnelsConfig{
 		Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log,

@@ -98,7 +98,7 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	if n.cfg.Kind() == config.KindStatic && next.Kind() == config.KindStatic {
 		n.network.Replace(next.Table)
 	}
-	if l, ok := n.log.Handler().(interface{ Set(level slog.Level) }); ok {
+	if l, ok := n.logging.Handler.(interface{ Set(level slog.Level) }); ok {
 		l.Set(next.Log.Level)
 	}
 	n.access.Reload(accessSettings(next))
