@@ -165,7 +165,7 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 		}
 	}
 	if !q.confirmed && found.Files > 0 {
-		fmt.Fprintln(c.stderr, "note: if another collector needs these files, use 'bucket-relay queue move' with --to instead")
+		fmt.Fprintln(c.stderr, "if another collector needs these files, use 'bucket-relay queue move' with --to instead")
 	}
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {

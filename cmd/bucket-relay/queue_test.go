@@ -59,7 +59,7 @@ func TestQueueDropRequiresConfirmation(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {someQueues}, "POST /v1/queues/drop": {counted, counted, `{"files":12}`}})
 	got := f.runAt(t, "queue", "drop", "x@gone")
 	got.check(t, 2, "")
-	got.checkStderr(t, "this would permanently drop 12 files of queue x@gone in outbox o1, the oldest 1d1h old; add --yes")
+	got.checkStderr(t, "this would permanently drop 12 files of queue x@gone in outbox o1 on this node, the oldest 1d1h old; add --yes")
 	if len(f.responses["POST /v1/queues/drop"]) != 2 {
 		t.Errorf("received %q", f.requests)
 	}
