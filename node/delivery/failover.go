@@ -23,13 +23,14 @@ type failover struct {
 }
 
 // substitutes returns the queue's cluster and its other available collectors, if the queue has
-// files and its collector is failing or has left the table. Otherwise it returns no collectors.
+// files that may fail over and its collector is failing or has left the table. Otherwise it returns
+// no collectors.
 func (fo *failover) substitutes(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
 	q := fo.q
 	q.mu.Lock()
-	needed := fo.activeLocked() && q.loaded > 0 && !q.u.closing.Load()
+	_, movable := fo.deadlineLocked(now) // otherwise each offline site of a broadcast would examine all others
 	q.mu.Unlock()
-	if !needed {
+	if !movable || q.u.closing.Load() {
 		return fsm.Cluster{}, nil
 	}
 	return fo.others(now)

@@ -184,3 +184,21 @@ func TestFilesFailOverToACollectorWithAnIdleQueue(t *testing.T) {
 		b.stop()
 	})
 }
+
+func TestFilesOfABroadcastNeedNoSubstitutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b"))
+		b.unreachable("a")
+		b.start()
+		b.drop("f")
+		b.advance(time.Minute)
+		h, err := b.up.find("c@a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, others := h.queue.failover.substitutes(time.Now()); len(others) > 0 || b.status("a").Depth.Files != 1 {
+			t.Errorf("got the substitutes %v for %+v", others, b.status("a").Depth)
+		}
+		b.stop()
+	})
+}
