@@ -142,7 +142,7 @@ func (p *Peer) Confirm(ctx context.Context) error {
 
 // CatchUp returns once FSM().View() includes everything that earlier leaders committed. It waits for a quorum only
 // at the start of a term. Unlike Confirm, it does not detect that another leader has been elected since. Only the
-// leader may call it, and the errors are those of Confirm.
+// leader may call it. It returns the same errors as Confirm.
 func (p *Peer) CatchUp(ctx context.Context) error {
 	// A new leader does not know which entries are committed until it has committed an entry of its own term.
 	// The barrier is such an entry.

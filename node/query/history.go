@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// historyInMemory is the number of records that the pages of all nodes hold together.
+	// historyInMemory is the number of records that the pages of all members, or of all sites, hold together.
 	historyInMemory = 50_000
 	minHistoryPage  = 50
 	// pageResponseTime is how long a node may work on a page. Time on the link does not count.
@@ -76,7 +76,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 // sources fetches the first page of this node and of the others concurrently. Each source reports to
 // its element of nodes.
 func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []deliverySource {
-	limit := min(max(historyInMemory/len(nodes), minHistoryPage), httpapi.MaxHistoryPage)
+	memberLimit, siteLimit := pageLimits(others)
 	sources := make([]deliverySource, len(nodes))
 	var wg sync.WaitGroup
 	open := func(i int, name, id string, fetch func(after string) (httpapi.HistoryPage, string)) {
@@ -88,12 +88,12 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 			sources[i] = pagedSource(first, &nodes[i], fetch)
 		})
 	}
-	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, limit) })
+	open(0, h.Name, h.NodeID, func(after string) (httpapi.HistoryPage, string) { return h.ownPage(ctx, f, after, memberLimit) })
 	slots := make(chan struct{}, maxSiteQueries)
 	for i, other := range others {
-		isSite, f := other.Client == nil, f
+		isSite, f, limit := other.Client == nil, f, memberLimit
 		if isSite { // it may not know the name that the members list it under
-			f.To = ""
+			f.To, limit = "", siteLimit
 		}
 		open(1+i, other.Name, other.NodeID, func(after string) (httpapi.HistoryPage, string) {
 			if isSite {
@@ -112,6 +112,19 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 	}
 	wg.Wait()
 	return sources
+}
+
+// pageLimits returns the page sizes of members and of sites. Each group shares historyInMemory. A member lists all
+// sites for each page, so its pages must not shrink as the fleet grows.
+func pageLimits(others []network.Other) (member, site int) {
+	share := func(nodes int) int { return min(max(historyInMemory/nodes, minHistoryPage), httpapi.MaxHistoryPage) }
+	members := 1
+	for _, other := range others {
+		if other.Client != nil {
+			members++
+		}
+	}
+	return share(members), share(1 + len(others))
 }
 
 // ownPage returns a page of this node, or why it cannot. It has the same time limit as another node, so

@@ -105,3 +105,10 @@ func TestSiteKeepsTheSenderOfAFileThatItReceived(t *testing.T) {
 		t.Errorf("got the senders %q and %q, want shop and s0", received.Sender, sent.Sender)
 	}
 }
+
+func TestSitesDoNotShrinkThePagesOfMembers(t *testing.T) {
+	sites, _ := collectingFleet(1000).Others()
+	if member, site := pageLimits(sites); member != httpapi.MaxHistoryPage || site >= member {
+		t.Errorf("a page has %d records for a member and %d for a site", member, site)
+	}
+}
