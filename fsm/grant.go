@@ -79,6 +79,12 @@ func (g Grant) Equal(h Grant) bool {
 // Grant finds the grant of a token, in logarithmic time.
 func (t Table) Grant(token string) (Grant, bool) { return findGrant(t.Grants, token) }
 
+// IsRevoked reports whether the table lists a token as revoked, in logarithmic time.
+func (t Table) IsRevoked(token string) bool {
+	_, found := slices.BinarySearch(t.Revoked, token)
+	return found
+}
+
 func findGrant(grants []Grant, token string) (Grant, bool) {
 	if i, found := slices.BinarySearchFunc(grants, token, grantByToken); found {
 		return grants[i], true

@@ -16,7 +16,7 @@ func AwaitsDevice(table fsm.Table, site, token string) bool {
 		if g.Token == token || !strings.EqualFold(g.Site, site) {
 			return false
 		}
-		_, revoked := slices.BinarySearch(table.Revoked, g.Token)
+		revoked := table.IsRevoked(g.Token)
 		return !revoked && (g.Renews() || g.ExpiresMS > now)
 	})
 }

@@ -23,7 +23,7 @@ func unusedInvitations(table fsm.Table, sites []SiteRow, now time.Time) (unused 
 		used[site.token] = true
 	}
 	for _, g := range table.Grants {
-		_, revoked := slices.BinarySearch(table.Revoked, g.Token)
+		revoked := table.IsRevoked(g.Token)
 		if g.Site != "" && !used[g.Token] && !revoked && (g.Renews() || g.ExpiresMS > now.UnixMilli()) {
 			unused = append(unused, Invitation{Name: g.Site, TokenID: g.Token})
 		}

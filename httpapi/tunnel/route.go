@@ -53,7 +53,7 @@ func (g *Gateway) resolve(address string) (destination, error) {
 		return destination{}, fmt.Errorf("%w: the gateway's table has no collector at %.300q", httpapi.ErrNotFound, address)
 	}
 	to := destination{address: address, collector: c}
-	if _, to.revoked = slices.BinarySearch(table.Revoked, c.Token); isSite {
+	if to.revoked = table.IsRevoked(c.Token); isSite {
 		to.site = site
 	}
 	return to, nil

@@ -91,7 +91,7 @@ const (
 // successor returns the token that a site should have instead of current. due is false if it should keep current.
 func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyring.Token, due bool) {
 	g, found := table.Grant(current.ID)
-	if _, revoked := slices.BinarySearch(table.Revoked, current.ID); !found || revoked {
+	if !found || table.IsRevoked(current.ID) {
 		return current, false
 	}
 	next = current // a renewal keeps the network key, so that removing a network key still ends all that it has signed

@@ -46,12 +46,12 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}
-		if name := strings.ToLower(e.TokenName); name != "" && !e.Silent && !isRevoked(around.Table, e.Token) && now.Before(e.TokenExpires) {
+		if name := strings.ToLower(e.TokenName); name != "" && !e.Silent && !around.Table.IsRevoked(e.Token) && now.Before(e.TokenExpires) {
 			active[name] = append(active[name], i)
 		}
 	}
 	for i, e := range entries {
-		sites[i].Collectors, sites[i].Revoked = slices.Sorted(slices.Values(collectors[e.NodeID])), isRevoked(around.Table, e.Token)
+		sites[i].Collectors, sites[i].Revoked = slices.Sorted(slices.Values(collectors[e.NodeID])), around.Table.IsRevoked(e.Token)
 		shared := e.sharedToken(sites, i, machines[e.Token])
 		if rivals := active[strings.ToLower(e.TokenName)]; shared.OK() && slices.Contains(rivals, i) {
 			shared = e.sharedName(sites, rivals)

@@ -43,9 +43,9 @@ func (h Heir) succeeds(table fsm.Table, c fsm.Collector, owner httpapi.SiteRecor
 	switch {
 	case !c.External || h.Site == "" || !strings.EqualFold(name, h.Site):
 		return false
-	case h.Token == "" || h.Token == owner.Token || isRevoked(table, h.Token):
+	case h.Token == "" || h.Token == owner.Token || table.IsRevoked(h.Token):
 		return false
-	case c.Token != "" && c.Token != owner.Token && !isRevoked(table, c.Token): // the record is out of date
+	case c.Token != "" && c.Token != owner.Token && !table.IsRevoked(c.Token): // the record is out of date
 		return false
 	}
 	return isLockedOut(table, owner, time.Now())
@@ -62,14 +62,9 @@ func (b *Book) ownerOf(table fsm.Table, c fsm.Collector) httpapi.SiteRecord {
 	return httpapi.SiteRecord{Token: c.Token, TokenName: grant.Site}
 }
 
-func isRevoked(table fsm.Table, token string) bool {
-	_, found := slices.BinarySearch(table.Revoked, token)
-	return found
-}
-
 // isLockedOut reports whether the token of a site's last contact is revoked or has expired.
 func isLockedOut(table fsm.Table, r httpapi.SiteRecord, now time.Time) bool {
-	return isRevoked(table, r.Token) || !r.TokenExpires.IsZero() && now.After(r.TokenExpires)
+	return table.IsRevoked(r.Token) || !r.TokenExpires.IsZero() && now.After(r.TokenExpires)
 }
 
 // nameDevices returns the entries to list, and their names. A device that is locked out loses its name to the

@@ -17,8 +17,7 @@ func (n *Network) IsRevoked(id string) bool { return n.tables.isRevoked(id) }
 
 func (s *tableStore) isRevoked(id string) bool {
 	t, _ := s.get()
-	_, found := slices.BinarySearch(t.Revoked, id)
-	return found
+	return t.IsRevoked(id)
 }
 
 // TokenScopes returns the recorded scopes of a token. It returns nil if there is no record or this

@@ -29,7 +29,7 @@ func (q stranded) remedy() string {
 		return fmt.Sprintf("the files are kept; they may be for %s, which has not registered its inbox; check that site's power and its link", site)
 	}
 	remedy := cmp.Or(q.clusterRemedy(), q.Condition.Remedy)
-	if q.isRevoked(q.Token) {
+	if q.table.IsRevoked(q.Token) {
 		return "its token was revoked; " + remedy
 	}
 	return remedy
@@ -41,7 +41,7 @@ func (q stranded) siteRemedy() string {
 	last, _ := q.table.Grant(q.Token)
 	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
 	i := slices.IndexFunc(q.table.Grants, func(g fsm.Grant) bool {
-		return site != "" && strings.EqualFold(g.Site, site) && !q.isRevoked(g.Token)
+		return site != "" && strings.EqualFold(g.Site, site) && !q.table.IsRevoked(g.Token)
 	})
 	if i < 0 {
 		return ""
@@ -74,7 +74,7 @@ func (q stranded) possibleOwner() string {
 		registered[c.Token] = true
 	}
 	for _, g := range q.table.Grants {
-		if !registered[g.Token] && g.Allows("collect:"+string(q.Cluster)) && !q.isRevoked(g.Token) {
+		if !registered[g.Token] && g.Allows("collect:"+string(q.Cluster)) && !q.table.IsRevoked(g.Token) {
 			return g.Site
 		}
 	}
@@ -85,7 +85,7 @@ func (q stranded) possibleOwner() string {
 func (q stranded) clusterRemedy() string {
 	const condition = "if the collector will not return"
 	cluster := q.table.Clusters[q.Cluster]
-	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.isRevoked(c.Token) })
+	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token) })
 	switch {
 	case len(active) == 0:
 		return ""
@@ -115,9 +115,4 @@ func (q stranded) moveTo(candidates []fsm.Collector) string {
 		step += "; they keep their order, but arrive after any later files that the destination already has"
 	}
 	return step
-}
-
-func (q stranded) isRevoked(token string) bool {
-	_, found := slices.BinarySearch(q.table.Revoked, token)
-	return found
 }
