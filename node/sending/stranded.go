@@ -94,6 +94,9 @@ func (q stranded) clusterRemedy() string {
 	case routing.IsAll(cluster.Mode) && q.hasOnlyCopies(active):
 		return fmt.Sprintf("%s and has no successor, discard its copy of the files with `bucket-relay queue drop %s`", condition, q.Name)
 	}
+	if q.Depth.Shared > 0 {
+		return condition + ", accept possible duplicates and " + q.moveTo(active)
+	}
 	return condition + ", " + q.moveTo(active)
 }
 
