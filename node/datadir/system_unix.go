@@ -16,7 +16,7 @@ import (
 var ErrLocked = errors.New("in use by another node")
 
 // Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
-// when the file is closed or the process ends for any reason.
+// by [Unlock], or when the process ends for any reason.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
 	if err != nil {
@@ -31,6 +31,13 @@ func Lock(path string) (*os.File, error) {
 		return nil, ErrLocked
 	}
 	return nil, err
+}
+
+// Unlock releases the lock on f and closes f. Close alone would leave the lock with a child process that
+// is being started.
+func Unlock(f *os.File) error {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // it fails only for a closed file, which Close reports
+	return f.Close()
 }
 
 // syncDir makes the entries of a directory durable.

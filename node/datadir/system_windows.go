@@ -11,7 +11,7 @@ import (
 var ErrLocked = errors.New("in use by another node")
 
 // Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
-// when the file is closed or the process ends for any reason.
+// by [Unlock], or when the process ends for any reason.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
@@ -24,6 +24,9 @@ func Lock(path string) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// Unlock releases the lock on f and closes f.
+func Unlock(f *os.File) error { return f.Close() }
 
 // syncDir does nothing, because NTFS journals directory entries.
 func syncDir(string) error { return nil }

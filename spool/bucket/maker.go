@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // Maker collects entries and writes one file for each time slice that has entries. Create it with
@@ -250,5 +251,5 @@ func (m *Maker) unlock() error {
 	if m.lock == nil {
 		return nil
 	}
-	return m.lock.Close()
+	return disk.Unlock(m.lock)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // LockFile takes an exclusive flock on <dir>/<name>, and creates the file if needed. The lock is
-// released when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
+// released by [Unlock], or when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
 func LockFile(dir, name string) (*os.File, error) {
 	path := filepath.Join(dir, name)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o640)
@@ -33,6 +33,13 @@ func LockFile(dir, name string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
+// Unlock releases the lock on f and closes f. Close alone is not enough: a child process that another
+// goroutine is starting shares the descriptor, and with it the lock, until it has executed its program.
+func Unlock(f *os.File) error {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // it fails only for a closed file, which Close reports
+	return f.Close()
+}
+
 // IsLocked reports whether a process holds the lock of LockFile. It needs only read access to the file,
 // and holds a shared lock for a moment.
 func IsLocked(dir, name string) (bool, error) {
@@ -47,7 +54,7 @@ func IsLocked(dir, name string) (bool, error) {
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return true, f.Close()
 	}
-	return false, errors.Join(err, f.Close())
+	return false, errors.Join(err, Unlock(f))
 }
 
 // IsCrossDevice reports whether a rename or link failed because the two

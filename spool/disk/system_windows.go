@@ -13,7 +13,7 @@ import (
 )
 
 // LockFile takes an exclusive lock on <dir>/<name>, and creates the file if needed. The lock is
-// released when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
+// released by [Unlock], or when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
 func LockFile(dir, name string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR|os.O_CREATE, 0o640)
 	if err != nil {
@@ -30,6 +30,9 @@ func LockFile(dir, name string) (*os.File, error) {
 	}
 	return nil, err
 }
+
+// Unlock releases the lock on f and closes f.
+func Unlock(f *os.File) error { return f.Close() }
 
 // IsLocked reports whether a process holds the lock of LockFile. It holds the lock for a moment.
 func IsLocked(dir, name string) (bool, error) {

@@ -273,7 +273,7 @@ func (d *dirs) close() error {
 		errs = append(errs, d.root.Close())
 	}
 	if d.lock != nil {
-		errs = append(errs, d.lock.Close())
+		errs = append(errs, disk.Unlock(d.lock))
 	}
 	return errors.Join(errs...)
 }

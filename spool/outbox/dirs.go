@@ -30,7 +30,7 @@ func (ds *dirs) close() error {
 		errs = append(errs, ds.root.Close())
 	}
 	if ds.lock != nil {
-		errs = append(errs, ds.lock.Close())
+		errs = append(errs, disk.Unlock(ds.lock))
 	}
 	return errors.Join(errs...)
 }

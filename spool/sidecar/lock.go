@@ -16,7 +16,7 @@ const LockName = "lock"
 // lockTime is how long Lock keeps trying. IsRunning holds the lock briefly to test whether it is free.
 const lockTime = 100 * time.Millisecond
 
-// Lock locks a sidecar's directory until the returned file is closed or the process ends. It returns
+// Lock locks a sidecar's directory until the file is passed to [disk.Unlock] or the process ends. It returns
 // spool.ErrLocked if another process holds the directory.
 func Lock(dir disk.Dir) (f *os.File, err error) {
 	for began := time.Now(); time.Since(began) < lockTime; time.Sleep(lockTime / 10) {

@@ -1,0 +1,29 @@
+//go:build unix
+
+package disk_test
+
+import (
+	"errors"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// The duplicate stands for the descriptor that a child process has between fork and exec.
+func TestUnlockReleasesALockWhoseDescriptorIsShared(t *testing.T) {
+	dir := t.TempDir()
+	f, err := disk.LockFile(dir, "lock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	duplicate, err := unix.Dup(int(f.Fd()))
+	if err := errors.Join(err, disk.Unlock(f)); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Close(duplicate) }()
+	if locked, err := disk.IsLocked(dir, "lock"); locked || err != nil {
+		t.Errorf("locked: %t, %v", locked, err)
+	}
+}
