@@ -83,10 +83,10 @@ func basicSize(path string) int {
 func isDirectionMark(r rune) bool { return r == '\u200e' || r == '\u200f' || r == '\u061c' }
 
 // unfinishedEndings are the suffixes, in lower case, that programs append to the name of an
-// incomplete file. They come from editors, browsers, WinSCP, lftp, rclone, hdfs and others.
+// incomplete file. They come from editors, browsers, WinSCP, lftp, rclone, hdfs, Spring Integration and others.
 var unfinishedEndings = []string{
 	"~", ".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".opdownload", "._copying_",
-	".lftp", ".uploading", ".inprogress", ".incomplete",
+	".lftp", ".uploading", ".inprogress", ".incomplete", ".writing",
 }
 
 // IncompleteSuffix returns the suffix that marks name as an incomplete file, in lower case, or ""

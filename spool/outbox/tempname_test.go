@@ -8,7 +8,7 @@ import (
 )
 
 func TestTemporaryNameWaitsForRename(t *testing.T) {
-	for _, ending := range []string{"~", ".tmp", ".TMP", ".part", ".Partial", ".filepart", ".crdownload", "._COPYING_", ".lftp"} {
+	for _, ending := range []string{"~", ".tmp", ".TMP", ".part", ".Partial", ".filepart", ".crdownload", "._COPYING_", ".lftp", ".writing"} {
 		for _, m := range []intake.Readiness{intake.Auto, intake.Quiet, intake.Rename} {
 			d := newOutboxDir(t)
 			o := d.mustOpen(mode(m), func(c *Config) { c.Grace, c.Settle = 1, 1 })
