@@ -35,24 +35,36 @@ func cutCronZone(spec string) (rest string, zone *time.Location, err error) {
 	return spec, zone, err
 }
 
-// zonedSchedule also runs when daylight saving time skips its time, at the moment of the change.
-// The cron library would leave out that day, and an outbox without watch would send nothing.
+// zonedSchedule runs whenever the clocks of its zone show a scheduled time. If they skip such a time, it runs at
+// the moment of the change.
+//
+// The cron library would leave out a skipped time, and it loses its way in days that do not begin at midnight. It
+// therefore only ever sees a fixed offset.
 type zonedSchedule struct{ *cron.SpecSchedule }
 
-// Next implements cron.Schedule.
+// Next implements cron.Schedule. It searches one period with a constant offset after the other.
 func (s zonedSchedule) Next(t time.Time) time.Time {
-	local := t.In(s.Location)
-	next := s.SpecSchedule.Next(local).In(t.Location()) // the library replaces time.Local with the zone of its argument
-	_, change := local.ZoneBounds()
-	if !change.After(t) || !change.Before(next) {
-		return next
+	fixed := *s.SpecSchedule
+	for period := t.In(s.Location); ; {
+		_, offset := period.Zone()
+		fixed.Location = time.FixedZone("", offset)
+		next, end := fixed.Next(t), endOfOffset(period)
+		if next.IsZero() || end.IsZero() || next.Before(end) {
+			return next
+		}
+		if _, following := end.Zone(); next.Before(end.Add(time.Duration(following-offset) * time.Second)) {
+			return end.In(t.Location())
+		}
+		period, t = end, end.Add(-time.Nanosecond).In(t.Location())
 	}
-	_, before := local.Zone()
-	_, after := change.Zone()
-	unchanged := *s.SpecSchedule
-	unchanged.Location = time.FixedZone("", before)
-	if after > before && unchanged.Next(t).Before(change.Add(time.Duration(after-before)*time.Second)) {
-		return change
+}
+
+// endOfOffset returns a time after t until which the offset of t's zone does not change, or zero if it never does.
+func endOfOffset(t time.Time) time.Time {
+	const day = 24 * time.Hour
+	_, end := t.ZoneBounds()
+	if !end.IsZero() && !end.After(t) { // package time ends a leap year a day early in a zone that follows a rule
+		return t.Truncate(day).Add(day)
 	}
-	return next
+	return end
 }

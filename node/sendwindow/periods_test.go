@@ -1,6 +1,7 @@
 package sendwindow
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,38 @@ func TestRecentPeriods(t *testing.T) {
 		}
 		if text := strings.Join(got, ", "); text != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", c.name, text, c.want)
+		}
+	}
+}
+
+// These zones change their clocks at midnight, where a window's weekday changes too.
+func TestWeeklyWindowsAgreeWithTheClockAroundAChangeAtMidnight(t *testing.T) {
+	t.Parallel()
+	const step = 30 * time.Minute
+	for _, name := range []string{"America/Santiago", "America/Havana", "Asia/Beirut", "Africa/Cairo"} {
+		zone, err := LoadZone(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		change := time.Date(2025, 1, 2, 0, 0, 0, 0, zone)
+		for range 2 {
+			_, change = change.ZoneBounds()
+			for _, day := range []time.Time{change.Add(-2 * time.Hour), change.Add(2 * time.Hour)} {
+				for _, times := range []string{"00:00-24:00", "00:00-01:30", "00:30-06:00", "22:00-24:00", "22:00-00:30", "23:30-02:00"} {
+					ws := mustParse(t, day.Format("Mon ")+times+" "+name)
+					var want Period // from the first open step to the end of the last
+					from, to := change.Add(-72*time.Hour), change.Add(72*time.Hour)
+					for at := from; at.Before(to); at = at.Add(step) {
+						if ws.IsOpen(at) {
+							want = Period{cmp.Or(want.Opens, at), at.Add(step)}
+						}
+					}
+					opens, _ := ws.NextChange(from)
+					if _, last, _, _ := ws.Recent(to); !opens.Equal(want.Opens) || !last.Opens.Equal(want.Opens) || !last.Closes.Equal(want.Closes) {
+						t.Errorf("%s opens at %s and lasts %v, want %v", ws, opens, last, want)
+					}
+				}
+			}
 		}
 	}
 }
