@@ -16,9 +16,10 @@ import (
 // An error is one of these:
 //
 //   - ErrGone or ErrChanged. The next listing shows the file's new state.
+//   - ErrDoubtful, only from Read.
 //   - A *Failure for which ConcernsFile is true. Other files can continue.
 //   - Any other *Failure. The server is blocked, and all files must wait.
-//   - An error of the caller's function, reader or writer, unchanged.
+//   - An error of the caller's function, reader or writer.
 type Source interface {
 	// Location identifies the directory. It is a canonical URL without a secret.
 	Location() string
@@ -35,9 +36,20 @@ type Source interface {
 	// Read writes the content of v to w, in order. It omits the start of the file that an earlier call has
 	// written, which the caller passes as have; nil means nothing. It reads have only to compute a checksum.
 	//
-	// A nil error means that have and the written bytes are the whole of v, that v did not change
-	// meanwhile, and that the content matches the store's checksum if there is one. After ErrChanged or a
-	// Failure with the cause Damaged, the caller must discard the content. After any other error it may resume.
+	// A mailbox server hands out each file once, so the caller's copy may be the only one as soon as the file
+	// is open. Read therefore opens the file once, and sends no request by name until it has closed the file.
+	// A name that is gone after the open is no error. The results are:
+	//
+	//   - nil: the file was read to its end, and nothing contradicts that have and the written bytes are the
+	//     whole of it. They match the store's checksum if there is one. Their length may differ from v.Size,
+	//     because some servers list a wrong size.
+	//   - ErrGone or ErrChanged: the file was not consumed. Either nothing was opened, or the server still has
+	//     the data. The caller must discard the content.
+	//   - ErrDoubtful: the file was read to its end, but the content may be incomplete or another version, and
+	//     the server may no longer have it. The caller must keep the content.
+	//   - A Failure with the cause Damaged: the server still has the file. The caller must discard the content.
+	//   - Any other error: the caller may resume. The error also matches ErrOpened if the server may have
+	//     consumed the file.
 	Read(ctx context.Context, v Version, have *io.SectionReader, w io.Writer) error
 	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
 	// On a server without conditional requests, a change between the comparison and the request is missed.
@@ -56,9 +68,25 @@ var (
 	ErrGone = errors.New("the remote file no longer exists")
 	// ErrChanged is returned when the name has another version than the requested one.
 	ErrChanged = errors.New("the remote file has changed")
+	// ErrDoubtful is returned by Read for content that may be wrong and may be the only copy. The text of the
+	// returned error says why.
+	ErrDoubtful = errors.New("the download may be incomplete")
+	// ErrOpened accompanies another error of Read if the server has opened the file, or may have. It never
+	// accompanies ErrGone or ErrChanged. An S3 store does not return it, because reading consumes no object.
+	ErrOpened = errors.New("the remote file has been opened")
 	// ErrPartial is returned by List when it has listed everything except the entries of kind Unlisted.
 	ErrPartial = errors.New("a subdirectory could not be listed")
 )
+
+// Opened returns an error with the text of err that matches both err and ErrOpened.
+func Opened(err error) error { return openedError{err} }
+
+type openedError struct{ error }
+
+func (e openedError) Unwrap() []error { return []error{e.error, ErrOpened} }
+
+// Doubtful returns an error that matches ErrDoubtful and ErrOpened. The reason must be printable.
+func Doubtful(reason string) error { return Opened(fmt.Errorf("%w: %s", ErrDoubtful, reason)) }
 
 // Version identifies the content of a remote file.
 type Version struct {
@@ -68,13 +96,20 @@ type Version struct {
 	Size int64
 	// ModTime is in UTC, in whole seconds, and from the server's clock or the partner's.
 	ModTime time.Time
-	// ETag is an S3 object's entity tag without quotes. It is empty for SFTP.
+	// ETag is an S3 object's entity tag without quotes. For SFTP it is empty, unless a mailbox lists several
+	// messages with the same name, size and time.
 	ETag string
 }
 
-// Same reports whether two versions have the same name and size, and the same ETag. Without ETags, it
-// compares the modification times.
+// Same reports whether two versions are the same upload: all their fields are equal. An object that is
+// uploaded again with the same content keeps its ETag, but gets a later time.
 func (v Version) Same(other Version) bool {
+	return v.SameContent(other) && v.ModTime.Equal(other.ModTime)
+}
+
+// SameContent is like Same, but ignores the modification times if the versions have an ETag. It is no
+// proof that a file has been fetched, so it must not permit a removal.
+func (v Version) SameContent(other Version) bool {
 	return v.Name == other.Name && v.Size == other.Size && v.ETag == other.ETag && (v.ETag != "" || v.ModTime.Equal(other.ModTime))
 }
 

@@ -228,20 +228,73 @@ func TestS3SourceKeepsAnObjectThatArrivesDuringARequest(t *testing.T) {
 
 func TestS3SourceLeavesTheContentEncodingAlone(t *testing.T) {
 	t.Parallel()
-	for _, decompresses := range []bool{false, true} {
-		p := store(t, func(w http.ResponseWriter, r *http.Request) bool {
-			if w.Header().Set("ETag", `"1"`); decompresses && r.Header.Get("Accept-Encoding") != "gzip" {
+	withoutGzip := func(r *http.Request) bool { return r.Header.Get("Accept-Encoding") != "gzip" }
+	weak := fmt.Sprintf(`W/"%x"`, md5.Sum([]byte("stored")))
+	for name, c := range map[string]struct {
+		decompresses func(*http.Request) bool
+		etag         string // of a decompressed response
+	}{
+		"verbatim":   {},
+		"weak ETag":  {withoutGzip, weak},
+		"no ETag":    {withoutGzip, ""},
+		"every HEAD": {func(r *http.Request) bool { return withoutGzip(r) || r.Method == http.MethodHead }, weak},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := store(t, func(w http.ResponseWriter, r *http.Request) bool {
+				if r.URL.Path != "/orders/in/a" || r.Method != http.MethodGet && r.Method != http.MethodHead {
+					return false
+				}
+				if c.decompresses == nil || !c.decompresses(r) {
+					w.Header().Set("Content-Encoding", "gzip")
+					w.Header().Set("Content-Length", "6")
+					return false
+				}
+				if w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat)); c.etag != "" {
+					w.Header().Set("ETag", c.etag)
+				}
+				w.(http.Flusher).Flush() // omits Content-Length
 				_, _ = io.WriteString(w, "the decompressed text")
 				return true
-			}
-			w.Header().Set("Content-Encoding", "gzip")
-			_, _ = io.WriteString(w, "stored")
-			return true
+			})
+			v := p.put("a", "stored")
+			p.wantContent(v, "", "stored")
+			longer := v
+			longer.Size++
+			wantIs(t, p.source.Remove(t.Context(), longer), remote.ErrChanged)
+			must(t, p.source.Remove(t.Context(), v))
+			must(t, p.source.Move(t.Context(), p.put("a", "stored"), "done"))
+			p.wantFiles(map[string]string{"done/a": "stored"})
 		})
-		p.wantContent(remote.Version{Name: "a", Size: 6, ETag: "1"}, "", "stored")
-		_, err := p.read(remote.Version{Name: "a", Size: 7, ETag: "1"}, "")
-		wantIs(t, err, remote.ErrChanged)
 	}
+}
+
+func TestS3SourceKeepsARepeatedUpload(t *testing.T) {
+	runAll(t, map[string]startFunc{"FakeS3": remotetest.FakeS3, "versitygw": remotetest.Versity},
+		map[string]func(*testing.T, *partner){"with the same content": func(t *testing.T, p *partner) {
+			p.Put(t, "a", "x")
+			must(t, os.Chtimes(filepath.Join(p.Dir, "a"), time.Time{}, time.Unix(1e9, 0)))
+			first, second := p.mustList(nil)["a"].Version, p.put("a", "x")
+			if first.Same(second) || !first.SameContent(second) {
+				t.Fatalf("the uploads are listed as %v and %v", first, second)
+			}
+			wantIs(t, p.source.Remove(t.Context(), first), remote.ErrChanged)
+			wantIs(t, p.source.Move(t.Context(), first, "done"), remote.ErrChanged)
+			p.wantFiles(map[string]string{"a": "x"})
+			must(t, p.source.Remove(t.Context(), second))
+		}})
+}
+
+func TestS3SourceRemovesAnObjectWhoseHeadersHaveAnotherTime(t *testing.T) {
+	t.Parallel()
+	p := store(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodHead {
+			w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum([]byte("x"))))
+			http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader("x"))
+		}
+		return r.Method == http.MethodHead
+	})
+	must(t, p.source.Remove(t.Context(), p.put("a", "x")))
+	p.wantFiles(nil)
 }
 
 func TestS3SourceExplainsErrors(t *testing.T) {

@@ -4,6 +4,7 @@ package remote_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -67,18 +68,31 @@ func followsNoLink(t *testing.T, p *partner) {
 
 func noticesAChangeDuringTheDownload(t *testing.T, p *partner) {
 	path := filepath.Join(p.Dir, "a")
-	for _, size := range []int{10, 3 << 20} {
-		for _, c := range []struct {
+	touch := func() error { return os.Chtimes(path, time.Time{}, time.Unix(1e9, 0)) }
+	replace := func(content string) error { // as a mailbox shows its next message
+		return errors.Join(os.Remove(path), os.WriteFile(path, []byte(content), 0o644), touch())
+	}
+	for _, size := range []int{10, 200_000} {
+		other := strings.Repeat("x", size)
+		for name, c := range map[string]struct {
 			change func() error
 			want   error
 		}{
-			{func() error { return os.Truncate(path, 4<<20) }, remote.ErrChanged},
-			{func() error { return os.Truncate(path, 1) }, remote.ErrChanged},
-			{func() error { return os.Chtimes(path, time.Time{}, time.Unix(1e9, 0)) }, remote.ErrChanged},
-			{func() error { return os.Remove(path) }, nil}, // the open file stays whole
+			"grown":                       {func() error { return os.Truncate(path, 300_000) }, remote.ErrChanged},
+			"shrunk":                      {func() error { return os.Truncate(path, 1) }, remote.ErrChanged},
+			"emptied":                     {func() error { return os.Truncate(path, 0) }, remote.ErrChanged},
+			"rewritten":                   {func() error { return errors.Join(os.WriteFile(path, []byte(other), 0o644), touch()) }, remote.ErrChanged},
+			"touched":                     {touch, nil},
+			"removed":                     {func() error { return os.Remove(path) }, nil},
+			"replaced with the same size": {func() error { return replace(other) }, nil},
+			"replaced with a longer file": {func() error { return replace(other + "x") }, nil},
 		} {
+			var got strings.Builder
 			change := sync.OnceValue(c.change)
-			wantIs(t, p.source.Read(t.Context(), p.put("a", noise(size)), nil, writerFunc(func([]byte) error { return change() })), c.want)
+			err := p.source.Read(t.Context(), p.put("a", noise(size)), nil, io.MultiWriter(&got, writerFunc(func([]byte) error { return change() })))
+			if !errors.Is(err, c.want) || errors.Is(err, remote.ErrOpened) || err == nil && got.String() != noise(size) {
+				t.Errorf("%d bytes, %s: got %d bytes and %v, want %v", size, name, got.Len(), err, c.want)
+			}
 		}
 	}
 }
@@ -172,25 +186,32 @@ func TestSFTPSourceCompletesShortReads(t *testing.T) {
 	p.wantContent(v, "", content)
 }
 
-func TestSFTPSourceRejectsAnotherSizeThanListed(t *testing.T) {
-	for _, c := range []struct{ listed, sent int }{{0, 1}, {5, 4}, {1 << 16, 1<<16 + 1}, {1 << 16, 1 << 15}} {
+func TestSFTPSourceAcceptsMoreBytesThanListedButNotFewer(t *testing.T) {
+	for _, c := range []struct{ listed, sent int }{{0, 1}, {0, 1 << 17}, {5, 4}, {5, 0}, {1 << 16, 1<<16 + 1}, {1 << 16, 1 << 15}} {
 		t.Run(fmt.Sprint(c.listed, "-", c.sent), func(t *testing.T) {
 			p, v := serving(t, noise(c.listed), bytes.NewReader(make([]byte, c.sent)))
-			_, err := p.read(v, "")
+			have := ""
+			if c.sent > c.listed {
+				p.wantContent(v, "", string(make([]byte, c.sent)))
+				have = "\x00" // nothing shows that the server has continued the same content
+			}
+			_, err := p.read(v, have)
 			wantFailure(t, err, remote.Damaged, oneFile, "another number of bytes")
 		})
 	}
 }
 
-// The server holds back the first response until it has seen further requests, as a distant link does.
+// After the first packet, the server holds back its responses until it has seen further requests, as a distant link does.
 func TestSFTPSourceKeepsReadsInFlight(t *testing.T) {
 	content, enough := noise(1<<20), make(chan struct{})
 	var requests atomic.Int32
 	p, v := serving(t, content, readerFunc(func(p []byte, offset int64) (int, error) {
-		if requests.Add(1) == 8 { // the number of the server's workers
-			close(enough)
+		if offset > 0 {
+			if requests.Add(1) == 8 { // the number of the server's workers
+				close(enough)
+			}
+			<-enough
 		}
-		<-enough
 		return strings.NewReader(content).ReadAt(p, offset)
 	}))
 	p.wantContent(v, "", content)

@@ -3,12 +3,15 @@
 package remote_test
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,6 +52,91 @@ func TestSource(t *testing.T) {
 		"reports a server that is blocked": reportsABlockedServer,
 		"serves several callers at a time": servesSeveralCallers,
 	})
+}
+
+// TestSourceOnAMailbox is the conformance suite for servers that hand out each file once.
+func TestSourceOnAMailbox(t *testing.T) {
+	runAll(t, map[string]startFunc{"withdrawn at the open": remotetest.WithdrawingSFTP, "removed after the read": remotetest.ConsumingSFTP},
+		map[string]func(*testing.T, *partner){
+			"lists the chosen directories":  listsTheChosenDirectories,
+			"touches no other version":      touchesNoOtherVersion,
+			"moves without replacing":       movesWithoutReplacing,
+			"reads each file once":          readsEachFileOnce,
+			"doubts a short file":           doubtsAShortFile,
+			"admits the open after any cut": admitsTheOpenAfterAnyCut,
+		})
+}
+
+func readsEachFileOnce(t *testing.T, p *partner) {
+	for _, size := range []int{0, 1, 32 << 10, 40_000, 3<<20 + 5} {
+		v := p.put("a", noise(size))
+		p.wantContent(v, "", noise(size))
+		_, err := p.read(v, "")
+		if !errors.Is(err, remote.ErrGone) || errors.Is(err, remote.ErrOpened) {
+			t.Errorf("the second read of %d bytes returns %v", size, err)
+		}
+	}
+}
+
+func doubtsAShortFile(t *testing.T, p *partner) {
+	v := p.put("a", noise(200_000))
+	f, err := os.OpenFile(filepath.Join(p.Dir, "a"), os.O_WRONLY, 0)
+	must(t, err)
+	err = p.source.Read(t.Context(), v, nil, writerFunc(func([]byte) error { return f.Truncate(100_000) }))
+	wantIs(t, err, remote.ErrDoubtful)
+	wantIs(t, err, remote.ErrOpened)
+	must(t, f.Close())
+}
+
+// Each step has its own name, because the server may remove a file some time after the cut.
+func admitsTheOpenAfterAnyCut(t *testing.T, p *partner) {
+	content := noise(40 << 10)
+	for step, wasCut := 1, true; wasCut; step++ {
+		v := p.put(fmt.Sprint(step), content)
+		var cut atomic.Bool
+		p.Proxy.BreakAt(step, func() { cut.Store(true) })
+		got, err := p.read(v, "")
+		p.Proxy.BreakAt(0, nil)
+		switch wasCut = cut.Load(); {
+		case err == nil && got != content:
+			t.Fatalf("step %d: the content differs", step)
+		case err != nil:
+			wantFailure(t, err, remote.Unreachable, allFiles, "unreachable")
+			if !errors.Is(err, remote.ErrOpened) && (got != "" || p.Files(t)[v.Name] != content) {
+				t.Fatalf("step %d: the error hides that the file was opened", step)
+			}
+		}
+	}
+}
+
+// TestHungServer is the conformance suite for servers that keep the connection alive but do no work. Only the hung
+// requests have a short timeout, so a slow machine cannot change the result.
+func TestHungServer(t *testing.T) {
+	t.Parallel()
+	for server, start := range map[string]func(testing.TB, string, *atomic.Bool) *remotetest.Server{
+		"FakeS3": remotetest.HangingS3, "FakeSFTP": remotetest.HangingSFTP,
+	} {
+		t.Run(server, func(t *testing.T) {
+			t.Parallel()
+			var hung atomic.Bool
+			p := newPartner(t, start(t, t.TempDir(), &hung))
+			v := p.put("a", "x")
+			hung.Store(true)
+			p.S3.ProgressTimeout, p.SFTP.ProgressTimeout = 50*time.Millisecond, 50*time.Millisecond
+			impatient, to := newPartner(t, p.Server), p.Open(t)
+			_, listErr := impatient.list(nil)
+			_, readErr := impatient.read(v, "")
+			_, deliverErr := to.Deliver(t.Context(), &remote.File{
+				Name: "b", Size: 1, Content: strings.NewReader("x"), Digests: [][32]byte{sha256.Sum256([]byte("x"))}, PartBytes: 1,
+				Fingerprint: v.Fingerprint(), Saver: func(remote.Progress) error { return nil },
+			})
+			for _, err := range []error{
+				listErr, readErr, impatient.source.Remove(t.Context(), v), impatient.source.Move(t.Context(), v, "done"), to.Check(t.Context()), deliverErr,
+			} {
+				wantFailure(t, err, remote.Unreachable, allFiles, "respon")
+			}
+		})
+	}
 }
 
 func listsTheChosenDirectories(t *testing.T, p *partner) {

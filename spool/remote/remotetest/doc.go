@@ -4,6 +4,9 @@
 // test unless .ci/destinations has named them in the environment. Every [Server] keeps its files in a
 // local directory, and is reached through a [Proxy] that can break its connections.
 //
+// [WithdrawingSFTP] and [ConsumingSFTP] hand out each file once. [HangingSFTP] and [HangingS3] stop working but keep
+// their connections alive.
+//
 // Starting an S3 server replaces the AWS variables of the process, so that no test can use the
 // credentials or the endpoint of the person who runs it.
 package remotetest

@@ -25,7 +25,7 @@ const (
 	SFTPNoSuchFile = sftp.ErrSSHFxNoSuchFile
 )
 
-// SFTPOptions change the behaviour of a fake SFTP server. Each field may be nil.
+// SFTPOptions change the behaviour of a fake SFTP server. Each field may be zero.
 type SFTPOptions struct {
 	// SSH changes the settings of the SSH server.
 	SSH func(*ssh.ServerConfig)
@@ -38,6 +38,12 @@ type SFTPOptions struct {
 	Closed func(path string)
 	// Content replaces the content of every file that the client reads.
 	Content io.ReaderAt
+	// Entries replaces the response to a request with the method List, Stat or Lstat. An fstat arrives as Stat.
+	Entries func(*SFTPRequest, []fs.FileInfo) []fs.FileInfo
+	// Packet sees the requests of each session in their order. If it returns false, the session hangs.
+	Packet func(SFTPPacket) bool
+	// ReadOnce makes the server a mailbox, which hands out each file once.
+	ReadOnce ReadOnce
 }
 
 // FakeSFTP starts the server of the SFTP library. Like some real servers, it replaces files in a
@@ -97,6 +103,9 @@ func FakeSFTPWith(t testing.TB, root string, options SFTPOptions) *Server {
 	if options.Session == nil {
 		files := localFiles{options}
 		options.Session = func(channel ssh.Channel) {
+			if options.Packet != nil {
+				channel = &inspectedChannel{Channel: channel, inspect: options.Packet}
+			}
 			handlers := sftp.Handlers{FileGet: files, FilePut: files, FileCmd: files, FileList: files}
 			_ = sftp.NewRequestServer(channel, handlers, sftp.WithStartDirectory(filepath.ToSlash(root))).Serve() // fails for every connection that a test breaks
 		}
@@ -140,7 +149,7 @@ func (l localFiles) Fileread(r *sftp.Request) (io.ReaderAt, error) {
 	if err := l.check(r); err != nil || l.Content != nil {
 		return l.Content, err
 	}
-	return os.Open(r.Filepath)
+	return l.ReadOnce.open(r.Filepath)
 }
 
 func (l localFiles) Filewrite(r *sftp.Request) (io.WriterAt, error) {
@@ -182,14 +191,14 @@ func (l localFiles) Filelist(r *sftp.Request) (sftp.ListerAt, error) {
 	}
 	if r.Method != "List" {
 		st, err := os.Stat(r.Filepath)
-		return entries{st}, err
+		return l.respond(r, entries{st}, err)
 	}
 	dir, err := os.Open(r.Filepath)
 	if err != nil {
 		return nil, err
 	}
 	list, err := dir.Readdir(0)
-	return entries(list), errors.Join(err, dir.Close())
+	return l.respond(r, list, errors.Join(err, dir.Close()))
 }
 
 func (l localFiles) Lstat(r *sftp.Request) (sftp.ListerAt, error) {
@@ -197,7 +206,14 @@ func (l localFiles) Lstat(r *sftp.Request) (sftp.ListerAt, error) {
 		return nil, err
 	}
 	st, err := os.Lstat(r.Filepath)
-	return entries{st}, err
+	return l.respond(r, entries{st}, err)
+}
+
+func (l localFiles) respond(r *sftp.Request, list entries, err error) (sftp.ListerAt, error) {
+	if err == nil && l.Entries != nil {
+		list = l.Entries(r, list)
+	}
+	return list, err
 }
 
 type writtenFile struct {

@@ -110,7 +110,7 @@ func (s *Source) partSize(ctx context.Context, v remote.Version, number int) (in
 		return 0, err
 	}
 	if bareETag(res.header.Get("ETag")) != v.ETag { // some stores report the ETag of the part
-		if _, err := s.verify(ctx, v); err != nil {
+		if _, err := s.verifyContent(ctx, v); err != nil {
 			return 0, err
 		}
 	}

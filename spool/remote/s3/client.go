@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"regexp"
 	"sync/atomic"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -35,6 +36,7 @@ type client struct {
 	headers   headers
 	creds     *credentials.Credentials
 	transport *http.Transport
+	timeout   time.Duration // see Config.ProgressTimeout
 
 	route atomic.Pointer[route]
 	// expectsContinue is set once a connection has broken under a large body. Later requests then wait
@@ -58,7 +60,7 @@ func newClient(cfg Config, bucket string) (*client, settings, error) {
 	}
 	s.endpoint.bucket = bucket
 	c := &client{
-		endpoint: s.endpoint, headers: h, transport: transport,
+		endpoint: s.endpoint, headers: h, transport: transport, timeout: cmp.Or(cfg.ProgressTimeout, defaultProgressTimeout),
 		creds: credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
 	}
 	c.route.Store(new(s.endpoint.start(s.region)))
@@ -177,9 +179,21 @@ func (c *client) askRegion(ctx context.Context, to route) string {
 }
 
 func (c *client) sendTo(ctx context.Context, to route, r request) (*response, error) {
+	requestCtx, deadline := newDeadline(ctx, c.timeout)
+	res, err := c.roundTrip(requestCtx, deadline, to, r)
+	if err != nil || res.content == nil {
+		deadline.end()
+	}
+	return res, err
+}
+
+func (c *client) roundTrip(ctx context.Context, deadline *deadline, to route, r request) (*response, error) {
 	req, err := c.sign(ctx, to, r)
 	if err != nil {
 		return nil, err
+	}
+	if req.Body != nil {
+		req.Body = sentBody{req.Body, deadline}
 	}
 	isLarge := req.ContentLength > smallBodyBytes
 	if isLarge && c.expectsContinue.Load() {
@@ -190,10 +204,11 @@ func (c *client) sendTo(ctx context.Context, to route, r request) (*response, er
 	if err == nil {
 		res.status, res.header = reply.StatusCode, reply.Header
 		if r.op == getObject && res.status < http.StatusMultipleChoices {
-			res.content = reply.Body
+			deadline.timer.Stop()
+			res.content = objectBody{reply.Body, deadline}
 			return res, nil
 		}
-		res.body, err = io.ReadAll(io.LimitReader(reply.Body, maxResponseBytes))
+		res.body, err = io.ReadAll(io.LimitReader(documentBody{reply.Body, deadline}, maxResponseBytes))
 		_ = reply.Body.Close() // only read
 	}
 	if err != nil && res.status < http.StatusMultipleChoices {

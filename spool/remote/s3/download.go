@@ -34,7 +34,7 @@ type download struct {
 func (d *download) run(ctx context.Context) error {
 	offset := d.have.Size()
 	if offset > 0 { // a response with a range lacks the checksum of the object
-		res, err := d.verify(ctx, d.version)
+		res, err := d.verifyContent(ctx, d.version)
 		if err == nil {
 			d.sum, err = d.checksumOf(ctx, d.version, res.header)
 		}
@@ -51,7 +51,7 @@ func (d *download) run(ctx context.Context) error {
 		}
 	}
 	if d.version.ETag == "" { // a gateway serves a file that another program may be writing
-		if _, err := d.verify(ctx, d.version); err != nil {
+		if _, err := d.verifyContent(ctx, d.version); err != nil {
 			return err
 		}
 	}
@@ -97,9 +97,7 @@ func (d *download) open(ctx context.Context, offset int64) (res *response, start
 	if !remote.IsRelativePath(d.version.Name) {
 		return nil, 0, remote.NotARelativePath()
 	}
-	// With gzip, a proxy may compress the object. Without it, some stores decompress an object whose
-	// Content-Encoding is gzip.
-	for _, encoding := range []string{"identity", "gzip"} {
+	for _, encoding := range encodings {
 		header := http.Header{"Accept-Encoding": {encoding}}
 		if etag := condition(d.version); etag != "" {
 			header.Set("If-Match", etag)
@@ -115,6 +113,7 @@ func (d *download) open(ctx context.Context, offset int64) (res *response, start
 			start = offset
 		}
 		switch current, ok := res.version(d.version.Name); {
+		case current.ETag == "" && d.version.ETag != "" && res.isTranscoded():
 		case !ok, res.status != http.StatusOK && !strings.HasPrefix(res.header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)):
 			err = res.unproven()
 		case current.ETag != d.version.ETag: // the store ignores If-Match
@@ -139,7 +138,7 @@ func (r *response) isVerbatim(size int64) bool {
 
 // wrongSize explains a response that has another size than the version.
 func (d *download) wrongSize(ctx context.Context, res *response) error {
-	if _, err := d.verify(ctx, d.version); err != nil {
+	if _, err := d.verifyContent(ctx, d.version); err != nil {
 		return err
 	}
 	return &remote.Failure{

@@ -48,6 +48,8 @@ type Config struct {
 	// IgnoreETag keeps a Source from comparing content with an ETag. It is for stores whose ETags look
 	// like an MD5 but are none.
 	IgnoreETag bool
+	// ProgressTimeout is how long a request may send and receive nothing but keep-alives. The default is 15 minutes.
+	ProgressTimeout time.Duration
 }
 
 // splitURL returns the bucket and the prefix, which is empty or ends in a slash.

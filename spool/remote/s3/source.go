@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -68,25 +67,14 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 	for {
 		var result listResult
 		var entries []remote.Entry
-		err := s.do(func() error {
-			res, err := s.client.send(ctx, request{op: listObjects, query: query})
-			if err != nil {
-				return err
-			}
-			if xml.Unmarshal(res.body, &result) != nil || result.IsTruncated == nil {
-				return res.unproven()
-			}
-			if *result.IsTruncated && tokens[result.NextContinuationToken] {
+		err := s.do(func() (err error) {
+			if result, entries, err = s.listPage(ctx, query, &filter); err == nil && *result.IsTruncated && tokens[result.NextContinuationToken] {
 				return &remote.Failure{
-					Cause: remote.Unsupported, Reason: res.host + " cannot continue a listing after its first pages",
+					Cause: remote.Unsupported, Reason: s.client.host() + " cannot continue a listing after its first pages",
 					Remedy: "upgrade the store to a version that supports ListObjectsV2",
 				}
 			}
-			var ok bool
-			if entries, ok = result.entries(s.prefix, &filter); !ok {
-				return res.unproven()
-			}
-			return nil
+			return err
 		})
 		if err == nil && len(entries) > 0 {
 			err = page(entries)
@@ -97,6 +85,22 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 		tokens[result.NextContinuationToken] = true
 		query.Set("continuation-token", result.NextContinuationToken)
 	}
+}
+
+// listPage requests one page of a listing, and returns it with the objects that pass the filter.
+func (s *Source) listPage(ctx context.Context, query url.Values, filter *directoryFilter) (result listResult, entries []remote.Entry, err error) {
+	res, err := s.client.send(ctx, request{op: listObjects, query: query})
+	if err != nil {
+		return result, nil, err
+	}
+	if xml.Unmarshal(res.body, &result) != nil || result.IsTruncated == nil {
+		return result, nil, res.unproven()
+	}
+	entries, ok := result.entries(s.prefix, filter)
+	if !ok {
+		return result, nil, res.unproven()
+	}
+	return result, entries, nil
 }
 
 // listResult is a page of a listing.
@@ -149,51 +153,6 @@ func (f *directoryFilter) passes(name string) bool {
 		}
 	}
 	return f.isEntered
-}
-
-// head returns the current version of an object, and its headers with any checksum.
-func (s *Source) head(ctx context.Context, name string) (remote.Version, *response, error) {
-	if !remote.IsRelativePath(name) {
-		return remote.Version{}, nil, remote.NotARelativePath()
-	}
-	res, err := s.checksumMode.send(ctx, s.client, request{op: headObject, key: s.prefix + name}, checksumModeHeader, "ENABLED")
-	if statusOf(err) == http.StatusNotFound {
-		return remote.Version{}, nil, remote.ErrGone
-	}
-	if err != nil {
-		return remote.Version{}, nil, err
-	}
-	v, ok := res.version(name)
-	if v.Size, err = strconv.ParseInt(res.header.Get("Content-Length"), 10, 64); err != nil || !ok {
-		return v, nil, res.unproven()
-	}
-	return v, res, nil
-}
-
-// verify returns the headers of an object if v is its current version.
-func (s *Source) verify(ctx context.Context, v remote.Version) (*response, error) {
-	current, res, err := s.head(ctx, v.Name)
-	if err == nil && !current.Same(v) {
-		return nil, remote.ErrChanged
-	}
-	return res, err
-}
-
-// version returns the version that the headers describe, without its size.
-func (r *response) version(name string) (v remote.Version, ok bool) {
-	modTime, err := http.ParseTime(r.header.Get("Last-Modified"))
-	v = remote.Version{Name: name, ModTime: modTime.UTC(), ETag: bareETag(r.header.Get("ETag"))}
-	return v, v.ETag != "" || err == nil && r.hasRequestID()
-}
-
-func bareETag(etag string) string { return strings.Trim(strings.TrimPrefix(etag, "W/"), `"`) }
-
-// condition returns the value of an If-Match header, or "" if the store has no ETags.
-func condition(v remote.Version) string {
-	if v.ETag == "" {
-		return ""
-	}
-	return `"` + v.ETag + `"`
 }
 
 // optionalHeader remembers whether a store rejects a header that a request can do without.

@@ -22,11 +22,23 @@
 // # Fetching
 //
 // [NewSource] returns a [Source]. It compares a file's size and modification time before it opens, removes
-// or renames the file, and again after the last byte of a download.
+// or renames the file. If stat disagrees with the listed version, a new listing decides. A download has these steps:
+//
+//	1 open the file once, and read it in order to its end
+//	2 fstat the handle; if the size or time has changed, read the handle again and compare the content
+//	3 close the file
+//	4 unless the length and step 2 show that the content is whole, stat the name
 //
 // # Files
 //
-// source.go, listing.go and download.go fetch. upload.go has the steps of a delivery, rename.go the last step, inplace.go the upload without a part, and files.go
-// the requests that they share. login.go opens a connection with the help of credentials.go, hostkeys.go
-// and session.go, and pool.go shares the connections. DESIGN.md explains the decisions.
+//	source.go, listing.go, move.go    listing, and removing or moving a file
+//	download.go, reader.go            the steps of a download, and its read requests
+//	version.go                        comparing a file with its listed version
+//	handles.go                        servers that allow one open file
+//	upload.go, rename.go, inplace.go  the steps of a delivery, its last step, and the upload without a part
+//	files.go                          the requests that they share
+//	login.go, session.go              opening a connection, with credentials.go and hostkeys.go
+//	pool.go, watchdog.go              sharing connections, and closing idle or hung ones
+//
+// DESIGN.md explains the decisions.
 package sftp

@@ -113,6 +113,12 @@ func (s *Server) failure(c *conn, err error) error {
 
 // sessionFailure describes a request that got no valid response.
 func (s *Server) sessionFailure(c *conn, err error) error {
+	if c.watchdog.hasFired.Load() {
+		return &remote.Failure{
+			Cause: remote.Unreachable, Reason: fmt.Sprintf("%s is unreachable (its SFTP session has not responded for %s)", s.address, c.watchdog.timeout),
+			Remedy: "if this persists, ask the server's operator to check the SFTP process and its storage",
+		}
+	}
 	if errors.Is(err, sftp.ErrSSHFxConnectionLost) {
 		err = io.EOF
 	}

@@ -35,7 +35,7 @@ func TestLostSessionIsANetworkProblemOnlyIfTheConnectionBroke(t *testing.T) {
 		{errors.New("unimplemented packet type"), nil, remote.Unexpected, "unimplemented packet type"},
 	} {
 		tcp, _ := net.Pipe()
-		lost := &conn{tcp: tcp, ssh: &ssh.Client{Conn: endedConn{err: c.connection}}}
+		lost := &conn{watchdog: &watchdog{}, tcp: tcp, ssh: &ssh.Client{Conn: endedConn{err: c.connection}}}
 		if err := new(Server).failure(lost, c.request); remote.CauseOf(err) != c.cause || !strings.Contains(err.Error(), c.text) || !lost.isBroken {
 			t.Errorf("%v, %v: got %q: %v", c.request, c.connection, remote.CauseOf(err), err)
 		}

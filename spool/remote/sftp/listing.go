@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 	"strings"
 
@@ -29,7 +30,14 @@ type listing struct {
 // walk adds the entries of a directory, whose name is empty or ends in a slash, and then walks its subdirectories.
 func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 	var subdirectories []string
-	for _, st := range entries {
+	slices.SortStableFunc(entries, func(a, b fs.FileInfo) int { return strings.Compare(a.Name(), b.Name()) })
+	for len(entries) > 0 {
+		st, count := entries[0], 1
+		for count < len(entries) && entries[count].Name() == st.Name() && isFile(st) && isFile(entries[count]) {
+			count++
+		}
+		namesakes := entries[:count]
+		entries = entries[count:]
 		e := remote.Entry{Version: remote.Version{Name: dir + st.Name()}, Kind: remote.Irregular}
 		switch {
 		case !remote.IsRelativePath(st.Name()):
@@ -39,16 +47,19 @@ func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 			continue
 		case st.Mode()&fs.ModeSymlink != 0:
 			e.Problem = &remote.Failure{Cause: remote.Rejected, Reason: "it is a symbolic link, and links are not followed", Remedy: remedyRegular}
-		case !st.Mode().IsRegular() || st.Size() < 0:
+		case !isFile(st):
 			e.Problem = &remote.Failure{Cause: remote.Rejected, Reason: "it is not a regular file", Remedy: remedyRegular}
 		default:
-			e = remote.Entry{Version: versionOf(e.Name, st)}
+			next, err := l.listedVersion(e.Name, namesakes)
+			if err != nil {
+				return err
+			}
+			e = remote.Entry{Version: next}
 		}
 		if err := l.add(e); err != nil {
 			return err
 		}
 	}
-	slices.Sort(subdirectories)
 	for _, name := range slices.Compact(subdirectories) {
 		if l.enter != nil && l.enter(name) {
 			if err := l.descend(name); err != nil {
@@ -59,6 +70,43 @@ func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 	return nil
 }
 
+func isFile(st fs.FileInfo) bool { return st.Mode().IsRegular() && st.Size() >= 0 }
+
+// listedVersion returns the version for the files with one name. It sends a request only if there are several.
+func (d directory) listedVersion(name string, files []fs.FileInfo) (remote.Version, error) {
+	if len(files) == 1 {
+		return versionOf(name, files[0]), nil
+	}
+	e, err := d.stat(name)
+	if err != nil && remote.CauseOf(err) == "" {
+		return remote.Version{}, err
+	}
+	return nextVersion(name, files, e), nil
+}
+
+// errUnsearchable is returned for a directory that may be read but not entered.
+var errUnsearchable = fmt.Errorf("the directory lacks its search permission: %w", fs.ErrPermission)
+
+// readDir lists a path on the server. OpenSSH omits each entry that it cannot stat, so a directory without search
+// permission looks empty. A server may have other reasons to deny one request, so all three must fit.
+func (d directory) readDir(dir string) ([]fs.FileInfo, error) {
+	entries, err := d.conn.ReadDir(dir)
+	if err != nil || len(entries) > 0 {
+		return entries, err
+	}
+	for _, probe := range []struct {
+		path string
+		want error
+	}{{dir + "/.", fs.ErrPermission}, {path.Join(dir, probeMark), fs.ErrPermission}, {dir, nil}} {
+		if _, err := d.conn.Lstat(probe.path); err != nil && !isResponse(err) {
+			return nil, err
+		} else if !errors.Is(err, probe.want) {
+			return nil, nil
+		}
+	}
+	return nil, errUnsearchable
+}
+
 const remedyRegular = "ask the partner for a regular file, or leave it out with --exclude"
 
 func (l *listing) descend(name string) error {
@@ -67,7 +115,7 @@ func (l *listing) descend(name string) error {
 		Remedy: "ask the partner to remove any link that forms a cycle",
 	}
 	if strings.Count(name, "/") < maxDepth {
-		entries, err := l.conn.ReadDir(l.path(name))
+		entries, err := l.readDir(l.path(name))
 		if err == nil {
 			return l.walk(name+"/", entries)
 		}

@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,12 +38,12 @@ func (s *Server) dial(ctx context.Context) (*conn, error) {
 		return nil, l.failure(err)
 	}
 	c.ssh = ssh.NewClient(session, channels, requests)
-	if output, err := c.startSFTP(); err != nil {
+	if output, err := c.startSFTP(cmp.Or(s.cfg.ProgressTimeout, defaultProgressTimeout)); err != nil {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return nil, ctx.Err()
 		}
 		if farewell, ok := c.farewell(); ok && farewell.code == tooManyConnections {
-			return nil, s.disconnected(farewell)
+			return nil, s.loginLimit(farewell.text)
 		} else if ok {
 			output.stderr += strings.Trim(farewell.text, `"`)
 		}
@@ -105,6 +106,7 @@ type login struct {
 	isPartial    bool     // the server has accepted one method and requires another
 	sentPassword bool
 	notice       string // the server's words about an expired or locked account
+	limit        string // the server's words about too many logins
 	wantsChange  bool   // the server has asked for a new password
 }
 
@@ -124,6 +126,9 @@ func (l *login) config() *ssh.ClientConfig {
 	config.KeyExchanges = append(ssh.SupportedAlgorithms().KeyExchanges, ssh.InsecureKeyExchangeDH14SHA1)
 	config.BannerCallback = func(text string) error {
 		l.recordNotice(text)
+		if l.methods != nil { // an earlier banner greets every client, and may only state the rules
+			l.limit = cmp.Or(printable(limitNotice.FindString(text)), l.limit)
+		}
 		return nil
 	}
 	config.AuthCallback = func(state *ssh.ClientAuthContext) (ssh.AuthMethod, error) {
@@ -146,6 +151,9 @@ func (l *login) usePassword() (string, error) {
 
 var (
 	expiryNotice = regexp.MustCompile(`(?i).*((password|account).*(expired|locked|disabled)|change your password|password change required).*`)
+	// limitNotice must not match a complaint about failed logins or attempts, after which a repeat risks a ban.
+	limitNotice = regexp.MustCompile(`(?im)^.*((too many|maximum( number of)?) ((allowed|concurrent|simultaneous|active|open|user) )*` +
+		`(connections|sessions|logins|clients|users)|(connection|session|concurrent login) limit).*`)
 	changePrompt = regexp.MustCompile(`(?i)\b(new|old|current)\b.*password`)
 )
 
@@ -191,8 +199,10 @@ func (l *login) failure(err error) error {
 		f := l.expiredPassword()
 		f.CredentialsChanged = l.changed
 		return f
-	case farewell.code == tooManyConnections:
-		return l.disconnected(farewell)
+	case farewell.code == tooManyConnections, limitNotice.MatchString(farewell.text):
+		return l.loginLimit(farewell.text)
+	case l.limit != "":
+		return l.loginLimit(fmt.Sprintf("%q", l.limit))
 	case strings.Contains(text, textRejected), strings.Contains(text, textRejectedPrompt), isDisconnect && l.methods != nil:
 		return l.rejection(farewell.text)
 	case l.sentPassword && remote.IsNetworkError(err): // some servers reject a password in this way
@@ -223,6 +233,15 @@ func (l *login) rejection(farewell string) *remote.Failure {
 		f.Reason += "; the offered methods are " + offered
 	}
 	return f
+}
+
+// loginLimit describes a login that the server has refused because it has too many. It is transient, because the
+// credentials are not at fault. said is the server's quoted text.
+func (s *Server) loginLimit(said string) *remote.Failure {
+	return &remote.Failure{
+		Cause: remote.ServerError, Reason: fmt.Sprintf("%s accepts no further login of user %s at the moment: %s", s.address, s.user, said),
+		Remedy: "if this persists, check which other program uses the account, or ask the server's operator to raise its limit on logins",
+	}
 }
 
 // algorithmFailure lists the server's algorithms in full, because its operator needs them.

@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
@@ -19,6 +20,7 @@ type conn struct {
 	*sftp.Client
 	ssh      *ssh.Client
 	tcp      net.Conn
+	watchdog *watchdog
 	usedAt   time.Time
 	isBroken bool // a request got no valid response
 }
@@ -26,11 +28,22 @@ type conn struct {
 // abort closes the socket, which ends all requests and goroutines of the connection.
 func (c *conn) abort() { _ = c.tcp.Close() }
 
-// isAlive reports whether the SSH server still responds. Any response to the request will do.
-func (c *conn) isAlive() bool {
+func (c *conn) isProFTPD() bool { return bytes.Contains(c.ssh.ServerVersion(), []byte("mod_sftp")) }
+
+// ping reports whether the SSH server responds. Any response to the request will do.
+func (c *conn) ping() bool {
 	_, _, err := c.ssh.SendRequest("keepalive@openssh.com", true, nil)
 	return err == nil
 }
+
+// isAlive is ping for a connection whose session has failed. It closes a connection that takes too long.
+func (c *conn) isAlive() bool {
+	defer time.AfterFunc(remote.ConnectTimeout, c.abort).Stop()
+	return c.ping()
+}
+
+// checkResponse marks the connection as broken after a request whose error the caller otherwise ignores.
+func (c *conn) checkResponse(err error) { c.isBroken = c.isBroken || err != nil && !isResponse(err) }
 
 // farewell closes the connection, and returns the server's disconnect if it has sent one.
 func (c *conn) farewell() (d disconnect, ok bool) {
@@ -39,8 +52,9 @@ func (c *conn) farewell() (d disconnect, ok bool) {
 }
 
 const (
-	// maxIdle is how long an unused connection is trusted. Servers and firewalls drop idle connections.
-	maxIdle = time.Minute
+	// maxIdle is how long an unused connection stays open. Its login may be the only one that the account is
+	// allowed. A caller that returns sooner keeps the connection, so there are at most six logins a minute.
+	maxIdle = 10 * time.Second
 	// limitTime is how long a pool assumes that the server accepts no further connection.
 	limitTime = 10 * time.Minute
 )
@@ -53,7 +67,8 @@ type pool struct {
 	rejection atomic.Pointer[remote.Failure]
 
 	mu           sync.Mutex
-	idle         []*conn
+	idle         []*conn     // the longest idle first
+	logout       *time.Timer // calls closeExpired; nil before the first put
 	inUse        int
 	isDialing    bool          // one login at a time; servers limit unauthenticated connections
 	limitedUntil time.Time     // no connection is opened before it, unless none is in use
@@ -85,13 +100,11 @@ func (p *pool) get(ctx context.Context) (*conn, error) {
 func (p *pool) reserve() (*conn, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for len(p.idle) > 0 {
-		c := p.idle[len(p.idle)-1]
-		if p.idle = p.idle[:len(p.idle)-1]; time.Since(c.usedAt) < maxIdle {
-			p.inUse++
-			return c, nil
-		}
-		c.abort()
+	if last := len(p.idle) - 1; last >= 0 {
+		c := p.idle[last]
+		p.idle = p.idle[:last]
+		p.inUse++
+		return c, nil
 	}
 	if !p.isDialing && (p.inUse == 0 || time.Now().After(p.limitedUntil)) {
 		p.isDialing = true
@@ -147,7 +160,28 @@ func (p *pool) put(c *conn, works bool) {
 	if p.inUse--; works {
 		c.usedAt, p.idle = time.Now(), append(p.idle, c)
 	}
+	p.closeExpiredLocked()
 	p.wakeLocked()
+}
+
+func (p *pool) closeExpired() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.closeExpiredLocked()
+}
+
+// closeExpiredLocked closes the connections that have been idle for maxIdle, and sets the timer for the next one.
+func (p *pool) closeExpiredLocked() {
+	for len(p.idle) > 0 && time.Since(p.idle[0].usedAt) >= maxIdle {
+		p.idle[0].abort()
+		p.idle = p.idle[1:]
+	}
+	if p.logout != nil {
+		p.logout.Stop()
+	}
+	if len(p.idle) > 0 {
+		p.logout = time.AfterFunc(maxIdle-time.Since(p.idle[0].usedAt), p.closeExpired)
+	}
 }
 
 // closeIdle closes the idle connections and forgets the server's limit.
@@ -158,6 +192,7 @@ func (p *pool) closeIdle() {
 		c.abort()
 	}
 	p.idle, p.limitedUntil = nil, time.Time{}
+	p.closeExpiredLocked() // stops the timer
 }
 
 func (p *pool) wakeLocked() {

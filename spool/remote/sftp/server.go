@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -46,6 +47,8 @@ type Config struct {
 	ProbeName string
 	// Overwrite replaces a file of the same name instead of choosing another name.
 	Overwrite bool
+	// ProgressTimeout is how long requests may wait for a response while the link is free. The default is five minutes.
+	ProgressTimeout time.Duration
 	// Dial connects to the server through a proxy. Its errors must be of type *remote.Failure. With nil,
 	// the connection is direct.
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"`

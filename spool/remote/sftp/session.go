@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/pkg/sftp"
 
@@ -23,7 +24,7 @@ type sessionOutput struct {
 const maxOutputBytes = 1024
 
 // startSFTP starts the SFTP session after the login. If that fails, it closes the connection.
-func (c *conn) startSFTP() (sessionOutput, error) {
+func (c *conn) startSFTP(progressTimeout time.Duration) (sessionOutput, error) {
 	session, err := c.ssh.NewSession()
 	if err != nil {
 		c.abort()
@@ -36,10 +37,19 @@ func (c *conn) startSFTP() (sessionOutput, error) {
 	buffered := bufio.NewReader(stdout)
 	recorded := &prefixRecorder{Reader: buffered}
 	if err = session.RequestSubsystem("sftp"); err == nil {
-		c.Client, err = sftp.NewClientPipe(recorded, stdin, sftp.UseConcurrentWrites(true))
+		c.watchdog = newWatchdog(progressTimeout, func() { c.ping() }, c.abort)
+		c.Client, err = sftp.NewClientPipe(
+			&responseReader{Reader: recorded, watchdog: c.watchdog}, &requestWriter{WriteCloser: stdin, watchdog: c.watchdog}, sftp.UseConcurrentWrites(true))
 	}
 	if err == nil {
-		go func() { _, _ = io.Copy(io.Discard, stderr) }() // ends with the connection
+		// These goroutines end with the connection.
+		closed := make(chan struct{})
+		go func() { _, _ = io.Copy(io.Discard, stderr) }()
+		go func() {
+			defer close(closed)
+			_ = c.ssh.Wait() // the requests report the error
+		}()
+		go c.watchdog.watchLoop(closed)
 		return sessionOutput{}, nil
 	}
 	var output sessionOutput
@@ -88,6 +98,8 @@ func (s *Server) accountFailure(output sessionOutput, err error, timedOut bool) 
 	switch lower := strings.ToLower(said); {
 	case strings.Contains(lower, "password") && expiryNotice.MatchString(said):
 		return s.expiredPassword()
+	case limitNotice.MatchString(output.stdout + "\n" + output.stderr):
+		return s.loginLimit(fmt.Sprintf("%q", said))
 	case strings.Contains(lower, "account is") && strings.Contains(lower, "not available"):
 		f.Reason += fmt.Sprintf("the account's shell is nologin (%q)", said)
 		f.Remedy = "ask the server's operator to use internal-sftp, which needs no shell"
