@@ -46,6 +46,6 @@ func inUse(lock string) bool {
 	if err != nil {
 		return true
 	}
-	_ = f.Close() // nothing was written
+	_ = datadir.Unlock(f) // nothing was written
 	return false
 }

@@ -246,7 +246,7 @@ func (n *Node) closeAll() error {
 		errs = append(errs, n.network.Forget())
 	}
 	if n.lock != nil {
-		errs = append(errs, n.lock.Close())
+		errs = append(errs, datadir.Unlock(n.lock))
 	}
 	return errors.Join(errs...)
 }

@@ -141,6 +141,24 @@ func TestRetriedLostOutputIsDeliveredAgain(t *testing.T) {
 	}
 }
 
+func TestChangedInputIsDeliveredAgain(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	script := `cd "$0"; test $RELAY_NAME = b && exit; test -e id || { echo $RELAY_FILE_ID >id; echo x >"$1"; exit 65; }; ` +
+		`test $RELAY_FILE_ID = "$(cat id)" && echo "$(cat "$1") $RELAY_POSSIBLE_DUPLICATE" >new && mv new result`
+	cfg := each.Config{Inbox: p.collector.path("in"), Command: []string{"sh", "-c", script, p.collector.dir, "{}"}, Parallel: 1, Tries: 1}
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- each.Run(ctx, t.Context(), cfg) }()
+	defer func() { stop(); p.sender.must(<-ended) }()
+	dead := p.collector.inboxes.DeadLetters(func(outbox.DeadEntry) bool { return true })[0]
+	nodetest.Eventually(t, "the dead letter", func() (found bool, _ string) {
+		p.sender.must(dead.Retry(ctx, func(httpapi.DeadFile) bool { found = true; return true }))
+		return found, ""
+	})
+	awaitFile(t, p.sender.Node, p.collector.path("result"), "a 1\n")
+}
+
 func TestFileThatHasLostItsTagStaysRetainedAfterAFailure(t *testing.T) {
 	t.Parallel()
 	p := newRetainingPair(t)
@@ -235,4 +253,20 @@ collectors: [ { spool: a-in, cluster: a, acknowledge: processed } ]
 		targets := r.Spools().Spools[0].Targets
 		return len(targets) == 1 && strings.Contains(targets[0].Unprotected, "runs on this node"), fmt.Sprintf("%+v", targets)
 	})
+}
+
+// Only the node's own records show that the first directory was away, because it is replaced while the node is stopped.
+func TestInboxThatReturnsEmptiedIsRefilled(t *testing.T) {
+	t.Parallel()
+	p := newRetainingPair(t)
+	in := p.collector.path("in")
+	p.sender.must(p.collector.Close())
+	p.sender.must(errors.Join(os.Rename(in, in+".first"), os.Mkdir(in, 0o750)))
+	p.collector.start()
+	p.sender.must(p.collector.Close())
+	p.sender.must(errors.Join(os.Remove(in+".first/a"), os.RemoveAll(in), os.Rename(in+".first", in)))
+	p.collector.start()
+	p.awaitFiles("a", "b")
+	p.awaitRetained(2)
+	p.processA()
 }

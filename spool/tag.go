@@ -7,16 +7,19 @@ import (
 )
 
 // The tag of a file is the extended attribute that an inbox sets when it publishes the file. It has
-// up to five lines, of which only the first is always present:
+// up to six lines, of which only the first is always present:
 //
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
 //	#<tracking id>             only in an inbox that acknowledges processed files
+//	=<file id>                 only if the file may be published a second time
 //	@<name of the sender>
 //	possible-duplicate
 const (
 	// TrackingTag precedes the [TrackingID] in a tag.
 	TrackingTag = "\n#"
+	// FileIDTag precedes the [FileID] in a tag.
+	FileIDTag = "\n="
 	// SenderTag precedes the name of the sender in a tag.
 	SenderTag = "\n@"
 	// DuplicateTag is the last line of the tag of a file that is a possible duplicate.
@@ -54,10 +57,30 @@ func NewTrackingID(ledgerKey []byte) TrackingID {
 
 // TrackingIDOf returns the tracking id in a file's tag, or "" if it has no valid one.
 func TrackingIDOf(tag string) TrackingID {
-	_, rest, _ := strings.Cut(tag, TrackingTag)
-	id, _, _ := strings.Cut(rest, "\n")
-	if len(id) != 2*trackingIDBytes || strings.Trim(id, "0123456789abcdef") != "" {
+	return TrackingID(hexLine(tag, TrackingTag, trackingIDBytes))
+}
+
+// FileID is the same for all copies of a file that its sender delivers, also to different collectors.
+// Consumers deduplicate by it. It has 32 lower-case hexadecimal digits.
+type FileID string
+
+const fileIDBytes = 16
+
+// NewFileID derives a file id from the bytes that identify a file at its sender.
+func NewFileID(identity []byte) FileID {
+	sum := sha256.Sum256(identity)
+	return FileID(hex.EncodeToString(sum[:fileIDBytes]))
+}
+
+// FileIDOf returns the file id in a file's tag, or "" if it has no valid one.
+func FileIDOf(tag string) FileID { return FileID(hexLine(tag, FileIDTag, fileIDBytes)) }
+
+// hexLine returns the rest of the line that begins with prefix, or "" unless it encodes the given number of bytes.
+func hexLine(tag, prefix string, bytes int) string {
+	_, rest, _ := strings.Cut(tag, prefix)
+	text, _, _ := strings.Cut(rest, "\n")
+	if len(text) != 2*bytes || strings.Trim(text, hexDigits) != "" {
 		return ""
 	}
-	return TrackingID(id)
+	return text
 }

@@ -85,6 +85,9 @@ func (m *Mounts) last(path string) datadir.Directory {
 	return m.saved.Get(path)
 }
 
+// LastID returns the id of the outbox or ledger that was last open at path, or "" if there is no record.
+func (m *Mounts) LastID(path string) string { return m.last(path).ID }
+
 // CheckSpool returns an error if the file system of a known outbox or inbox is not mounted.
 // A directory that was moved to another file system is recognized by its id, which idAt reads.
 func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error)) error {

@@ -118,6 +118,20 @@ func (n *Network) recordLoop(previous fsm.Table) {
 	}
 }
 
+// Removals returns when collectors have last left a cluster, by the name of their node.
+func (n *Network) Removals(cluster string) map[string]time.Time {
+	if n.former.Index == nil {
+		return nil
+	}
+	left := map[string]time.Time{}
+	for _, c := range n.former.All() {
+		if at := time.UnixMilli(c.LeftMS); c.Cluster == cluster && at.After(left[c.NodeName]) {
+			left[c.NodeName] = at
+		}
+	}
+	return left
+}
+
 // FormerCollectors returns the name of the last node of each collector that has left the table, by queue name.
 // The caller owns the map.
 func (n *Network) FormerCollectors() map[string]string { return n.former.nodeNames() }

@@ -77,7 +77,7 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	if err != nil {
 		return r, err
 	}
-	defer func() { err = errors.Join(err, datadir.GiveToOwner(cfg.DataDir), lock.Close()) }()
+	defer func() { err = errors.Join(err, datadir.GiveToOwner(cfg.DataDir), datadir.Unlock(lock)) }()
 	raft := filepath.Join(cfg.DataDir, "raft")
 	found, err := consensus.Inspect(raft)
 	if err != nil {

@@ -61,7 +61,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, BySender: c.BySender, Numbered: c.Numbered,
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: in.publishedFunc(r, record), Recovered: record.recovered,
-		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, Monitor: &r.monitor,
+		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
 	}
 	if former != "" {
 		return inbox.OpenMoved(in.life, cfg, former)
@@ -116,7 +116,7 @@ func (in *Inboxes) checkOne(r *role, timeout time.Duration) {
 }
 
 func (in *Inboxes) checkLocked(r *role) error {
-	defer r.each.refresh()
+	defer r.refreshEachLocked()
 	var box *inbox.Inbox
 	var err error
 	if r.open == nil {

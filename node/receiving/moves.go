@@ -1,6 +1,7 @@
 package receiving
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -46,6 +47,18 @@ func (in *Inboxes) OwnerAt(path string) fsm.CollectorID {
 		return ""
 	}
 	return owner
+}
+
+// wasAway reports whether a collector last used another ledger than the one that is in its directory now.
+// If the record of that ledger is gone, a change of the path counts.
+func (in *Inboxes) wasAway(c config.Collector) bool {
+	lastPath := cmp.Or(in.paths.Get(string(c.ID)), c.Spool)
+	lastID := in.cfg.Mounts.LastID(lastPath)
+	if lastID == "" {
+		return lastPath != c.Spool
+	}
+	id, err := inbox.LedgerIDAt(c.Spool)
+	return err != nil || id.String() != lastID
 }
 
 // formerDir returns the directory from which a collector must import its record of deliveries, or "".

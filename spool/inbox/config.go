@@ -45,6 +45,9 @@ type Config struct {
 	AcknowledgeProcessed bool
 	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.
 	Journal Journal
+	// WasAway says that the collector has used another inbox since this one was last open. With
+	// AcknowledgeProcessed, Open then forgets the absent files, so that their senders deliver them again.
+	WasAway bool
 	// FileMode is the mode of published files, regardless of the umask. 0 means 0o640.
 	FileMode fs.FileMode
 	// Group is the name or number of the group of published files. "" keeps the system's default.

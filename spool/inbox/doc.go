@@ -9,6 +9,7 @@
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. follow.go and move.go continue in another directory.
 // tag.go writes a file's extended attribute, and processed.go reports whether files are processed.
+// continuity.go forgets the absent files of an inbox that was away, copied or restored.
 // forget.go makes senders deliver a file again that its consumer has lost.
 // provenance.go keeps what the history needs through a crash. The package does not depend on the network or on clusters.
 //
@@ -87,6 +88,8 @@
 //	           times   → last file published (8), consumer last kept up (8) or 0
 //	           number  → the highest number given to a file (8); absent if none was
 //	           last    → k row: the last row that became DELIVERED, with its provenance
+//	           location  → 01 | identity of the inbox directory | identity of ledger.db
+//	           processed → 01 | k …: the items that were processed at the last Close
 //	prepared   k       → row        after S5, before S9
 //	delivered  k       → row        until settled or expired
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
@@ -103,6 +106,10 @@
 //	provenance  03 | time in microseconds (8) | 01 if a possible duplicate, else 00
 //	     | the sender's proof (1) | length (2) its token | length (2) its name
 //	     | length (2) its node | length (2) hops
+//
+//	identity  inode number (8) | generation or 0 (8) | birth time in nanoseconds or 0 (8)
+//
+// Only an inbox with [Config.AcknowledgeProcessed] writes location and processed. Version 0.5.0 ignores both.
 //
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.

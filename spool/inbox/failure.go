@@ -101,6 +101,9 @@ func (p *publisher) reopen() (published map[itemKey]row, err error) {
 	if published, err = in.recover(p.ctx, false); err != nil {
 		return nil, err
 	}
+	if err := in.checkContinuity(false); err != nil { // ledger.db may be another file now
+		return nil, err
+	}
 	in.index.setReason("")
 	in.log.Debug("inbox is accepting files again")
 	return published, nil

@@ -22,6 +22,10 @@ func (in *Inbox) Forget(ids []spool.TrackingID) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", spool.ErrIO, err)
 	}
+	return in.forgetKeys(keys)
+}
+
+func (in *Inbox) forgetKeys(keys []itemKey) (err error) {
 	p := in.publisher
 	p.workMu.Lock()
 	defer p.workMu.Unlock()

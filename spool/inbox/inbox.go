@@ -143,7 +143,14 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 			return err
 		}
 	}
-	if _, err = in.recover(ctx, !hadStage); err != nil || former == nil {
+	if _, err = in.recover(ctx, !hadStage); err != nil {
+		return err
+	}
+	wasAway := in.cfg.WasAway
+	if former != nil {
+		wasAway = former.phase == stopped // otherwise it had this ledger; see openNext
+	}
+	if err := in.checkContinuity(wasAway); err != nil || former == nil {
 		return err
 	}
 	return in.saveNumber()
@@ -213,7 +220,12 @@ func (in *Inbox) setAside(from disk.Dir, name, reason string) error {
 // Stagings are abandoned, and the next start finds their stage files. Later calls of other methods
 // return ErrClosed. Close is idempotent.
 func (in *Inbox) Close() error {
-	in.stop()
+	if in.phase == running {
+		in.stop()
+		if err := in.recordProcessed(); err != nil { // only a copy of the inbox needs the record
+			in.log.Debug("cannot record which files are processed", "err", err)
+		}
+	}
 	return in.release()
 }
 

@@ -53,6 +53,8 @@ type ledgerWrite struct {
 	sweep      []epochKey          // epochs that may have rows below their watermark
 	now        time.Time           // rows that have expired by this time are dropped
 	times      []byte              // stored in the meta bucket; see unread.encodeTimes
+	location   []byte              // stored in the meta bucket; see checkContinuity
+	processed  []byte              // stored in the meta bucket; see recordProcessed
 }
 
 func (w *ledgerWrite) empty() bool {
@@ -85,10 +87,8 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 	if err := storeNumber(tx, w.prepare); err != nil {
 		return nil, err
 	}
-	if w.times != nil {
-		if err := tx.Bucket(bucketMeta).Put(metaTimes, w.times); err != nil {
-			return nil, err
-		}
+	if err := errors.Join(putMeta(tx, metaTimes, w.times), putMeta(tx, metaLocation, w.location), putMeta(tx, metaProcessed, w.processed)); err != nil {
+		return nil, err
 	}
 	for _, k := range w.undo {
 		if err := prepared.Delete(k.ledgerKey()); err != nil {
@@ -118,6 +118,14 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 		return nil, err
 	}
 	return sweep(tx, w.sweep)
+}
+
+// putMeta stores a value in the meta bucket, unless the value is nil.
+func putMeta(tx *bbolt.Tx, key, value []byte) error {
+	if value == nil {
+		return nil
+	}
+	return tx.Bucket(bucketMeta).Put(key, value)
 }
 
 // deliver performs S9. It keeps no row for a plain upload, which cannot be looked up again, or for

@@ -27,7 +27,7 @@ func OpenMoved(ctx context.Context, cfg Config, formerDir string) (*Inbox, error
 		return nil, err
 	}
 	formerCfg := cfg
-	formerCfg.Dir = formerDir
+	formerCfg.Dir, formerCfg.WasAway = formerDir, false
 	formerCfg.AcknowledgeProcessed = cfg.AcknowledgeProcessed && !lacksTags(formerDir) // that may be the reason for the move
 	former, err := Open(ctx, formerCfg)
 	if err != nil {

@@ -17,13 +17,15 @@ type Taken struct {
 }
 
 // Journal returns the state of each taken file according to the records of the consumer. The result has
-// the order of files. It is [spool.ProcessingDone] for a file of which the consumer has no record.
+// the order of files. It is [spool.ProcessingDone] for a file of which the consumer has no record. A final
+// state must survive a power cut.
 type Journal func(inbox disk.Dir, files []Taken) ([]spool.Processing, error)
 
 // AcknowledgesProcessed reports whether senders should retain their files until they are processed.
 func (in *Inbox) AcknowledgesProcessed() bool { return in.cfg.AcknowledgeProcessed }
 
-// States returns the state of each file, in the order of the idempotency keys. It changes nothing.
+// States returns the state of each file, in the order of the idempotency keys. It syncs the directories of
+// the files whose state is final, and forgets the files of which the consumer needs a refill.
 //
 // A file moves from stage/ to the inbox and from there into the consumer's journal. States looks in the
 // same order, so it cannot miss a file that moves meanwhile.
@@ -39,21 +41,52 @@ func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 		return nil, fmt.Errorf("%w: the inbox does not acknowledge processed files", errors.ErrUnsupported)
 	}
 	states := make([]spool.Processing, len(keys))
-	var taken []Taken
-	var takenAt []int // the index in keys of each taken file
+	var rows []row
+	var rowAt []int // the index in keys of each row
 	for i, key := range keys {
 		r, state, err := in.findPublished(key)
 		if err != nil {
 			return nil, err
 		}
-		if state == rowNone || state == rowSettled {
-			states[i].State = spool.ProcessingUnknown
-			continue
+		if states[i].State = spool.ProcessingUnknown; state != rowNone && state != rowSettled {
+			rows, rowAt = append(rows, r), append(rowAt, i)
 		}
+	}
+	known, err := in.statesOf(rows)
+	// A directory that was deleted or replaced has lost its files without processing them.
+	if err := in.dirs.checkInPlace(); err != nil {
+		return nil, fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
+	}
+	var refills []itemKey
+	for j, i := range rowAt {
+		if known[j].NeedsRefill { // the state stays unknown
+			refills = append(refills, rows[j].key)
+		} else {
+			states[i] = known[j]
+		}
+	}
+	if len(refills) > 0 {
+		if err := in.forgetKeys(refills); err != nil {
+			return nil, err
+		}
+	}
+	return states, nil
+}
+
+// statesOf returns the state of each published file. A final state is durable: consumers seldom sync the
+// inbox, and a power cut would otherwise bring back a file that its sender has released.
+func (in *Inbox) statesOf(rows []row) ([]spool.Processing, error) {
+	states := make([]spool.Processing, len(rows))
+	var taken []Taken
+	var takenAt []int // the index in rows of each taken file
+	for i, r := range rows {
 		file := Taken{Path: r.publishedAs, ID: r.key.trackingID()}
 		unread, err := in.isUnread(file)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
+			return nil, err
 		}
 		if states[i].State = spool.ProcessingPending; !unread {
 			taken, takenAt = append(taken, file), append(takenAt, i)
@@ -61,14 +94,16 @@ func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 	}
 	outcomes, err := in.readJournal(taken)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
+		return nil, err
 	}
+	var finished []string
 	for j, i := range takenAt {
-		states[i] = outcomes[j]
+		if states[i] = outcomes[j]; outcomes[j].State.Final() {
+			finished = append(finished, taken[j].Path)
+		}
 	}
-	// A directory that was deleted or replaced has lost its files without processing them.
-	if err := in.dirs.checkInPlace(); err != nil {
-		return nil, fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
+	if err := disk.SyncRemovals(in.dirs.root.Dir, finished); err != nil {
+		return nil, err
 	}
 	return states, nil
 }

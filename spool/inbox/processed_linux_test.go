@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -450,4 +451,55 @@ func TestForgottenFileIsPublishedAgain(t *testing.T) {
 	wantStates(t, in, "after a restart", "processed, unknown, unknown", keys...)
 	want(t, "duplicate", mustPut(t, in, keys[1], names[1], "content").Duplicate, false)
 	wantStates(t, in, "delivered again", "pending", keys[1])
+}
+
+// The consumer removes files and a directory without a sync.
+func TestProcessedFilesDoNotReturnAfterAPowerCut(t *testing.T) {
+	dir, fd := mustTagDir(t), disktest.New(t)
+	in := mustFaultInbox(t, dir, fd, acknowledgeProcessed)
+	paths := []string{"unread/a", "a", "b", "x/y/a", "x/y/b", "x/moved/a"}
+	var keys []string
+	for i, path := range paths {
+		keys = append(keys, testID(uint64(i+1)))
+		mustPut(t, in, keys[i], path, "content")
+	}
+	synced := func() (dirs []string) {
+		for _, op := range fd.Ops() {
+			if op.Kind == "dirsync" {
+				dirs = append(dirs, "."+strings.TrimPrefix(op.Dir, dir))
+			}
+		}
+		return dirs
+	}
+	fd.Reset()
+	wantStates(t, in, "unread", "pending, pending", keys[:2]...)
+	want(t, "syncs for unread files", len(synced()), 0)
+
+	root, err := fd.Open(dir)
+	wantErr(t, "open", err, nil)
+	consumer := disk.NewTree(root)
+	for _, path := range paths[1:5] {
+		wantErr(t, "remove", consumer.Remove(path), nil)
+	}
+	x, err := consumer.OpenDir("x")
+	wantErr(t, "open", err, nil)
+	wantErr(t, "rename", errors.Join(x.Rename("moved", x, "done"), x.Close(), consumer.Close()), nil)
+	wantStates(t, in, "removed", "pending"+strings.Repeat(", processed", 5), keys...)
+	want(t, "synced directories", synced(), []string{"./x/y", "./x", "."})
+
+	fd.CutPower()
+	_ = in.Close()
+	fd.Restore(nil, dir)
+	back := slices.DeleteFunc(paths[1:], func(path string) bool { _, err := os.Stat(filepath.Join(dir, path)); return err != nil })
+	want(t, "files that are back", strings.Join(back, " "), "")
+}
+
+func TestFileIsNotProcessedIfItsRemovalCannotBeSynced(t *testing.T) {
+	dir, fd := mustTagDir(t), disktest.New(t)
+	in := mustFaultInbox(t, dir, fd, acknowledgeProcessed)
+	mustPut(t, in, testID(1), "a", "one")
+	mustRemove(t, dir, "a")
+	fd.FailWhen(faultOnce("dirsync", "", func() error { return syscall.EIO }))
+	_, err := in.States([]string{testID(1)})
+	wantErr(t, "States", err, spool.ErrIO)
 }

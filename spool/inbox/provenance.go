@@ -25,6 +25,8 @@ type Provenance struct {
 	Hops   string // the ids of the nodes that the file has passed according to its sender; "" if unknown
 	// PossibleDuplicate reports that another collector may have published the file too.
 	PossibleDuplicate bool
+	// MTime is the modification time that the sender has stated, or zero. The ledger does not keep it.
+	MTime time.Time
 }
 
 // provenanceFlag precedes the provenance in a row. It differs from the flags that earlier versions read.

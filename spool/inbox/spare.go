@@ -100,6 +100,7 @@ func (p *publisher) fillSpare(s *staging, content []byte) bool {
 	if names.choose(&r) != nil || len(r.encode()) > maxAheadRow {
 		return false
 	}
+	s.row.digest = r.digest // for the tag
 	if !p.syncSpare(s, content, r) {
 		_ = p.dropSpare() // on failure, the next renewal drops it
 		return false

@@ -21,6 +21,9 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 	if in.cfg.AcknowledgeProcessed {
 		tag += spool.TrackingTag + string(k.trackingID())
 	}
+	if in.cfg.AcknowledgeProcessed || a.PossibleDuplicate || k.mayFailOver() {
+		tag += spool.FileIDTag + string(k.fileID(a))
+	}
 	if a.From != "" {
 		tag += spool.SenderTag + a.From
 	}
@@ -30,9 +33,31 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 	return tag
 }
 
+// mayFailOver reports whether the sender may deliver the item to another collector too.
+func (k itemKey) mayFailOver() bool {
+	return k.kind == keyForeign || k.kind == keyItem && k.id().Seq&spool.FixedBit == 0
+}
+
+// fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a
+// stand-in. The name and the digest keep two items apart that have the same seq in different epochs.
+// The derivation must never change, because collectors of different versions must agree.
+func (k itemKey) fileID(a spool.Arrival) spool.FileID {
+	if k.kind == keyItem {
+		id := k.id()
+		k = idKey(spool.ID{Spool: id.Spool, Seq: id.Seq})
+	}
+	identity := k.ledgerKey()
+	if a.Digest != nil {
+		identity = append(identity, a.Digest[:]...)
+	}
+	return spool.NewFileID(append(identity, a.Name...))
+}
+
 // writeTag sets the tag of a stage file or the spare. The sync of the content makes the tag durable.
 func (s *staging) writeTag(f disk.File) error {
-	tag := s.in.tagOf(s.row.key, s.arrival)
+	a := s.arrival
+	a.Digest = &s.row.digest // the sender need not announce it
+	tag := s.in.tagOf(s.row.key, a)
 	if tag == "" {
 		return nil
 	}
