@@ -18,6 +18,9 @@ type Delivery struct {
 	PublishedAs string    `json:"published_as,omitempty"` // the name in the inbox, if it differs from Name
 	Size        int64     `json:"size"`                   // in bytes
 	SHA256      string    `json:"sha256,omitempty"`       // omitted if the collector runs bucket-relay for Node.js and reported none
+	// Modified is the file's modification time at its sender, in whole seconds. It is omitted if it is unknown, as
+	// in a record of version 0.5.0.
+	Modified *time.Time `json:"modified,omitempty"`
 	// Sender is the name of the sending node or site, its id if the name is unknown, or the word "token" and the
 	// id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.
 	Sender string `json:"sender,omitempty"`

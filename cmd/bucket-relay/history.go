@@ -85,7 +85,7 @@ apostrophe. Use --json for the exact names.`,
 		if *allSites {
 			f.Sites = append(f.Sites, httpapi.AllSites)
 		}
-		if err := f.Check(); err != nil {
+		if err := errors.Join(f.Check(), spool.CheckNoList(f.Match)); err != nil {
 			return usageError{err}
 		}
 		table := &historyTable{w: c.stdout, wide: *wide}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func newResend() *cobra.Command {
@@ -72,7 +73,7 @@ terminal, it requires --yes. It ends when the files are queued, and
 			recipient = cmp.Or(known.OfQueue(queue), r.To)
 			r.To = cmp.Or(queue, r.To)
 		}
-		if err := r.Check(); err != nil {
+		if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
 			return usageError{err}
 		}
 		r.Spool, r.DryRun = *outbox, true

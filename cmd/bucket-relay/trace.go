@@ -243,7 +243,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 		} else if s.Now {
 			verb = "is"
 		}
-		if s.Queue == "" {
+		if s.From != "" { // a download of `fetch`
+			where = "in outbox " + s.Spool
+		} else if s.Queue == "" {
 			where = "in inbox " + withID(s.CollectorName, s.Spool, wide)
 		}
 		return verb + " a dead letter " + where + sinceText(s) + because(s.Reason) + attemptsText(s)

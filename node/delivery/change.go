@@ -123,8 +123,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 
 // moveTo moves files for an operator. It returns their number and the files that stay.
 func (u *Uploader) moveTo(ctx context.Context, from, target *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
-	moved, left, err := from.Move(ctx, items, target)
-	u.events.moved(from.Name(), target.Name(), moved, "requested by an operator")
+	moved, left, err := u.events.move(ctx, from, target, items, reasonOperator)
 	target.Return(moved...)
 	return len(moved), left, err
 }

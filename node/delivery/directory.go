@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,10 +63,10 @@ func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error
 	return items, err
 }
 
-// removeDelivered removes delivered files. It returns their number, and the files that stay because
-// they have changed since they were sent. If a removal fails for another reason, the directory keeps
-// the file for takeDueRemovals, so the file is never sent to another collector.
-func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed []*file) {
+// removeDelivered removes delivered files. It returns their number, and the files that stay because they have
+// changed since they were sent, or because they differ from their receipts. If a removal fails for another reason,
+// the directory keeps the file for takeDueRemovals, so the file is never sent to another collector.
+func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed, differing []*file) {
 	errs, err := d.files.Finish(ctx, itemsOf(files))
 	var failed []*file
 	for i, f := range files {
@@ -73,6 +74,9 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 		case errors.Is(errs[i], outbox.ErrChanged):
 			d.events.log.Warn("file changed after it was delivered; sending it again as a new file", "item", f.item.ID, "name", f.item.Name)
 			changed = append(changed, f)
+		case errors.Is(errs[i], outbox.ErrDiffers):
+			f.setDiffering(&differingError{cause: errs[i], state: cmp.Or(f.outcome, spool.ProcessingPending)})
+			differing = append(differing, f)
 		case err != nil || errs[i] != nil:
 			failed = append(failed, f)
 			if err == nil && !errors.Is(errs[i], outbox.ErrBusy) {
@@ -90,7 +94,7 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 	if err != nil || allRemoved {
 		d.setFault(opRemove, err)
 	}
-	return len(files) - len(failed) - len(changed), changed
+	return len(files) - len(failed) - len(changed) - len(differing), changed, differing
 }
 
 // pendingRemovals returns the number of delivered files that could not be removed, and the time of
@@ -150,7 +154,9 @@ func (d *directory) deadLetter(ctx context.Context, files []*file) (kept []*file
 			Pending: []string{string(d.collector)}, Attempts: f.attempts,
 			InDoubt: f.duplicate || f.inDoubt() || f.item.FromEarlierRun && f.code == codeMaxAge,
 		}
-		if reasons[i].InDoubt {
+		if f.code == outbox.CodeDiffers {
+			reasons[i].Reason += "; " + differingRemedy(f.item)
+		} else if reasons[i].InDoubt {
 			reasons[i].Reason += "; a collector may have published it, so a retry can duplicate it"
 		}
 	}

@@ -146,11 +146,10 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	left := items
 	target, err := q.u.outbox.Queue(outbox.QueueName(string(q.cluster), string(to)))
 	if err == nil {
-		moved, left, err = q.dir.files.Move(q.u.ctx, items, target)
 		q.mu.Lock()
 		reason := q.collector.failureText()
 		q.mu.Unlock()
-		q.u.events.moved(q.name, target.Name(), moved, reason)
+		moved, left, err = q.u.events.move(q.u.ctx, q.dir.files, target, items, reason)
 		target.Return(moved...)
 		q.u.attach(target) // also without moved files: moves that are not durable yet appear later
 	}

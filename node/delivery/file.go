@@ -31,8 +31,11 @@ type file struct {
 	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
 	duplicate  bool      // another collector may have it already
 	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
+	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
 	recalled   bool      // a recall has asked for the file
 	standIn    standInState
+
+	outcome spool.ProcessingState // the final state of a retained file; otherwise empty
 }
 
 // newFile returns the state of a file, starting from the note that its last owner left.

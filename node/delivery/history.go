@@ -1,17 +1,23 @@
 package delivery
 
 import (
+	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // maxLoggedDeadLetters is how many dead letters of one batch are logged individually.
 const maxLoggedDeadLetters = 5
+
+// reasonOperator is the reason of a move by `queue move`.
+const reasonOperator = "requested by an operator"
 
 // recorder writes what happens to an outbox's files to the history and the log. It is safe for
 // concurrent use.
@@ -55,7 +61,7 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		e := history.Event{
 			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256,
 			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
-			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i),
+			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i), MTime: history.Seconds(f.item.MTime),
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -91,9 +97,44 @@ func (r *recorder) outcomes(query *query, changes []change) {
 	r.history.Record(events)
 }
 
-// moved records files that have moved to another queue.
-func (r *recorder) moved(from, to string, items []outbox.Item, reason string) {
-	r.record(history.Moved, from, items, func(_ int, e *history.Event) { e.To, e.Reason = to, reason })
+// move is [outbox.Queue.Move], and records each file that has left. The history needs a file's former id to end
+// its deliveries from that queue.
+func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string) (moved, left []outbox.Item, err error) {
+	moved, left, err = from.Move(ctx, items, to)
+	gone, renamed := without(items, left), moved
+	r.record(history.Moved, from.Name(), gone, func(i int, e *history.Event) {
+		switch it := gone[i]; {
+		case len(renamed) > 0 && renamed[0].Name == it.Name && renamed[0].Size == it.Size:
+			e.FormerID, e.ID, renamed = e.ID, renamed[0].ID.String(), renamed[1:]
+		case err == nil || len(moved) > 0: // otherwise the outbox finishes the move later
+			e.Kind = history.Vanished
+			return
+		}
+		e.To, e.Reason = to.Name(), reason
+	})
+	return moved, left, err
+}
+
+// reroute is [outbox.Outbox.Reroute] for an operator, and records a move to the first recipient of each file.
+func (r *recorder) reroute(ctx context.Context, o *outbox.Outbox, from *outbox.Queue, items []outbox.Item, admit func(intake.File) intake.File) (int, []outbox.Item, error) {
+	to := make(map[string]string, len(items)) // by name
+	n, left, err := o.Reroute(ctx, from, items, func(f intake.File) intake.File {
+		routed := admit(f)
+		if len(routed.To) > 0 {
+			to[f.Name] = routed.To[0].Queue
+		}
+		return routed
+	})
+	if n > 0 {
+		r.record(history.Moved, from.Name(), without(items, left), func(_ int, e *history.Event) { e.To, e.Reason = to[e.Name], reasonOperator })
+	}
+	return n, left, err
+}
+
+// without returns the items that are not in left.
+func without(items, left []outbox.Item) []outbox.Item {
+	isLeft := idsOf(left)
+	return slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return isLeft[it.ID] })
 }
 
 // deadLetters records the result of [outbox.Queue.DeadLetter]: all items that are not in left have

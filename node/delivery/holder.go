@@ -37,6 +37,8 @@ type holding struct {
 	failed int // files in the state failed
 	behind int // files in a final state; only an ordered queue keeps them
 
+	unstored unstored
+
 	query    *query          // the query whose response is awaited, or nil
 	leads    []*retainedFile // the files whose state the last query has changed, oldest first
 	distrust string          // why the loop must forget the receipts, or ""

@@ -270,15 +270,16 @@ func (q *queue) dispose(t *triage) {
 }
 
 // removeDelivered removes delivered files. A file that has changed since it was sent is sent again
-// under a new id.
+// under a new id, unless it was retained. In that case it becomes a dead letter.
 func (q *queue) removeDelivered(ctx context.Context, files []*file) {
 	if len(files) == 0 {
 		return
 	}
-	removed, changed := q.dir.removeDelivered(ctx, files)
+	removed, changed, differing := q.dir.removeDelivered(ctx, files)
 	q.release(removed, nil)
 	signal(q.wake) // also if none was removed, so that the loop schedules the retry
 	q.renew(ctx, changed)
+	q.release(len(differing), q.dir.deadLetter(ctx, differing))
 }
 
 // renew gives changed files new ids and schedules them again.

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -64,17 +65,6 @@ func (q *queue) firstLocked() (first file, ok bool) {
 	return *f, true
 }
 
-// reopenInOrder opens a file that was repaired or touched. The file keeps its id, because a new id would
-// put it behind all other files.
-func (r *request) reopenInOrder(f *file) (o link.Offer, release func(), err error) {
-	u, files := r.from.u, r.from.dir.files
-	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
-		return o, nil, err
-	}
-	f.digest = nil
-	return u.reader.open(u.ctx, files, f, false)
-}
-
 // sortInOrder handles the results of an ordered queue's request. Only the first failure counts as an
 // attempt. The other files without a receipt return to the front of the schedule.
 func (t *triage) sortInOrder(r *request) {
@@ -105,11 +95,15 @@ func (t *triage) sortInOrder(r *request) {
 }
 
 // failedFirst is failed for the first file of an ordered queue. A file that would become a dead letter
-// blocks the queue instead, and is retried until an operator skips it.
+// blocks the queue instead, and is retried until an operator skips it. The exception is a differing copy of a
+// file that the collector has, because it holds nothing back.
 func (t *triage) failedFirst(f *file, e *link.Error) (requeue bool) {
 	f.attempts++
 	dead := len(t.dead)
 	requeue = t.failed(f, e, false)
+	if differs, ok := errors.AsType[*differingError](e.Err); ok && differs.atCollector() {
+		return requeue
+	}
 	f.blocks = len(t.dead) > dead || f.code == codeUnreadable || e.NameUnsupported()
 	if len(t.dead) > dead {
 		t.dead = t.dead[:dead]
@@ -148,6 +142,9 @@ func (d diagnosis) blocked(first *file) spool.Condition {
 	if first.code == outbox.CodeCorrupt {
 		c = spool.Stuck(first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+
 			"(to send the file unchanged, run touch on it)", first.item.Path()))
+	}
+	if first.code == outbox.CodeDiffers {
+		c = spool.Stuck(first.reason, fmt.Sprintf("restore the delivered content of %s and the file is sent in its position", first.item.Path()))
 	}
 	c.Reason = fmt.Sprintf("%s blocks the ordered queue: %s", first.item.Name, c.Reason)
 	c.Remedy += fmt.Sprintf("; or run `bucket-relay queue skip %s`, which makes the file a dead letter and sends the later files without it", d.q.name)

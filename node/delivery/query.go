@@ -231,7 +231,7 @@ func (qu *query) finish(finished []*retainedFile) {
 	for batch := range slices.Chunk(finished, maxFinishBatch) {
 		files := make([]*file, len(batch))
 		for i, f := range batch {
-			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile)}
+			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile), outcome: f.state().State}
 		}
 		q.removeDelivered(context.WithoutCancel(q.u.ctx), files)
 	}

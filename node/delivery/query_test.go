@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"log/slog"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -246,32 +244,16 @@ func TestHistoryRecordsEachOutcomeOnce(t *testing.T) {
 	})
 }
 
-// setMTimes sets the modification time of the queued files that end in suffix. The bubble's clock is years behind the disk's.
-func (b *retainFixture) setMTimes(suffix string, mtime time.Time) {
-	b.t.Helper()
-	for _, path := range b.remaining() {
-		if !strings.HasSuffix(path, suffix) {
-			continue
-		}
-		if err := os.Chtimes(filepath.Join(b.dir, path), mtime, mtime); err != nil {
-			b.t.Fatal(err)
-		}
-	}
-}
-
 func TestRestartAsksForRetainedFilesInsteadOfSendingThem(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
 		inBubble(t, fsm.ModeAll, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			b.ordered, b.cfg.MaxConn = ordered, 1
-			before := time.Now().Add(-time.Hour)
 			b.start()
 			b.drop(numbered("f", 600)...)
 			b.advance(time.Minute)
 			b.change("a", func(in *fakeInbox) { in.down = true })
 			b.deliver("unsent")
 			b.stop()
-			b.setMTimes("", before)
-			b.setMTimes("f0500", time.Now()) // the collector must compare its digest
 			b.change("a", func(in *fakeInbox) { in.down, in.offered = false, nil })
 
 			b.start()
@@ -279,8 +261,8 @@ func TestRestartAsksForRetainedFilesInsteadOfSendingThem(t *testing.T) {
 			b.advance(time.Minute)
 			b.wantRetained("a", 602, 0)
 			b.wantPublished("a", append(numbered("f", 600), "unsent", "x")...)
-			if offered := b.inbox("a").offered; len(offered) > 300 || !slices.Contains(offered, "f0500") {
-				t.Errorf("ordered %v: sent %d files again, want a few batches and f0500: %v", ordered, len(offered), offered)
+			if offered := b.inbox("a").offered; len(offered) > 300 {
+				t.Errorf("ordered %v: sent %d files again, want a few batches: %v", ordered, len(offered), offered)
 			}
 		})
 	}

@@ -44,9 +44,10 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, stream b
 		return o, nil, err
 	}
 	tag := src.Tag()
+	f.hasReceipt = src.HasReceipt()
 	o.Arrival = spool.Arrival{
 		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
-		PossibleDuplicate: f.duplicate || spool.PossibleDuplicate(tag),
+		PossibleDuplicate: f.duplicate || f.hasReceipt && !f.item.Shared() || spool.PossibleDuplicate(tag),
 	}
 	if !schedule.IsLarge(src.Size()) {
 		release, err = r.readSmall(&o, src)
@@ -73,7 +74,7 @@ func (r *reader) readSmall(o *link.Offer, src *outbox.File) (release func(), err
 		err = src.Unchanged()
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: the file was truncated", outbox.ErrChanged)
+		err = cmp.Or(src.Unchanged(), fmt.Errorf("%w: the file was truncated", outbox.ErrChanged))
 	}
 	sum := spool.Digest(sha256.Sum256(*buf))
 	o.Digest = &sum

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -25,10 +26,9 @@ const (
 // mayHaveReceipt reports whether the file may have had a receipt that the queue has forgotten.
 func (f *file) mayHaveReceipt() bool { return f.item.FromEarlierRun || f.item.Released }
 
-// recallable reports whether a query may replace the upload of the file. A query does not compare digests, so a
-// file that was modified after its claim must be sent.
+// recallable reports whether a query may replace the upload of the file.
 func (f *file) recallable() bool {
-	return f.mayHaveReceipt() && !f.recalled && !schedule.IsLarge(f.item.Size) && !f.item.MTime.After(f.item.Since)
+	return f.mayHaveReceipt() && !f.recalled && !schedule.IsLarge(f.item.Size)
 }
 
 // startRecall starts a recall if one is due. It ends the recalls when no waiting file needs one.
@@ -69,6 +69,7 @@ func (rt *retention) startRecall() {
 func (r *request) recall() {
 	q := r.from
 	r.results = r.recallReceipts()
+	r.storeReceipts()
 	t := &triage{now: time.Now()}
 	q.mu.Lock()
 	var unknown []*file
@@ -85,7 +86,6 @@ func (r *request) recall() {
 	}
 	signal(q.wake)
 	q.mu.Unlock()
-	r.recordRetained()
 	q.u.events.delivered(r, t.now)
 }
 
@@ -111,16 +111,16 @@ func (r *request) recallReceipts() []spool.Result {
 	return results
 }
 
-// repeatReceipt builds the receipt of a file that the collector knows. It reads the file, because the history
-// needs the digest if the last run was killed before it recorded the delivery.
+// repeatReceipt builds the receipt of a file that the collector knows. A query compares no digest, so the file
+// must match its stored receipt. A file without one is sent, and the collector compares it.
 func (r *request) repeatReceipt(f *file, key string) spool.Result {
 	u := r.from.u
 	o, release, err := u.reader.open(u.ctx, r.from.dir.files, f, false)
 	if release != nil {
 		defer release()
 	}
-	if err != nil {
-		return spool.Result{Err: err}
+	if err != nil || !f.hasReceipt {
+		return spool.Result{Err: cmp.Or(err, error(link.ErrBehind))}
 	}
 	return spool.Result{Receipt: spool.Receipt{ID: key, Size: o.Size, SHA256: *o.Digest, Duplicate: true, Retain: true}}
 }

@@ -34,12 +34,16 @@ type request struct {
 	legacy          bool
 	hasEarlierMarks bool
 	failure         *link.Error // nil unless the request is a trial
+	receipts        receiptKind
 
 	// Set by send:
 	closesEarlier bool           // the request carried the final watermarks of all earlier epochs
 	results       []spool.Result // one per file
 	took          time.Duration
 	windowClosed  bool // the end of the send window interrupted the request
+
+	synced   bool  // the files were synced before they were sent; see durable.go
+	storeErr error // why the retained files or their receipts may not be durable
 }
 
 // newRequestLocked returns a request that the schedule of to has started. The caller holds to.mu.
@@ -48,6 +52,7 @@ func newRequestLocked(scheduled schedule.Request[*file], from, to *queue, period
 	return &request{
 		Request: scheduled, from: from, to: to, period: period,
 		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy, hasEarlierMarks: c.hasEarlierMarks, failure: c.failure,
+		receipts: c.receipts,
 	}
 }
 
@@ -56,7 +61,10 @@ func (r *request) toStandIn() bool { return r.to != r.from }
 func (r *request) start() {
 	r.from.u.requests.Add(1)
 	r.from.u.wg.Go(func() {
+		r.syncAhead()
 		r.send()
+		r.storeReceipts()
+		r.examineDiffering()
 		r.finish()
 	})
 }
@@ -85,7 +93,7 @@ func (r *request) send() {
 		o.Cluster, o.Settled, o.InOrder, o.After = string(r.from.cluster), marks, r.InOrder, r.after
 		o.Resume = !r.legacy && f.resume && len(r.Files) == 1 && o.Size >= minResumedSize
 		if r.toStandIn() {
-			o.Key, o.PossibleDuplicate = standInKey(r.from.name, f.item.ID), true
+			o.Key, o.PossibleDuplicate = r.keyOf(f), true
 		}
 		f.flagged, o.Body = o.PossibleDuplicate, r.watchRecovery(o)
 		offers = append(offers, o)
@@ -110,16 +118,35 @@ func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
-	if errors.Is(err, outbox.ErrChanged) && r.InOrder {
+	if errors.Is(err, outbox.ErrChanged) && r.InOrder || errors.Is(err, outbox.ErrDiffers) {
 		if release != nil {
 			release()
 		}
-		o, release, err = r.reopenInOrder(f)
+		o, release, err = r.reopen(f)
 	}
 	if err == nil {
 		f.damage = nil
 	}
 	return o, release, err
+}
+
+// reopen opens a file that was repaired or touched. The file keeps its id. A new id would put it behind all other
+// files of an ordered queue, and would make a second file of one that has had a receipt.
+func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
+	u, files := r.from.u, r.from.dir.files
+	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {
+		return o, nil, err
+	}
+	f.digest = nil
+	return u.reader.open(u.ctx, files, f, false)
+}
+
+// keyOf returns the idempotency key under which the receiving collector knows a file.
+func (r *request) keyOf(f *file) string {
+	if r.toStandIn() {
+		return standInKey(r.from.name, f.item.ID)
+	}
+	return f.item.ID.String()
 }
 
 // watermarks returns the watermarks for the receiving collector. Once it has the final ones of
@@ -171,7 +198,6 @@ func (r *request) finish() {
 		q.mu.Unlock()
 	}
 	u.requests.Add(-1)
-	r.recordRetained()
 	u.events.delivered(r, t.now)
 	q.dispose(t)
 	if r.toStandIn() {
@@ -183,19 +209,6 @@ func (r *request) finish() {
 // because it would have to turn delivered files into dead letters.
 func (r *request) retains(i int) bool {
 	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.from.u.cfg.MaxAge <= 0
-}
-
-// recordRetained lets later runs flag the files that the request has retained.
-func (r *request) recordRetained() {
-	var highest uint64
-	for i, f := range r.Files {
-		if r.retains(i) {
-			highest = max(highest, f.item.ID.Seq)
-		}
-	}
-	if highest > 0 {
-		r.from.dir.files.RecordRetained(highest)
-	}
 }
 
 // onlyConfirms reports whether the i-th file was sent only because the queue had forgotten its receipt, and the

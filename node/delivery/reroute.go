@@ -76,7 +76,7 @@ func (r *reroute) flush(ctx context.Context) {
 		r.count(len(items), n, left, err)
 	}
 	if len(r.asNew) > 0 {
-		n, left, err := r.u.outbox.Reroute(ctx, r.from, r.asNew, r.admit)
+		n, left, err := r.u.events.reroute(ctx, r.u.outbox, r.from, r.asNew, r.admit)
 		r.count(len(r.asNew), n, left, err)
 	}
 	clear(r.direct)

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -58,6 +59,9 @@ func (rt *retention) retainLocked(r *request, t *triage) {
 	h := rt.holderLocked(r.to)
 	h.target.node, h.target.link = r.node, r.link
 	h.add(q.dir.files.Retain(items), t.now)
+	if r.storeErr != nil {
+		h.unstored = unstored{err: r.storeErr, upTo: h.idOf(h.files[len(h.files)-1]), since: cmp.Or(h.unstoredSince(), t.now)}
+	}
 	signal(q.wake)
 }
 

@@ -27,7 +27,11 @@ type stoppedConsumer struct {
 
 func (c stoppedConsumer) Send(_ context.Context, offers []link.Offer) []spool.Result {
 	signal(c.sent)
-	return slices.Repeat([]spool.Result{{Receipt: spool.Receipt{Retain: c.retain}}}, len(offers))
+	results := make([]spool.Result, len(offers))
+	for i, o := range offers {
+		results[i].Receipt = spool.Receipt{Size: o.Size, SHA256: *o.Digest, Retain: c.retain}
+	}
+	return results
 }
 
 func (stoppedConsumer) Ask(_ context.Context, _ string, keys []string) ([]spool.Processing, error) {

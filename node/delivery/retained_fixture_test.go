@@ -43,6 +43,7 @@ type fakeInbox struct {
 type fakeRow struct {
 	key, name string
 	flagged   bool
+	digest    spool.Digest
 	state     spool.Processing
 }
 
@@ -152,6 +153,10 @@ func (l *retainLink) Send(_ context.Context, offers []link.Offer) (results []spo
 	time.Sleep(time.Millisecond)
 	l.b.change(l.id, func(in *fakeInbox) {
 		for _, o := range offers {
+			if n := len(results); n > 0 && o.InOrder && results[n-1].Err != nil {
+				results = append(results, spool.Result{Err: link.ErrBehind})
+				continue
+			}
 			receipt, err := in.receive(o)
 			results = append(results, spool.Result{Receipt: receipt, Err: err})
 		}
@@ -171,10 +176,12 @@ func (in *fakeInbox) receive(o link.Offer) (spool.Receipt, error) {
 		return spool.Receipt{}, &link.Error{Outcome: link.Refused, Status: 409, Code: link.CodeAfterUnknown}
 	case in.isSettled(o.Key):
 		return spool.Receipt{}, failWith(link.Settled, link.CodeSettled)
+	case in.rows[o.Key] != nil && in.rows[o.Key].digest != *o.Digest:
+		return spool.Receipt{}, failWith(link.Permanent, link.CodeDigestConflict)
 	}
-	receipt := spool.Receipt{ID: o.Key, Size: o.Size, Retain: !in.final, Duplicate: in.rows[o.Key] != nil}
+	receipt := spool.Receipt{ID: o.Key, Size: o.Size, SHA256: *o.Digest, Retain: !in.final, Duplicate: in.rows[o.Key] != nil}
 	if !receipt.Duplicate {
-		row := &fakeRow{key: o.Key, name: o.Name, flagged: o.PossibleDuplicate, state: spool.Processing{State: spool.ProcessingPending}}
+		row := &fakeRow{key: o.Key, name: o.Name, flagged: o.PossibleDuplicate, digest: *o.Digest, state: spool.Processing{State: spool.ProcessingPending}}
 		if in.consumes {
 			row.state.State = spool.ProcessingDone
 		}

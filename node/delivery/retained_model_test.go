@@ -78,7 +78,7 @@ func (m *retainModel) step() {
 	}
 }
 
-// produce adds a file whose modification time is on the bubble's clock, so that a restart can recall it.
+// produce adds a file whose modification time is on the bubble's clock.
 func (m *retainModel) produce() {
 	name, temp := fmt.Sprintf("f%03d", len(m.files)), filepath.Join(m.b.t.TempDir(), "f")
 	mtime := time.Now().Add(-time.Second)

@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const (
@@ -90,7 +91,7 @@ func (d diagnosis) keepsRoutingKeys() spool.Condition {
 			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.q.name))
 }
 
-// condition reports queries that keep failing, and a collector that keeps losing its files.
+// condition reports queries that keep failing, a collector that keeps losing its files, and files that are not durable.
 func (h *holder) condition() spool.Condition {
 	var c spool.Condition
 	switch e := h.failure; {
@@ -105,6 +106,10 @@ func (h *holder) condition() spool.Condition {
 	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
 		c = spool.Waiting(fmt.Sprintf("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
 			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
+	case !h.unstoredSince().IsZero():
+		c = spool.Waiting("retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
+			diskRemedy(h.from.u.outbox)+"; this warning ends when the files are processed")
+		c.Since = h.unstored.since
 	default:
 		return healthy
 	}

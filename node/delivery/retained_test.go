@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -243,20 +242,6 @@ func TestRestartKeepsRetainedFilesAndDuplicatesNothing(t *testing.T) {
 		if dead := b.dead(); len(dead) > 0 {
 			t.Errorf("a watermark has passed a retained file: %+v", dead)
 		}
-	})
-}
-
-func TestRetainedFileThatChangesIsSentAgainAsANewFile(t *testing.T) {
-	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.start()
-		b.deliver("f1")
-		if err := os.WriteFile(filepath.Join(b.dir, b.remaining()[0]), []byte("other"), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		b.consume("a", spool.ProcessingDone)
-		b.advance(time.Minute)
-		b.wantPublished("a", "f1", "f1")
-		b.wantRetained("a", 1, 0)
 	})
 }
 

@@ -143,7 +143,7 @@ func (t *triage) final(f *file, e *link.Error) bool {
 			"retry the dead letter to send it under a new id"
 	case e.Outcome != link.Permanent:
 		return false
-	case e.Code == link.CodeDigestConflict && f.item.FromEarlierRun: // it changed after an earlier run sent it
+	case e.Code == link.CodeDigestConflict && f.item.FromEarlierRun: // it changed after an earlier run sent it; see examineDiffering
 		t.changed = append(t.changed, f)
 		return true
 	}
@@ -151,14 +151,17 @@ func (t *triage) final(f *file, e *link.Error) bool {
 	return true
 }
 
-// unreadable handles a file that could not be read because it has vanished, has changed or is
-// corrupt, or because the disk has failed.
+// unreadable handles a file that could not be read because it has vanished, has changed, is
+// corrupt or differs from its receipt, or because the disk has failed.
 func (t *triage) unreadable(f *file, err error) {
 	f.digest = nil
 	damage, corrupt := errors.AsType[*outbox.CorruptError](err)
 	switch {
 	case t.stopping:
 		t.schedule.Delay(f, t.now)
+	case errors.Is(err, outbox.ErrDiffers):
+		f.setDiffering(err)
+		t.dead = append(t.dead, f)
 	case f.damage != nil && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, outbox.ErrChanged)): // an operator is still restoring the content
 		f.code, f.reason = outbox.CodeCorrupt, f.damage.Error()
 		t.dead = append(t.dead, f)

@@ -35,6 +35,9 @@ const (
 	resumed Kind = "resumed" // follows missed, so that the segment's period includes the whole gap
 )
 
+// IsOutcome reports whether the kind says what a consumer did with a file.
+func (k Kind) IsOutcome() bool { return k == Processed || k == Failed || k == Discarded }
+
 // Event records something that happened to a file. Empty fields are omitted on disk.
 type Event struct {
 	At    time.Time    `json:"at"` // UTC
@@ -48,6 +51,8 @@ type Event struct {
 	Queue string       `json:"queue,omitempty"` // destination, as <cluster>@<collector>
 	To    string       `json:"to,omitempty"`    // for Moved, the new queue
 	Peer  string       `json:"peer,omitempty"`  // id of the receiving or sending node
+	// FormerID is the id that a moved file had in Queue, if ID is its id in the new queue. Version 0.5.0 omits it.
+	FormerID string `json:"former_id,omitempty"`
 	// Verified reports that the sender of a received file has authenticated itself. Peer, Sender and Token
 	// then identify it, as far as its credentials do. Otherwise Peer is only what the sender stated.
 	Verified bool   `json:"verified,omitempty"`
@@ -60,6 +65,9 @@ type Event struct {
 	// Retained reports that the outbox keeps a delivered file until it is processed. For a received file, it
 	// reports that the inbox has asked an outbox to do so.
 	Retained bool `json:"retained,omitempty"`
+	// MTime is the modification time of a delivered or received file, from [Seconds]. It distinguishes a new file
+	// from a copy of an earlier file with the same content. Version 0.5.0 omits it.
+	MTime int64 `json:"mtime,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
 	Until time.Time `json:"until,omitzero"`
 	// Taken is when the outbox claimed the file. It is zero for inbox events.
@@ -69,6 +77,18 @@ type Event struct {
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 }
+
+// Seconds returns a modification time in whole seconds since 1970, which also survive in an archive or a backup. It
+// returns 0 for a time that says nothing: the zero time, or a time outside the years 1970 to 9999.
+func Seconds(t time.Time) int64 {
+	if t.Unix() < 0 || t.UTC().Year() > 9999 {
+		return 0
+	}
+	return t.Unix()
+}
+
+// Entry returns the queue entry that the event describes. For Moved, that is the entry that the file has left.
+func (e *Event) Entry() Entry { return EntryOf(cmp.Or(e.FormerID, e.ID), e.Queue) }
 
 // SenderName returns the sender of a received file, or "" if it is unknown. names maps node ids to names.
 func (e *Event) SenderName(names map[string]string) string {
@@ -105,7 +125,7 @@ func (e *Event) appendTo(b []byte) []byte {
 	for _, f := range [...]struct{ key, value string }{
 		{`,"name":`, e.Name}, {`,"as":`, e.As}, {`,"id":`, e.ID}, {`,"spool":`, e.Spool}, {`,"queue":`, e.Queue},
 		{`,"to":`, e.To}, {`,"peer":`, e.Peer}, {`,"sender":`, e.Sender}, {`,"token":`, e.Token}, {`,"hops":`, e.Hops},
-		{`,"reason":`, e.Reason},
+		{`,"former_id":`, e.FormerID}, {`,"reason":`, e.Reason},
 	} {
 		if f.value != "" {
 			b = appendText(b, f.key, f.value)
@@ -114,6 +134,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	b = strconv.AppendInt(append(b, `,"size":`...), e.Size, 10)
 	if e.SHA != (spool.Digest{}) {
 		b = append(hex.AppendEncode(append(b, `,"sha256":"`...), e.SHA[:]), '"')
+	}
+	if e.MTime != 0 {
+		b = strconv.AppendInt(append(b, `,"mtime":`...), e.MTime, 10)
 	}
 	if !e.Taken.IsZero() {
 		b = append(e.Taken.UTC().AppendFormat(append(b, `,"taken":"`...), timeForm), '"')

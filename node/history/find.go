@@ -15,7 +15,7 @@ import (
 
 // Query selects the events of [Log.Find].
 type Query struct {
-	Name    string         // selects the events whose Name, As or ID equals it
+	Name    string         // selects the events whose Name or As equals it, or that have it as an id
 	Pattern *spool.Pattern // if not nil, it selects the events whose Name or As matches it instead
 	// Before continues a search; see [Found.Continue]. If it is not zero, the search skips the segments
 	// that begin at or after it.
@@ -41,6 +41,12 @@ func (q Query) selector() (part []byte, matches func(Event) bool) {
 	if p := q.Pattern; p != nil {
 		part = appendQuoted(nil, p.Literal())
 		return part[1 : len(part)-1], func(e Event) bool { return e.Name != "" && p.Matches(e.Name) || e.As != "" && p.Matches(e.As) }
+	}
+	if _, err := spool.ParseID(q.Name); err == nil { // a stand-in knows the file under another id with the same end
+		claim := ClaimOf(q.Name)
+		return []byte("." + seqOf(q.Name) + `"`), func(e Event) bool {
+			return e.Name == q.Name || e.As == q.Name || ClaimOf(e.ID) == claim || ClaimOf(e.FormerID) == claim
+		}
 	}
 	// The colon excludes JSON field names.
 	return appendQuoted([]byte{':'}, q.Name), func(e Event) bool { return q.Name != "" && (e.Name == q.Name || e.As == q.Name || e.ID == q.Name) }

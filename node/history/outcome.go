@@ -13,17 +13,19 @@ import (
 //
 //   - The delivery itself means that the sender has learned nothing since.
 //   - Processed, Failed and Discarded are the collector's answers.
-//   - Another Delivered event means that the file was published again, or that its receipt has become final.
+//   - Another Delivered event means that the file was published again, that another collector of the cluster has
+//     confirmed it, or that its receipt has become final.
 //   - Any other kind means that the file has left its queue before it was processed.
 //
 // An outcome may be much later than its delivery, so Outcomes reads forward until all are final. An element
 // is also zero if the history was unreadable, or if the search took more than about a second.
 func (l *Log) Outcomes(ctx context.Context, events []Event) []Event {
-	s := outcomeSearch{deliveries: events, latest: make([]Event, len(events)), open: map[string][]int{}}
+	s := outcomeSearch{deliveries: events, latest: make([]Event, len(events)), open: map[Entry][]int{}, seqs: map[string]bool{}}
 	var since time.Time
 	for i, e := range events {
 		if e.Kind == Delivered && e.Retained {
-			key := string(appendFileKey(nil, e.appendTo(nil)))
+			key := e.Entry()
+			s.seqs[seqOf(e.ID)] = true
 			if s.open[key] = append(s.open[key], i); since.IsZero() || e.At.Before(since) {
 				since = e.At
 			}
@@ -52,42 +54,55 @@ func (l *Log) Outcomes(ctx context.Context, events []Event) []Event {
 // outcomeSearch follows deliveries through the segments.
 type outcomeSearch struct {
 	deliveries []Event
-	latest     []Event          // zero until the search has reached the delivery
-	open       map[string][]int // by file key, the indexes of the deliveries whose outcome may still change
+	latest     []Event         // zero until the search has reached the delivery
+	open       map[Entry][]int // the indexes of the deliveries whose outcome may still change
+	seqs       map[string]bool // of the deliveries; a cheap pre-filter for lines
 }
 
 // read decodes only the lines of the open deliveries.
 func (s *outcomeSearch) read(text []byte) {
-	var key []byte
 	for line := range bytes.Lines(text) {
-		key = appendFileKey(key[:0], line)
-		indexes := s.open[string(key)]
+		id := fieldOf(line, `,"id":"`)
+		if hasKind(line, Moved) && bytes.Contains(line, []byte(`,"former_id":"`)) {
+			id = fieldOf(line, `,"former_id":"`)
+		}
+		if !s.seqs[string(id[bytes.LastIndexByte(id, '.')+1:])] {
+			continue
+		}
+		key := EntryOf(string(id), string(fieldOf(line, `,"queue":"`)))
+		indexes := s.open[key]
 		var e Event
 		if len(indexes) == 0 || json.Unmarshal(line, &e) != nil || e.Kind == Received {
 			continue
 		}
 		if indexes = slices.DeleteFunc(indexes, func(i int) bool { return s.advance(i, e) }); len(indexes) > 0 {
-			s.open[string(key)] = indexes
+			s.open[key] = indexes
 		} else {
-			delete(s.open, string(key))
+			delete(s.open, key)
 		}
 	}
 }
 
-// advance applies an event of the same file and queue to a delivery, and reports whether its outcome is final.
+// advance applies an event of the same Entry to a delivery, and reports whether its outcome is final.
 func (s *outcomeSearch) advance(i int, e Event) (isFinal bool) {
+	isElsewhere := e.Queue != s.deliveries[i].Queue
 	switch latest := &s.latest[i]; {
 	case latest.Kind == "":
-		if e.Kind == Delivered && e.At.Equal(s.deliveries[i].At) {
+		if e.Kind == Delivered && !isElsewhere && e.At.Equal(s.deliveries[i].At) {
 			*latest = e
 		}
 		return false
-	case e.Kind == Delivered && e.Repeated && e.Retained: // the sender has only asked for its receipt again
+	case e.Kind == Delivered && e.Repeated && e.Retained && !isElsewhere: // the sender has only asked for its receipt again
 		return false
 	case e.Kind == Delivered && !e.Repeated: // the new publication has its own outcome
 		*latest = e
 		return true
-	case latest.Kind == Failed && e.Kind != Failed && e.Kind != Processed && e.Kind != Discarded:
+	case isElsewhere && e.Kind.IsOutcome(): // a gap has hidden the other collector's delivery
+		if latest.Kind != Failed {
+			*latest = Event{At: e.At, Kind: Moved, To: e.Queue}
+		}
+		return true
+	case latest.Kind == Failed && !e.Kind.IsOutcome():
 		return true // the failure is the last that is known of this publication
 	default:
 		*latest = e
@@ -104,12 +119,9 @@ func (s *outcomeSearch) abandon() {
 	}
 }
 
-// appendFileKey appends the id and the queue of an encoded event.
-func appendFileKey(key, line []byte) []byte {
-	for _, field := range [...]string{`,"id":"`, `,"queue":"`} {
-		_, line, _ = bytes.Cut(line, []byte(field))
-		value, _, _ := bytes.Cut(line, []byte(`"`))
-		key = append(append(key, value...), ' ')
-	}
-	return key
+// fieldOf returns the text of an encoded event from the given prefix to the next quotation mark.
+func fieldOf(line []byte, prefix string) []byte {
+	_, rest, _ := bytes.Cut(line, []byte(prefix))
+	value, _, _ := bytes.Cut(rest, []byte(`"`))
+	return value
 }

@@ -3,8 +3,11 @@ package history
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestOutcomesFollowEachDeliveryAcrossSegments(t *testing.T) {
@@ -55,5 +58,21 @@ func TestOutcomesFollowEachDeliveryAcrossSegments(t *testing.T) {
 	cancel()
 	if got := l.Outcomes(ended, deliveries)[0]; got.Kind != "" {
 		t.Errorf("a search that was cut short returned %+v", got)
+	}
+}
+
+// In mode all, a file has the same id in all queues. So has a file for several clusters.
+func TestOutcomeIgnoresTheOtherRecipientsOfAFile(t *testing.T) {
+	l, _ := mustOpen(t, t.TempDir(), 1<<20)
+	seq := 2 * uint64(time.Now().UnixMicro())
+	for _, to := range []struct {
+		seq   uint64
+		queue string
+	}{{seq | 1, "all@1"}, {seq | 1, "all@2"}, {seq, "c@3"}, {seq, "d@4"}} {
+		l.Add([]Event{{At: noon, Kind: Delivered, Retained: true, Name: "a", ID: spool.ID{Epoch: 1, Seq: to.seq}.String(), Queue: to.queue}})
+	}
+	deliveries := mustList(t, l, Selection{Matches: everything}, 100).Events
+	if got := l.Outcomes(t.Context(), deliveries); len(got) != 4 || !slices.Equal(got, deliveries) {
+		t.Errorf("got %+v, want each delivery to be its own outcome", got)
 	}
 }

@@ -83,9 +83,9 @@ const outcomeGap = "could not search its history for some outcomes; --outcome un
 // setOutcome adds the result of [history.Log.Outcomes] to a delivery.
 func setOutcome(d *httpapi.Delivery, delivered, latest history.Event) {
 	switch {
-	case latest.Kind == history.Processed || latest.Kind == history.Failed || latest.Kind == history.Discarded:
+	case latest.Kind.IsOutcome():
 		d.Outcome, d.OutcomeTime, d.OutcomeReason = string(latest.Kind), bound(latest.At), latest.Reason
-	case latest.Kind == history.Delivered && latest.At.Equal(delivered.At):
+	case latest.Kind == history.Delivered && latest.Queue == delivered.Queue && latest.At.Equal(delivered.At):
 		d.Outcome = httpapi.OutcomePending
 	case latest.Kind == history.Delivered && !latest.Repeated:
 		d.Outcome, d.OutcomeTime = httpapi.OutcomeRedelivered, bound(latest.At)
@@ -129,6 +129,9 @@ func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) http
 		if e.Token != "" && e.Sender == "" && e.Peer == r.NodeID { // a site may not know the name that the members list it under
 			d.Sender = e.Peer
 		}
+	}
+	if e.MTime != 0 {
+		d.Modified = bound(time.Unix(e.MTime, 0))
 	}
 	if e.SHA != (spool.Digest{}) {
 		d.SHA256 = e.SHA.String()

@@ -109,7 +109,9 @@ func (s *Search) ClaimOfID(outbox string) (c Claim, ok bool) {
 func (s *Search) addEvents() {
 	for _, e := range s.Events {
 		step := s.stepOf(e)
-		s.AddClaim(step, e.Taken)
+		claimed := step
+		claimed.ID = cmp.Or(e.FormerID, e.ID)
+		s.AddClaim(claimed, e.Taken)
 		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e) }) {
 			s.Add(step)
 		}

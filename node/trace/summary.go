@@ -68,50 +68,53 @@ func count(out *httpapi.TraceSummary, s *Search) {
 	slices.SortFunc(out.Unprocessed, byQueue)
 }
 
-// recipients holds the state of one file by queue. The step is empty if the file has gone to another queue.
-type recipients map[string]httpapi.Recipient
+// recipients holds the state of one file in each of its queue entries. The step is empty if the file has gone to
+// another queue.
+type recipients map[history.Entry]httpapi.Recipient
 
-// recipientsOf returns the states of a file. Its current location overrides its events, unless they are final.
+// recipientsOf returns the states of a file, which it follows to stand-ins and through recorded moves. Its current
+// location overrides its events, unless they are final.
 func recipientsOf(id string, s *Search) recipients {
-	all := recipients{}
+	all, isFile := recipients{}, map[history.Claim]bool{history.ClaimOf(id): true}
 	for _, e := range s.Events {
-		if e.ID == id {
-			all.addEvent(e)
+		if entry := e.Entry(); isFile[entry.Claim] {
+			all.addEvent(entry, e)
+			isFile[history.ClaimOf(e.ID)] = true
 		}
 	}
 	for _, step := range s.steps {
-		switch {
-		case !step.Now || step.ID != id:
+		switch entry := history.EntryOf(step.ID, step.Queue); {
+		case !step.Now || !isFile[entry.Claim]:
 		case step.Step == httpapi.StepRetained && step.Outcome != httpapi.OutcomePending:
-			all.set(step.Queue, step.Outcome, step.Reason) // the other outcomes have steps of the same names
-		case step.Step == httpapi.StepWaiting && step.Retained && all[step.Queue].Step != "": // the last answer still counts
+			all.set(entry, step.Queue, step.Outcome, step.Reason) // the other outcomes have steps of the same names
+		case step.Step == httpapi.StepWaiting && step.Retained && all[entry].Step != "": // the last answer still counts
 		case step.Step == httpapi.StepRetained || step.Step == httpapi.StepWaiting || step.Step == httpapi.StepSetAside:
-			all.set(step.Queue, step.Step, "")
+			all.set(entry, step.Queue, step.Step, "")
 		}
 	}
 	return all
 }
 
-func (all recipients) addEvent(e history.Event) {
+func (all recipients) addEvent(entry history.Entry, e history.Event) {
 	switch e.Kind {
 	case history.Delivered:
 		if !e.Retained {
-			all.set(e.Queue, httpapi.StepDelivered, "")
-		} else if !e.Repeated || all[e.Queue].Step != httpapi.StepFailed {
-			all.set(e.Queue, httpapi.StepRetained, "")
+			all.set(entry, e.Queue, httpapi.StepDelivered, "")
+		} else if old := all[entry]; !e.Repeated || old.Step != httpapi.StepFailed || old.Queue != e.Queue {
+			all.set(entry, e.Queue, httpapi.StepRetained, "")
 		}
 	case history.Failed:
-		all.set(e.Queue, httpapi.StepFailed, e.Reason)
+		all.set(entry, e.Queue, httpapi.StepFailed, e.Reason)
 	case history.Processed, history.Discarded, history.Removed, history.Vanished, history.SetAside:
-		all.set(e.Queue, string(e.Kind), "")
+		all.set(entry, e.Queue, string(e.Kind), "")
 	case history.Moved, history.Retried:
-		all.set(e.Queue, "", "")
+		all.set(entry, e.Queue, "", "")
 	}
 }
 
 // set changes a state unless it is final. The receipt of a retained file is not final, because the inbox may lose it.
-func (all recipients) set(queue, step, reason string) {
-	if old := all[queue].Step; queue != "" && old != httpapi.StepDelivered && old != httpapi.StepProcessed && old != httpapi.StepDiscarded {
-		all[queue] = httpapi.Recipient{Queue: queue, Step: step, Reason: reason}
+func (all recipients) set(entry history.Entry, queue, step, reason string) {
+	if old := all[entry].Step; queue != "" && old != httpapi.StepDelivered && old != httpapi.StepProcessed && old != httpapi.StepDiscarded {
+		all[entry] = httpapi.Recipient{Queue: queue, Step: step, Reason: reason}
 	}
 }

@@ -113,3 +113,35 @@ func TestFileThatFailsOverHasOneClaim(t *testing.T) {
 		t.Errorf("steps %+v, want another for the next file of that name", s.steps)
 	}
 }
+
+func TestSummaryFollowsAFileToAStandInAndThroughAMove(t *testing.T) {
+	t.Parallel()
+	taken := time.Now().Add(time.Minute)
+	id := func(epoch, later uint64) string {
+		return spool.ID{Epoch: epoch, Seq: 2 * (uint64(taken.UnixMicro()) + later)}.String()
+	}
+	own, atStandIn, moved := id(1, 0), id(9, 0), id(1, 5)
+	events := []history.Event{
+		{Kind: history.Delivered, Retained: true, ID: own, Queue: "c@lost"},
+		{Kind: history.Delivered, Retained: true, ID: own, Queue: "d@lost"},
+		{Kind: history.Delivered, Retained: true, ID: atStandIn, Queue: "c@stand-in"},
+		{Kind: history.Processed, ID: atStandIn, Queue: "c@stand-in"},
+		{Kind: history.Moved, ID: moved, FormerID: own, Queue: "d@lost", To: "d@new"},
+		{Kind: history.Delivered, Retained: true, ID: moved, Queue: "d@new"},
+	}
+	for i := range events {
+		events[i].At, events[i].Taken, events[i].Name, events[i].Spool = taken, taken, "a", "out"
+	}
+	tracer := newTracer(t, events, locatorFunc(func(context.Context, *Search) error { return nil }))
+	got := tracer.Trace(t.Context(), "a", time.Time{}).Summary
+	if got == nil || got.Delivered != 2 || got.Processed != 1 || len(got.Unprocessed) != 1 || got.Unprocessed[0].Queue != "d@new" {
+		t.Errorf("got %+v", got)
+	}
+	var steps []string
+	for _, step := range tracer.Trace(t.Context(), own, time.Time{}).Steps {
+		steps = append(steps, step.Step)
+	}
+	if want := "[taken delivered delivered delivered processed moved]"; fmt.Sprint(steps) != want {
+		t.Errorf("the trace of the first id has %s, want %s", steps, want)
+	}
+}

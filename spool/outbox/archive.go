@@ -223,7 +223,7 @@ func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) (co
 			continue
 		}
 		if copied[i] = a.needsCopy; !copied[i] {
-			copied[i], errs[i] = isFollowed(q, it)
+			copied[i], errs[i] = mustNotKeepLinks(q, it)
 		}
 		if copied[i] {
 			errs[i] = a.copy(q, it)
@@ -235,10 +235,10 @@ func (a *archive) copyAll(q *Queue, items []Item, last []bool, errs []error) (co
 	return copied, a.sync()
 }
 
-// isFollowed reports whether a file is an output of `each --out` whose input a sender retains. Such a file
-// has a tracking id and a second hard link. `each` waits for the link count to drop to 1, which a rename
-// into the archive would prevent.
-func isFollowed(q *Queue, it Item) (bool, error) {
+// mustNotKeepLinks reports whether a file has a second hard link that must not lead into the archive. A write
+// through that link would change the archived content of a retained file. An output of `each --out` whose
+// input a sender retains has a tracking id, and `each` waits for its link count to drop to 1.
+func mustNotKeepLinks(q *Queue, it Item) (bool, error) {
 	if it.stat.Links == 1 {
 		return false, nil
 	}
@@ -250,7 +250,7 @@ func isFollowed(q *Queue, it Item) (bool, error) {
 		return false, err
 	}
 	defer func() { _ = f.Close() }()
-	return st.Links > 1 && spool.TrackingIDOf(f.Tag()) != "", nil
+	return st.Links > 1 && (it.retained || spool.TrackingIDOf(f.Tag()) != ""), nil
 }
 
 // copy copies one file into the archive. It recognizes the copy of an interrupted call by its

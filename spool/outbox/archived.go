@@ -180,6 +180,16 @@ func ClaimTime(id spool.ID) (at time.Time, ok bool) {
 	return at, ok && at.Year() >= 2000
 }
 
+// ClaimOf returns the part of an id that is the same in all queues of the file and at all stand-ins, which know the
+// file under other epochs. mayFailOver is false if no other collector may take over the file. An id without a plausible
+// time is unique only with its epoch, and is returned unchanged.
+func ClaimOf(id spool.ID) (claim spool.ID, mayFailOver bool) {
+	if _, ok := ClaimTime(id); !ok {
+		return id, false
+	}
+	return spool.ID{Spool: id.Spool, Seq: id.Seq &^ fixedBit}, id.Seq&fixedBit == 0
+}
+
 // claimTime returns the time that a seq encodes. ok is false if the seq is not a value that this package
 // allocates: such a suffix is part of the file's own name. Seqs count from firstSeq while the clock
 // shows the first days of 1970.

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -11,8 +12,10 @@ import (
 	"hash/maphash"
 	"io"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -21,40 +24,61 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// digestsName is the directory in .relay that holds one digest record per sealed file.
+// digestsName is the directory in .relay that holds one digest record per sealed or retained file.
 const digestsName = "digests"
 
-// digestRecord is the SHA-256 of a file and the modification time that the file had when it was
-// hashed. A file with another modification time was written on purpose, so the record does not apply.
+// digestRecord is the SHA-256 that a file must have. There are two kinds:
 //
-// The stored form is "1" followed by the unpadded base64url encoding of
+//   - A seal has the modification time that the file had when it was hashed. A file with another modification
+//     time was written on purpose, so the seal does not apply.
+//   - A receipt has the size of the content that a collector has received. It always applies; see receipt.go.
 //
-//	SHA-256 (32 bytes) | mtime in nanoseconds (8 bytes, big endian) | CRC-32C of both (first 3 bytes)
+// The stored form is "1" for a seal or "2" for a receipt, followed by the unpadded base64url encoding of
+//
+//	SHA-256 (32 bytes) | mtime in nanoseconds, or size (8 bytes, big endian) | CRC-32C of both (first 3 bytes)
+//
+// A receipt has the complement of the CRC, so that damage cannot change the kind. Older releases replace a
+// receipt with a seal.
 //
 // It is the target of a symbolic link. Its 59 bytes fit into an ext4 inode, so a record needs no
 // block. Where the file system has no symbolic links, it is the content of a regular file.
 type digestRecord struct {
-	sum   spool.Digest
-	mtime int64
+	sum       spool.Digest
+	isReceipt bool
+	mtime     int64 // of a seal
+	size      int64 // of a receipt
 }
 
 const (
-	digestVersion   = "1"
+	sealPrefix      = "1"
+	receiptPrefix   = "2"
 	digestRecordLen = 59
 )
 
 func (r digestRecord) String() string {
-	raw := binary.BigEndian.AppendUint64(r.sum[:], uint64(r.mtime))
-	raw = binary.BigEndian.AppendUint32(raw, crc32.Checksum(raw, castagnoli))
-	return digestVersion + base64.RawURLEncoding.EncodeToString(raw[:len(raw)-1])
+	prefix, number, mask := sealPrefix, r.mtime, uint32(0)
+	if r.isReceipt {
+		prefix, number, mask = receiptPrefix, r.size, math.MaxUint32
+	}
+	raw := binary.BigEndian.AppendUint64(r.sum[:], uint64(number))
+	raw = binary.BigEndian.AppendUint32(raw, crc32.Checksum(raw, castagnoli)^mask)
+	return prefix + base64.RawURLEncoding.EncodeToString(raw[:len(raw)-1])
 }
 
 func parseDigestRecord(text string) (r digestRecord, ok bool) {
-	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(text, digestVersion))
+	if len(text) != digestRecordLen {
+		return r, false
+	}
+	raw, err := base64.RawURLEncoding.DecodeString(text[1:])
 	if err != nil || len(raw) < len(r.sum)+8 {
 		return r, false
 	}
-	r = digestRecord{spool.Digest(raw), int64(binary.BigEndian.Uint64(raw[len(r.sum):]))}
+	r = digestRecord{sum: spool.Digest(raw), isReceipt: strings.HasPrefix(text, receiptPrefix)}
+	if number := int64(binary.BigEndian.Uint64(raw[len(r.sum):])); r.isReceipt {
+		r.size = number
+	} else {
+		r.mtime = number
+	}
 	return r, r.String() == text
 }
 
@@ -94,6 +118,8 @@ type digestStore struct {
 	// watermark is the highest seq of this run that may have a record. It rises before the record is
 	// created. Files with a higher seq are sent and removed without a lookup.
 	watermark atomic.Uint64
+	replaceMu sync.Mutex // held while an existing record is replaced, so that a seal cannot replace a receipt
+	syncs     disk.SyncGroup
 }
 
 // mayHave reports whether a record may exist. It makes no system call.
@@ -128,9 +154,9 @@ func (s *digestStore) withDir(create bool, do func(disk.Dir) error) error {
 	return errors.Join(do(d), d.Close())
 }
 
-// lookup returns the recorded digest of a file with the given modification time. It returns nil
+// lookup returns the record of a file with the given modification time. It returns nil
 // if the record is missing, damaged or outdated.
-func (s *digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error) {
+func (s *digestStore) lookup(id digestID, mtime time.Time) (*digestRecord, error) {
 	if !s.mayHave(id) {
 		return nil, nil
 	}
@@ -143,10 +169,10 @@ func (s *digestStore) lookup(id digestID, mtime time.Time) (*spool.Digest, error
 		return nil, ignoreNotExist(err)
 	}
 	r, ok := parseDigestRecord(text)
-	if !ok || r.mtime != mtime.UnixNano() {
+	if !ok || !r.isReceipt && r.mtime != mtime.UnixNano() {
 		return nil, nil
 	}
-	return &r.sum, nil
+	return &r, nil
 }
 
 func readDigestRecord(d disk.Dir, name string) (string, error) {
@@ -169,25 +195,47 @@ func readDigestRecord(d disk.Dir, name string) (string, error) {
 // need the remaining inodes more urgently.
 const minFreeInodes = 1024
 
-// put creates or replaces a record. The record is durable after the next sync.
-func (s *digestStore) put(id digestID, r digestRecord) error {
-	s.raiseWatermark(id)
+// put creates records. It replaces any existing record except a receipt. The records are durable after the next sync.
+func (s *digestStore) put(records map[digestID]digestRecord) error {
 	return s.withDir(true, func(d disk.Dir) error {
 		if sp, err := d.Space(); err == nil && sp.FreeInodes < min(minFreeInodes, sp.TotalInodes/4) {
 			return fmt.Errorf("too few free inodes: %w", syscall.ENOSPC)
 		}
-		name, text := id.name(), r.String()
-		err := d.Symlink(text, name)
-		if errors.Is(err, fs.ErrExist) {
-			if err = disk.RemoveIfExists(d, name); err == nil {
-				err = d.Symlink(text, name)
+		for id, r := range records {
+			s.raiseWatermark(id)
+			name, text := id.name(), r.String()
+			err := d.Symlink(text, name)
+			if errors.Is(err, fs.ErrExist) || disk.IsUnsupported(err) {
+				err = s.replace(d, name, text)
+			}
+			if err != nil {
+				return err
 			}
 		}
-		if disk.IsUnsupported(err) {
-			err = writeSyncedFile(d, name, []byte(text))
-		}
-		return err
+		return nil
 	})
+}
+
+// replace writes a record whose name may be taken. It keeps an existing receipt.
+func (s *digestStore) replace(d disk.Dir, name, text string) error {
+	s.replaceMu.Lock()
+	defer s.replaceMu.Unlock()
+	for {
+		old, _ := readDigestRecord(d, name) // an unreadable record is replaced
+		if r, ok := parseDigestRecord(old); ok && r.isReceipt {
+			return nil
+		}
+		if err := disk.RemoveIfExists(d, name); err != nil {
+			return err
+		}
+		err := d.Symlink(text, name)
+		if disk.IsUnsupported(err) {
+			return writeSyncedFile(d, name, []byte(text))
+		}
+		if !errors.Is(err, fs.ErrExist) { // otherwise a concurrent put has taken the free name
+			return err
+		}
+	}
 }
 
 // carry makes a record available under the new id of its file, and reports whether there was a
@@ -209,7 +257,9 @@ func (s *digestStore) carry(from, to digestID) (carried bool, err error) {
 	return err == nil, ignoreNotExist(err)
 }
 
-func (s *digestStore) sync() error { return ignoreNotExist(s.withDir(false, disk.Dir.Sync)) }
+func (s *digestStore) sync() error {
+	return s.syncs.Sync(func() error { return ignoreNotExist(s.withDir(false, disk.Dir.Sync)) })
+}
 
 // remove removes the records of files that no longer exist under these ids. It ignores errors,
 // because removeOrphans cleans up after the next start.
@@ -268,8 +318,8 @@ func (s *digestStore) usedNames(ctx context.Context, queues, dead *queueSet) (*n
 	return used, err
 }
 
-// openVerified opens the body of a shared file. It returns a *CorruptError if the content differs from
-// the recorded digest.
+// openVerified opens the body of a shared file. It returns a *CorruptError or ErrDiffers if the content
+// does not match its record.
 func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File, error) {
 	f, err := s.shared.Open(body)
 	if err != nil {
@@ -278,9 +328,8 @@ func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File,
 	recorded, err := s.lookup(digestIDOf("", fileKey{}, body), f.Opened().MTime)
 	if recorded != nil {
 		var sum spool.Digest
-		if sum, err = hashWhile(f, ctx.Err); err == nil && sum != *recorded {
-			err = &CorruptError{Recorded: *recorded, Found: sum}
-		}
+		sum, err = hashWhile(f, ctx.Err)
+		err = cmp.Or(err, recorded.checkSize(f.Opened().Size), recorded.checkSum(sum))
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -288,7 +337,7 @@ func (s *digestStore) openVerified(ctx context.Context, body string) (disk.File,
 	return f, nil
 }
 
-// isIntact reports whether a shared file can be read and is not corrupt.
+// isIntact reports whether a shared file can be read and matches its record.
 func (s *digestStore) isIntact(ctx context.Context, it Item) bool {
 	f, err := s.openVerified(context.WithoutCancel(ctx), it.body)
 	return err == nil && f.Close() == nil
@@ -322,20 +371,22 @@ func ignoreNotExist(err error) error {
 	return err
 }
 
-// Sealed reports whether a digest was recorded for the file while it waited. The caller must then
-// hash the file and call Verify before it sends the file.
+// Sealed reports whether a digest was recorded for the file while it waited or at its receipt. The caller
+// must then hash the file and call Verify before it sends the file.
 func (f *File) Sealed() bool { return f.recorded != nil }
 
-// Verify compares the SHA-256 of the content that was read with the recorded digest. It returns
-// a *CorruptError if they differ, and nil if they match or the file is not sealed.
+// Verify compares the SHA-256 of the content that was read with the recorded digest. It returns nil if they
+// match or the file is not sealed. Otherwise it returns ErrDiffers for a file with a receipt, or a *CorruptError.
 func (f *File) Verify(sum spool.Digest) error {
-	if f.recorded == nil || *f.recorded == sum {
-		return nil
+	err := f.recorded.checkSum(sum)
+	if damage, ok := errors.AsType[*CorruptError](err); ok {
+		damage.mtime = f.item.MTime
+		return f.item.recordDamage(damage)
 	}
-	return f.item.recordDamage(&CorruptError{Recorded: *f.recorded, Found: sum, mtime: f.item.MTime})
+	return err
 }
 
-// CodeCorrupt is the code of a dead letter that failed Verify.
+// CodeCorrupt is the code of a dead letter for which the outbox has returned ErrCorrupt.
 const CodeCorrupt = "corrupt"
 
 // verify hashes a sealed file and calls Verify.

@@ -19,6 +19,9 @@ var (
 	// ErrCorrupt is returned by File.Verify when the content of a file differs from its recorded
 	// digest although the file was not modified. The file must not be sent.
 	ErrCorrupt = errors.New("the file was corrupted while it waited")
+	// ErrDiffers is returned when a file that was retained is no longer the content that its collector has
+	// received. The file must be neither sent nor archived, also not under a new id.
+	ErrDiffers = errors.New("the sender's copy differs from the delivered file")
 	// ErrBusy is returned by Finish when the file is unchanged but a process still has it open for
 	// writing. Call Finish again later.
 	ErrBusy = errors.New("file is still open for writing")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -12,8 +13,8 @@ import (
 // Finish removes delivered files from the queue. The last queue that has a file also removes or
 // archives its content. The batch is synced together, and Watermarks advances only after that sync.
 //
-// The first result has one entry per item. It is nil on success, ErrChanged if the file no longer
-// matches what was delivered, ErrBusy if a process has the file open for writing, or a disk error.
+// The first result has one entry per item. It is nil on success, ErrChanged or ErrDiffers if the file no
+// longer matches what was delivered, ErrBusy if a process has the file open for writing, or a disk error.
 // Items with an error stay in the queue. The second result is an error of the whole batch, such as
 // a failed sync. No item is settled then, and the same call with the same items resumes the work.
 //
@@ -42,14 +43,10 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	disk.Crash(disk.PointBeforeRemove)
 	last := make([]bool, len(items)) // this queue removes the content
 	keep := make([]bool, len(items)) // the content belongs in the archive, if there is one
-	for i, it := range items {
-		if errs[i] = ctx.Err(); errs[i] == nil && delivered {
-			errs[i] = q.checkSent(it)
-		}
-		if errs[i] == nil {
-			var received bool
-			last[i], received, errs[i] = q.releaseMarker(it, delivered)
-			keep[i] = last[i] && o.archive != nil && (delivered || received && o.digests.isIntact(ctx, it))
+	items = slices.Clone(items)      // their metadata may be refreshed
+	for i := range items {
+		if errs[i] = ctx.Err(); errs[i] == nil {
+			last[i], keep[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)
 		}
 	}
 	if err := o.remover.removeLast(q, items, last, keep, errs); err != nil {
@@ -74,6 +71,31 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	o.digests.remove(records...)
 	o.positions.remove(records)
 	return errs, nil
+}
+
+// prepareRemoval checks a file and releases its marker. It reports whether this queue must remove the content,
+// and whether the content belongs in the archive.
+//
+// A file with a stored receipt is read if its metadata has changed, and before it is archived.
+func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (last, keep bool, err error) {
+	if delivered {
+		if err = q.checkSent(*it); errors.Is(err, ErrChanged) || errors.Is(err, ErrDiffers) {
+			*it, err = q.checkReceipt(ctx, *it, err)
+		}
+		if err != nil {
+			return false, false, err
+		}
+	}
+	last, received, err := q.releaseMarker(*it, delivered)
+	switch {
+	case !last || q.o.archive == nil:
+		return last, false, err
+	case !delivered:
+		return true, received && q.o.digests.isIntact(ctx, *it), nil
+	case it.retained || it.Shared(): // another queue may have retained a shared file
+		*it, err = q.checkReceipt(ctx, *it, nil)
+	}
+	return err == nil, err == nil, err
 }
 
 // checkSent verifies that the file has not changed since it was sent. A missing file was removed by an

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,7 @@ import (
 
 // Item is a snapshot of one file in one queue. Its id identifies exactly one content. If the file
 // changes, Open and Finish return ErrChanged, and a Move into the same queue gives the new content
-// a new id.
+// a new id. A file that has been retained must not change, so they return ErrDiffers for it.
 type Item struct {
 	ID    spool.ID
 	Name  string
@@ -52,6 +53,7 @@ type Item struct {
 	// that after the removal, so no earlier check would help. Finish detects what such writers have
 	// written so far. Later writes are lost with the file.
 	exclusive bool
+	retained  bool     // the file is retained, or has a stored receipt
 	preread   *preread // nil unless the file is small and exclusive is set
 	// rechecked is the digest that Recheck has accepted. The digest record is not rewritten, because the
 	// other queues of a shared file need it for their own Recheck.
@@ -80,13 +82,22 @@ func (it Item) withStat(st disk.Stat) Item {
 	return it
 }
 
-// checkUnchanged returns ErrChanged unless st describes the same content as the item. It ignores the
+// checkUnchanged returns errChanged unless st describes the same content as the item. It ignores the
 // ctime, which also changes with the outbox's own renames, a chmod or the removal of another link.
 // A false positive would send the file again under a new id.
 func (it Item) checkUnchanged(st disk.Stat) error {
 	was := it.stat
 	if was.Ino == st.Ino && was.Dev == st.Dev && was.Size == st.Size && was.MTime.Equal(st.MTime) {
 		return nil
+	}
+	return it.errChanged()
+}
+
+// errChanged returns ErrChanged, or ErrDiffers if the file has been retained in this run. That needs no stored
+// receipt, which a full disk may have prevented.
+func (it Item) errChanged() error {
+	if it.retained || it.Released {
+		return fmt.Errorf("%w: it was modified", ErrDiffers)
 	}
 	return fmt.Errorf("%s: %w", it.Name, ErrChanged)
 }
@@ -116,35 +127,35 @@ func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 // concurrently. The other methods are safe for concurrent use.
 type File struct {
 	*io.SectionReader
-	item    Item
-	file    disk.File // nil if the file was read ahead into content
-	content []byte
-	// recorded is the digest that was recorded while the file waited, or nil.
-	recorded       *spool.Digest
-	isLongTransfer bool // the file is counted in the transfers of its queue
+	item           Item
+	file           disk.File // nil if the file was read ahead into content
+	content        []byte
+	recorded       *digestRecord // nil if the file has no record
+	isLongTransfer bool          // the file is counted in the transfers of its queue
 }
 
 // Open opens an item's file for reading. It follows no symbolic links other than markers. The
 // caller must close the File.
 //
-// Open returns ErrChanged if the file no longer matches the item, fs.ErrNotExist if it is gone, and
-// spool.ErrNotRegular if it is not a regular file.
+// Open returns ErrChanged or ErrDiffers if the file no longer matches the item, ErrDiffers if its size is not that
+// of its receipt, fs.ErrNotExist if it is gone, and spool.ErrNotRegular if it is not a regular file.
 func (q *Queue) Open(it Item) (*File, error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, err
 	}
 	defer q.o.calls.leave()
-	recorded, err := q.recordedDigest(it)
+	recorded, err := q.recordOf(it)
 	if err != nil {
 		return nil, err
 	}
+	it.retained = it.retained || recorded != nil && recorded.isReceipt
 	if text, ok := it.preread.take(); ok {
 		// The content was read between the item's stat and this one. Without this check, a file
 		// that was modified in between would arrive twice, first as a partial file.
 		d, name := q.locate(it)
 		st, err := d.Stat(name)
 		if err == nil {
-			err = it.checkUnchanged(st)
+			err = cmp.Or(recorded.checkSize(st.Size), it.checkUnchanged(st))
 		}
 		if err != nil {
 			return nil, err
@@ -155,7 +166,7 @@ func (q *Queue) Open(it Item) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := it.checkUnchanged(st); err != nil {
+	if err := cmp.Or(recorded.checkSize(st.Size), it.checkUnchanged(st)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	long := it.Size >= longTransfer
@@ -189,7 +200,7 @@ func (f *File) Tag() string {
 	return f.file.Tag()
 }
 
-// Unchanged returns ErrChanged if the file was modified since it was opened or claimed. A nil
+// Unchanged returns ErrChanged or ErrDiffers if the file was modified since it was opened or claimed. A nil
 // result means that all data read so far belongs to one version of the file.
 func (f *File) Unchanged() error {
 	if f.file == nil {

@@ -217,7 +217,7 @@ func (mv *mover) reroute(ctx context.Context, q *Queue, items []Item, admit func
 
 // carryToRecipients carries the records of a file that is about to be claimed under a new id.
 func (mv *mover) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) error {
-	sum, err := mv.digests.lookup(it.digestID(), it.MTime)
+	record, err := mv.digests.lookup(it.digestID(), it.MTime)
 	if err != nil {
 		return err
 	}
@@ -227,8 +227,8 @@ func (mv *mover) carryToRecipients(it Item, id spool.ID, to []intake.Recipient) 
 	for _, r := range to {
 		next := digestID{keyOf(id.Epoch, id.Seq), r.Queue}
 		mv.positions.carry(it, next)
-		if sum != nil {
-			err = errors.Join(err, mv.digests.put(next, digestRecord{*sum, it.MTime.UnixNano()}))
+		if record != nil {
+			err = errors.Join(err, mv.digests.put(map[digestID]digestRecord{next: *record}))
 		}
 	}
 	return err

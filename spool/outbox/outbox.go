@@ -30,6 +30,7 @@ type Outbox struct {
 	ages    ageLog
 	foreign foreignNames
 	sealing sealing
+	syncAll fileSystemSync
 	urgent  atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
 	queues    *queueSet

@@ -56,25 +56,28 @@ func (it Item) recordDamage(damage *CorruptError) error {
 	return damage
 }
 
-// Recheck decides whether an item for which Open has returned ErrChanged can keep its id, and with it
-// its position. That is the case if its content matches the recorded digest. Recheck then returns the
+// Recheck decides whether an item for which Open has returned ErrChanged or ErrDiffers can keep its id, and
+// with it its position. That is the case if its content matches the recorded digest. Recheck then returns the
 // item with its current metadata.
 //
 // damage is the last CorruptError of the item, or nil. If the content has not changed since then and only
 // the modification time is new, an operator has accepted the content with touch. It keeps the id too.
 //
 // Errors: a *CorruptError if damage is set and the content is not restored, ErrChanged if the file has
-// new content or is being written, and disk errors.
+// new content or is being written, and disk errors. A file that has had a receipt gets ErrDiffers instead of ErrChanged.
 func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Item, error) {
 	if err := q.o.calls.enter(); err != nil {
 		return it, err
 	}
 	defer q.o.calls.leave()
-	recorded, err := q.recordedDigest(it)
-	if damage != nil { // the sealer may have replaced the record since the file was modified
-		recorded, err = &damage.Recorded, nil
+	recorded, err := q.recordOf(it)
+	if recorded != nil && recorded.isReceipt {
+		return q.compareWithReceipt(ctx, it, recorded)
 	}
-	changed := fmt.Errorf("%s: %w", it.Name, ErrChanged)
+	if damage != nil { // the sealer may have replaced the record since the file was modified
+		recorded, err = &digestRecord{sum: damage.Recorded}, nil
+	}
+	changed := it.errChanged()
 	if recorded == nil {
 		return it, cmp.Or(err, changed)
 	}
@@ -94,23 +97,23 @@ func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Ite
 	switch {
 	case err != nil:
 		return it, err
-	case sum == *recorded, damage != nil && sum == damage.Found && !st.MTime.Equal(damage.mtime):
+	case sum == recorded.sum, damage != nil && sum == damage.Found && !st.MTime.Equal(damage.mtime):
 		current.rechecked = &sum
 		return current, nil
 	case damage != nil:
-		return it, it.recordDamage(&CorruptError{Recorded: *recorded, Found: sum, mtime: st.MTime})
+		return it, it.recordDamage(&CorruptError{Recorded: recorded.sum, Found: sum, mtime: st.MTime})
 	}
 	return it, changed
 }
 
-// recordedDigest returns the digest that the item's content must have, or nil if it is unknown.
-func (q *Queue) recordedDigest(it Item) (*spool.Digest, error) {
-	if it.rechecked != nil {
-		return it.rechecked, nil
-	}
-	sum, err := q.o.digests.lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
+// recordOf returns the record that the item's content must match, or nil if there is none.
+func (q *Queue) recordOf(it Item) (*digestRecord, error) {
+	r, err := q.o.digests.lookup(digestIDOf(q.name, it.key(), it.body), it.MTime)
 	if err != nil {
 		return nil, fmt.Errorf("read digest record: %w", err)
 	}
-	return sum, nil
+	if it.rechecked != nil && (r == nil || !r.isReceipt) {
+		return &digestRecord{sum: *it.rechecked}, nil
+	}
+	return r, nil
 }

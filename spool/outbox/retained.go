@@ -40,8 +40,8 @@ func (f *RetainedFile) Shared() bool { return f.common.Value().shared }
 
 func (f *RetainedFile) key() fileKey { return keyOf(f.common.Value().epoch, f.seq) }
 
-// Retain turns items that the caller owns into retained files. The caller owns those until it passes them
-// to Release, or passes their items to Finish. Retain never waits for the disk.
+// Retain turns items that the caller owns into retained files. Call SyncContent and RecordReceipts first. The caller
+// owns the files until it passes them to Release, or passes their items to Finish. Retain never waits for the disk.
 func (q *Queue) Retain(items []Item) []RetainedFile {
 	files := make([]RetainedFile, len(items))
 	for i, it := range items {
@@ -84,7 +84,7 @@ func (q *Queue) ItemOf(f *RetainedFile) Item {
 	common, since := f.common.Value(), q.o.ids.opened.Add(f.since)
 	it := Item{
 		ID: q.IDOf(f), Name: f.name, Since: since, AgedFrom: since, Urgent: q.isUrgent(f.name),
-		Fixed: common.fixed, FromEarlierRun: common.epoch != q.o.ids.epoch, queue: q,
+		Fixed: common.fixed, FromEarlierRun: common.epoch != q.o.ids.epoch, queue: q, retained: true,
 	}.withStat(disk.Stat{Size: f.size, MTime: time.Unix(f.mtimeSec, int64(f.mtimeNsec)).UTC(), Ino: f.ino, Dev: common.dev})
 	if it.exclusive = common.exclusive; common.shared {
 		it.body = fileKey{common.bodyEpoch, f.bodySeq}.String()

@@ -74,8 +74,8 @@ func TestRetainedFileThatHasChangedIsNotRemoved(t *testing.T) {
 	files := q.Retain(items)
 	d.write(".relay/queues/"+testQueue+"/"+items[0].fileName(), "other content")
 	errs, err := q.Finish(t.Context(), []Item{q.ItemOf(&files[0])})
-	if err != nil || !errors.Is(errs[0], ErrChanged) {
-		t.Fatalf("Finish = %v, %v, want ErrChanged", errs, err)
+	if err != nil || !errors.Is(errs[0], ErrDiffers) {
+		t.Fatalf("Finish = %v, %v, want ErrDiffers", errs, err)
 	}
 	want(t, "backlog", q.Len(), 1)
 	want(t, "counts", q.Delivered(), Delivered{})

@@ -62,6 +62,9 @@ func (q *Queue) RetainedEarlier(it Item) bool {
 	return it.FromEarlierRun && it.ID.Seq <= q.bound.earlier
 }
 
+// HasRetainedEarlier reports whether an earlier run has retained files in this queue. It never waits for the disk.
+func (q *Queue) HasRetainedEarlier() bool { return q.bound.earlier > 0 }
+
 // writeBound stores a bound. The caller must hold bound.mu.
 func (q *Queue) writeBound(seq uint64) error {
 	d, err := q.o.dirs.relay.Sub(retainedName, true)

@@ -205,22 +205,29 @@ func (s *sealer) sealAll(ctx context.Context, q *Queue, files []unsealedFile, no
 		return
 	}
 	synced := len(jobs) >= syncAllFrom && q.dir.SyncAll() == nil
-	errs := make([]error, len(jobs))
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	for range min(4, len(jobs)) { // a journal merges concurrent syncs
-		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(jobs)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				errs[i] = s.seal(ctx, jobs[i], synced, now)
-			}
-		})
-	}
-	wg.Wait()
-	err := cmp.Or(append(errs, s.digests.sync())...)
+	err := forEachJob(ctx, jobs, func(j sealJob) error { return s.seal(ctx, j, synced, now) })
+	err = cmp.Or(err, s.digests.sync())
 	if s.isScanning(q) && disk.IsFull(err) {
 		s.endScan() // the remaining files would be hashed in vain
 	}
 	s.report(ctx, q, err)
+}
+
+// forEachJob calls do for a few jobs at a time, because a journal merges concurrent syncs. It stops when ctx ends,
+// and returns the first error.
+func forEachJob(ctx context.Context, jobs []sealJob, do func(sealJob) error) error {
+	errs := make([]error, len(jobs))
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range min(4, len(jobs)) {
+		wg.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(jobs)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				errs[i] = do(jobs[i])
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
 }
 
 // needsSeal reports whether a file may still exist and has no current record.
@@ -230,8 +237,8 @@ func (s *sealer) needsSeal(j sealJob) bool {
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	sum, _ := s.digests.lookup(j.digestID(), st.MTime) // an unreadable record is replaced
-	return sum == nil
+	r, _ := s.digests.lookup(j.digestID(), st.MTime) // an unreadable record is replaced
+	return r == nil
 }
 
 // open opens the file of a job. It returns nil for a file that is gone, and for a file that the
@@ -292,7 +299,7 @@ func (s *sealer) record(ctx context.Context, j sealJob, f disk.File, now time.Ti
 	if err != nil {
 		return ignoreNotExist(err)
 	}
-	if err := s.digests.put(j.digestID(), digestRecord{sum, before.MTime.UnixNano()}); err != nil {
+	if err := s.digests.put(map[digestID]digestRecord{j.digestID(): {sum: sum, mtime: before.MTime.UnixNano()}}); err != nil {
 		return err
 	}
 	if errors.Is(j.unchanged(before), fs.ErrNotExist) { // the file left before the record existed

@@ -54,19 +54,22 @@ func wantCorrupt(t *testing.T, when string, items ...Item) {
 func (d outboxDir) digestRecords() int { return len(d.names(relayName, digestsName)) }
 
 func TestDigestRecordFormat(t *testing.T) {
-	r := digestRecord{spool.Digest{1, 2, 3}, 1_700_000_000_123_456_789}
-	text := r.String()
-	want(t, "text", text, "1AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAXl5z-PYXNFaIfaA")
-	want(t, "length", len(text), digestRecordLen)
-	if got, ok := parseDigestRecord(text); !ok || got != r {
-		t.Errorf("parsed %v, %v", got, ok)
-	}
-	for i := range text {
-		damaged := []byte(text)
-		damaged[i] ^= 1
-		for _, bad := range []string{string(damaged), text[:i]} {
-			if _, ok := parseDigestRecord(bad); ok {
-				t.Errorf("%q is accepted", bad)
+	for text, r := range map[string]digestRecord{
+		"1AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAXl5z-PYXNFaIfaA": {sum: spool.Digest{1, 2, 3}, mtime: 1_700_000_000_123_456_789},
+		"2AQIDAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAEALCG3g": {sum: spool.Digest{1, 2, 3}, isReceipt: true, size: 1024},
+	} {
+		want(t, "text", r.String(), text)
+		want(t, "length", len(text), digestRecordLen)
+		if got, ok := parseDigestRecord(text); !ok || got != r {
+			t.Errorf("parsed %v, %v", got, ok)
+		}
+		for i := range text {
+			damaged := []byte(text)
+			damaged[i] ^= 3 // also turns each kind into the other
+			for _, bad := range []string{string(damaged), text[:i]} {
+				if _, ok := parseDigestRecord(bad); ok {
+					t.Errorf("%q is accepted", bad)
+				}
 			}
 		}
 	}

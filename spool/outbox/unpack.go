@@ -77,14 +77,20 @@ func (u *unpacker) returnFiles() error {
 	return u.o.dirs.root.Sync()
 }
 
-// putBackIntact puts a file back unless it is corrupt. A corrupt file becomes a dead letter, because
-// its digest record does not follow it into the outbox.
+// putBackIntact puts a file back unless it is corrupt or differs from its receipt. Such a file becomes a dead
+// letter, because its digest record does not follow it into the outbox.
 func (u *unpacker) putBackIntact(q *Queue, it Item) error {
-	if !errors.Is(q.verify(it), ErrCorrupt) {
+	var why Reason
+	switch err := q.verify(it); {
+	case errors.Is(err, ErrCorrupt):
+		why = Reason{Code: CodeCorrupt, Reason: ErrCorrupt.Error()}
+	case errors.Is(err, ErrDiffers):
+		why = Reason{Code: CodeDiffers, Reason: ErrDiffers.Error(), InDoubt: true}
+	default:
 		return u.putBack(q, it)
 	}
-	cluster, collector, _ := CutQueueName(q.name)
-	_, err := q.DeadLetter(u.ctx, []Item{it}, []Reason{{Code: CodeCorrupt, Reason: ErrCorrupt.Error(), Cluster: cluster, Collector: collector}})
+	why.Cluster, why.Collector, _ = CutQueueName(q.name)
+	_, err := q.DeadLetter(u.ctx, []Item{it}, []Reason{why})
 	return err
 }
 
