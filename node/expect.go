@@ -3,12 +3,11 @@ package node
 import (
 	"github.com/bucket-relay/bucket-relay/node/expect"
 	"github.com/bucket-relay/bucket-relay/node/query"
-	"github.com/bucket-relay/bucket-relay/node/status"
 )
 
 // newMonitor returns the monitor of the setting expect. It reads the members' histories, and never a site's.
 func (n *Node) newMonitor() *expect.Monitor {
-	m := expect.New(expect.Config{Name: n.cfg.Name, Table: n.Table, Members: func() []query.Member {
+	m := expect.New(expect.Config{Name: n.cfg.Name, Table: n.Table, Removals: n.network.Removals, Members: func() []query.Member {
 		own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.nodeNames}
 		return n.overview.History(own).Members(n.network.OtherMembers())
 	}})
@@ -16,7 +15,26 @@ func (n *Node) newMonitor() *expect.Monitor {
 	return m
 }
 
-// expectLoop evaluates the expectations after each sample.
+// expectLoop evaluates the expectations after each sample. The member is waiting until it has evaluated them all, so
+// the loop does not wait for a sample after a reload or after the first table.
 func (n *Node) expectLoop() {
-	n.reporter.Sampler().Follow(n.life, func(s *status.Snapshot) { n.expected.Observe(n.life, s.Sites) })
+	sample := n.reporter.Sampler().Latest()
+	for sites := sample.Sites; ; {
+		table, firstTable := n.network.Table()
+		if table.Index > 0 {
+			firstTable = nil
+		}
+		n.expected.Observe(n.life, sites)
+		select {
+		case <-n.life.Done():
+			return
+		case <-sample.Outdated():
+			sample = n.reporter.Sampler().Latest()
+			sites = sample.Sites
+		case <-firstTable:
+			sites = n.network.Sites()
+		case <-n.expected.Configured():
+			sites = n.network.Sites()
+		}
+	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -160,5 +161,23 @@ func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
 	expect(members[1], "*.csv")
 	await("no verdict without the inbox's history", members[1:2], func(st httpapi.Status) bool {
 		return len(st.Expectations[0].Unknown) == 3 && strings.Contains(st.Expectations[0].Reason, "cannot tell")
+	})
+}
+
+// Package expect recognizes a resent file by its modification time, in whichever record it reads.
+func TestSenderAndCollectorRecordTheModificationTime(t *testing.T) {
+	t.Parallel()
+	dir, written := t.TempDir(), time.Date(2020, 2, 3, 4, 5, 6, 0, time.UTC)
+	n := mustOpen(t, relayConfig(t, dir, "[ { match: '', cluster: c } ]"))
+	staged := filepath.Join(dir, "a")
+	nodetest.MustWrite(t, staged, "x")
+	if err := errors.Join(os.Chtimes(staged, written, written), os.Rename(staged, filepath.Join(dir, "out", "a"))); err != nil {
+		t.Fatal(err)
+	}
+	client := clientOf(t, n)
+	nodetest.Eventually(t, "both records", func() (bool, string) {
+		page, err := client.HistoryPage(t.Context(), httpapi.HistoryFilter{}, "", 10)
+		isWrong := func(d httpapi.Delivery) bool { return d.Modified == nil || !d.Modified.Equal(written) }
+		return len(page.Deliveries) == 2 && !slices.ContainsFunc(page.Deliveries, isWrong), fmt.Sprintf("%+v, %v", page, err)
 	})
 }

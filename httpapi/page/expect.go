@@ -7,7 +7,7 @@ import (
 )
 
 // expectations returns one result for each expectation. All members evaluate it, and the leader's result is the
-// one that webhooks receive.
+// one that webhooks receive. A result is pending only if no member has evaluated it.
 func (s *survey) expectations() (all []httpapi.Expectation) {
 	var results []httpapi.Expectation
 	for _, n := range s.nodes {
@@ -17,9 +17,8 @@ func (s *survey) expectations() (all []httpapi.Expectation) {
 			results = append(results, n.Status.Expectations...)
 		}
 	}
-	results = slices.DeleteFunc(results, func(e httpapi.Expectation) bool { return e.State == httpapi.ExpectPending })
 	for _, same := range groupBy(results, func(e httpapi.Expectation) string { return e.Name }) {
-		all = append(all, same[0])
+		all = append(all, same[max(0, slices.IndexFunc(same, func(e httpapi.Expectation) bool { return e.State != httpapi.ExpectPending }))])
 	}
 	return all
 }

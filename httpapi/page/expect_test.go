@@ -84,3 +84,17 @@ func TestLateSiteIsNotOKInTheTotalsAndTheDiagram(t *testing.T) {
 		t.Errorf("the late site has a problem of its own: %q", got)
 	}
 }
+
+func TestExpectationIsPendingOnlyIfNoMemberHasEvaluatedIt(t *testing.T) {
+	t.Parallel()
+	s, pending := newHealthyNetwork("n1", "n2"), httpapi.Expectation{Name: "sales", State: httpapi.ExpectPending}
+	pending.SetCondition(spool.Waiting("not checked yet", "wait"))
+	s.nodes[0].Status.Expectations = []httpapi.Expectation{pending}
+	if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, []string{"waiting: Expected files of sales cannot be checked"}) {
+		t.Errorf("got %q", got)
+	}
+	s.nodes[1].Status.Expectations = []httpapi.Expectation{{Name: "sales", State: httpapi.ExpectOK, Status: httpapi.StatusOK}}
+	if got := titles(viewOf(t, s, "").Problems.Rows); len(got) > 0 {
+		t.Errorf("got %q", got)
+	}
+}

@@ -122,6 +122,8 @@ func (c Config) expectWarnings(ps *Problems) {
 		k := c.checker(ps, fmt.Sprintf("expect[%d]", i))
 		if strings.HasPrefix(e.Match, "^") || strings.HasSuffix(e.Match, "$") {
 			k.problem("match", "use a shell pattern such as 'sales*.csv'", "match looks like a regular expression, but expect takes a shell pattern")
+		} else if err := spool.CheckNoList(e.Match); err != nil {
+			k.problem("match", "put alternatives in braces, as in '*.{csv,txt}'", "match: %v", err)
 		}
 		needed := e.Every
 		if windows, err := sendwindow.Parse(e.Window...); err == nil {

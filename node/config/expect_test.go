@@ -56,6 +56,7 @@ func TestExpectErrors(t *testing.T) {
 func TestExpectWarnings(t *testing.T) {
 	for settings, want := range map[string]string{
 		"expect: [ { cluster: c, every: 1m, match: '^sales' } ]":          "looks like a regular expression",
+		"expect: [ { cluster: c, every: 1m, match: '*.csv,*.txt' } ]":     "looks like a list",
 		"expect: [ { cluster: c, window: [Sat,Sun Asia/Tokyo] } ]":        "an entry without a time zone",
 		"history_size: 0\nexpect: [ { cluster: c, every: 1m } ]":          "the file history, which is off",
 		"history_keep: 1d\nexpect: [ { cluster: c, window: 'Mon UTC' } ]": "but history_keep is 24h",

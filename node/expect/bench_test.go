@@ -42,26 +42,36 @@ func BenchmarkLargeHistory(b *testing.B) {
 		}
 		return page, ""
 	}}
-	net := surroundings{table: fsm.Table{Index: 1}, sites: sites, members: []query.Member{member}}
-	evaluate := func(r *reader) {
-		r.restUntil = time.Time{}
-		if got, _ := r.evaluate(b.Context(), newRound(net)); len(got.Missing)+len(got.Unknown) != 1 {
-			b.Fatalf("got %+v", got)
-		}
-	}
 	for _, every := range []time.Duration{15 * time.Minute, 12 * time.Hour} {
-		rule := newRule(config.Expectation{Cluster: "sales", From: []string{"shop-*"}, Every: every})
-		var r *reader
-		b.Run(shortDuration(every)+"/first", func(b *testing.B) {
-			for b.Loop() {
-				r = &reader{tally: newTally(rule)}
-				evaluate(r)
+		for _, entries := range []int{1, 100} {
+			var rules []config.Expectation
+			for i := range entries {
+				rules = append(rules, config.Expectation{Name: fmt.Sprint(i), Cluster: "sales", From: []string{fmt.Sprintf("shop-%d*", i)}, Every: every})
 			}
-		})
-		b.Run(shortDuration(every)+"/later", func(b *testing.B) {
-			for b.Loop() {
-				evaluate(r)
+			if entries == 1 {
+				rules[0].From = []string{"shop-*"}
 			}
-		})
+			m := New(Config{Table: func() fsm.Table { return fsm.Table{Index: 1} }, Members: func() []query.Member { return []query.Member{member} }})
+			evaluate := func() {
+				m.restUntil = time.Time{}
+				m.Observe(b.Context(), sites)
+				if got := m.entries[0].current(); len(got.Missing)+len(got.Unknown) != 1 {
+					b.Fatalf("got %+v", got)
+				}
+			}
+			name := fmt.Sprintf("%s/%d", shortDuration(every), entries)
+			b.Run(name+"/first", func(b *testing.B) {
+				for b.Loop() {
+					m.Configure(nil, nil)
+					m.Configure(rules, nil)
+					evaluate()
+				}
+			})
+			b.Run(name+"/later", func(b *testing.B) {
+				for b.Loop() {
+					evaluate()
+				}
+			})
+		}
 	}
 }

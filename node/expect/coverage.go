@@ -24,12 +24,13 @@ type coverage struct {
 	gap       doubt     // describes that gap
 	began     time.Time // the member's first start, if its history reaches back that far
 	isWitness bool      // the member was a witness at the last reading
+	responded bool      // a page was added, so began is known
 }
 
 // addPage records the gaps of a page that was requested at the time now, for the period from since. It returns
 // a failure if records are missing for a reason that has no period.
 func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now time.Time) (failure string) {
-	if c.began = (time.Time{}); page.FromStart && page.Since != nil {
+	if c.responded, c.began = true, (time.Time{}); page.FromStart && page.Since != nil {
 		c.began = *page.Since
 	}
 	if page.Gap == "" {
@@ -52,6 +53,16 @@ func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now t
 		c.gapUntil, c.gap = until, doubt{reason: member + " " + page.Gap, remedy: remedyGap}
 	}
 	return ""
+}
+
+// include adds what a reading has found out about the member's history.
+func (c *coverage) include(read coverage) {
+	if read.responded {
+		c.began = read.began
+	}
+	if read.gapUntil.After(c.gapUntil) {
+		c.gapUntil, c.gap = read.gapUntil, read.gap
+	}
 }
 
 // finish records the end of a reading that began at the time now.

@@ -49,13 +49,15 @@ func (m *fakeMember) page(_ context.Context, f httpapi.HistoryFilter, after stri
 	}
 	first, _ := strconv.Atoi(after)
 	pattern, _ := spool.ParsePattern(f.Match)
-	page.Node = m.node
+	if page.Node = m.node; m.node.Since != nil && len(m.node.Gaps) == 0 && !m.node.Since.After(f.Since) {
+		page.Node.Gap = ""
+	}
 	for i, d := range m.records[first:] {
 		if len(page.Deliveries) == httpapi.MaxHistoryPage {
 			page.Next = strconv.Itoa(first + i)
 			break
 		}
-		if !d.Time.Before(f.Since) && d.Time.Before(f.Until) && d.Cluster == f.Cluster && pattern.Matches(d.Name) {
+		if !d.Time.Before(f.Since) && d.Time.Before(f.Until) && (f.Cluster == "" || d.Cluster == f.Cluster) && pattern.Matches(d.Name) {
 			page.Deliveries = append(page.Deliveries, d)
 		}
 	}
@@ -65,12 +67,13 @@ func (m *fakeMember) page(_ context.Context, f httpapi.HistoryFilter, after stri
 
 // fakeNetwork has the members n1 and n2, and the sites shop-1, shop-2 and depot. n2 collects the cluster sales.
 type fakeNetwork struct {
-	t       *testing.T
-	rule    config.Expectation
-	table   fsm.Table
-	sites   []httpapi.Site
-	n1, n2  *fakeMember
-	monitor *Monitor // of n1
+	t        *testing.T
+	rule     config.Expectation
+	table    fsm.Table
+	sites    []httpapi.Site
+	n1, n2   *fakeMember
+	monitor  *Monitor // of n1
+	removals map[string]time.Time
 }
 
 // simulate runs a test with a simulated clock, which starts at the given time.
@@ -90,7 +93,8 @@ func simulate(t *testing.T, rule config.Expectation, start string, test func(*fa
 
 func (n *fakeNetwork) newMonitor() *Monitor {
 	var m *Monitor
-	m = New(Config{Name: "n1", Table: func() fsm.Table { return n.table }, Members: func() (all []query.Member) {
+	removals := func(string) map[string]time.Time { return n.removals }
+	m = New(Config{Name: "n1", Removals: removals, Table: func() fsm.Table { return n.table }, Members: func() (all []query.Member) {
 		for _, one := range []*fakeMember{n.n1, n.n2} {
 			all = append(all, query.Member{Name: one.name, NodeID: one.name, Page: one.page, Settings: func(context.Context) (*httpapi.SharedSettings, string) {
 				if one.settings == nil && !one.isOlder {

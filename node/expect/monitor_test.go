@@ -225,6 +225,71 @@ func TestHistoryIsReadOnceAndOnlyWhileAFileIsOverdue(t *testing.T) {
 	})
 }
 
+func TestAllEntriesShareOneReading(t *testing.T) {
+	for _, rule := range []config.Expectation{nightly, {Cluster: "sales", From: []string{"shop-1"}, Every: 8 * time.Hour}} {
+		simulate(t, rule, "07-01 23:00", func(n *fakeNetwork) {
+			var rules []config.Expectation
+			for i := range 100 {
+				rule.Name, rule.From = fmt.Sprint(i), []string{"shop-1"}
+				rule.Cluster, rule.Match = fmt.Sprint("c", i%10), fmt.Sprintf("%d.*", i/10)
+				rules, n.table.Clusters[fsm.ClusterName(rule.Cluster)] = append(rules, rule), n.table.Clusters["sales"]
+				if i != 42 {
+					n.n2.records = append(n.n2.records, httpapi.Delivery{Time: time.Now(), Name: "x", PublishedAs: fmt.Sprint(i/10, ".csv"), Cluster: rule.Cluster, Sender: "shop-1"})
+				}
+			}
+			n.sites[1].FirstSeen = time.Time{}
+			n.monitor.Configure(rules, nil)
+			n.skipTo("07-02 06:00")
+			_, issues := n.observe(n.monitor)
+			if len(issues) != 1 || issues[0].Name != "42" || n.n1.requests != 1 || n.n2.requests != 1 {
+				n.t.Errorf("%d and %d requests found %+v", n.n1.requests, n.n2.requests, issues)
+			}
+		})
+	}
+}
+
+func TestStreamsThatExpireAtDifferentTimesShareTheirReadings(t *testing.T) {
+	simulate(t, steady, "07-01 00:00", func(n *fakeNetwork) {
+		var rules []config.Expectation
+		for i := range 60 {
+			rules = append(rules, config.Expectation{Name: fmt.Sprint(i), Cluster: "sales", Match: fmt.Sprint(i), Every: 2 * time.Hour})
+		}
+		n.monitor.Configure(rules, nil)
+		for minute := range 6 * 60 { // each entry gets one file an hour
+			n.skipTo(fmt.Sprintf("07-01 %02d:%02d", minute/60, minute%60))
+			n.n2.records = append(n.n2.records, httpapi.Delivery{Time: time.Now(), Name: fmt.Sprint(minute % 60), Cluster: "sales"})
+			if minute < 60 {
+				continue
+			}
+			if _, issues := n.observe(n.monitor); len(issues) > 0 {
+				n.t.Fatalf("got %+v", issues)
+			}
+		}
+		if n.n2.requests > 6 {
+			n.t.Errorf("the history was read %d times in 5 hours", n.n2.requests)
+		}
+	})
+}
+
+func TestEntryIsNotOKBeforeItIsEvaluated(t *testing.T) {
+	simulate(t, steady, "07-01 12:00", func(n *fakeNetwork) {
+		n.table.Index, n.monitor = 0, n.newMonitor()
+		n.wantCondition(n.wantRunning("07-01 12:09", "pending"), "waiting", "not checked yet")
+		_, pending := n.observe(n.monitor)
+		n.wantCondition(n.wantRunning("07-01 12:10", "pending"), "stuck", "has not joined its network")
+		n.table.Index = 1
+		if _, missing := n.observe(n.monitor); len(pending) != 1 || len(missing) != 1 || pending[0].Cause != missing[0].Cause {
+			n.t.Errorf("a webhook would take the change from %+v to %+v for a recovery", missing, pending)
+		}
+		n.deliver("07-01 12:11", "shop-1", "shop-2")
+		n.wantRunning("07-01 12:11", "ok")
+		changed := steady
+		changed.Match, n.table.Index = "stock*", 0
+		n.monitor.Configure([]config.Expectation{changed}, nil)
+		n.wantCondition(n.wantRunning("07-01 12:11", "pending"), "waiting", "not checked yet")
+	})
+}
+
 func TestNothingRunsWithoutTheSettings(t *testing.T) {
 	New(Config{
 		Table:   func() fsm.Table { t.Error("the table was read"); return fsm.Table{} },

@@ -15,6 +15,8 @@ const (
 	maxNamed = 20
 	// failureGrace is how long a member may be unreadable before that needs an operator. A restart takes less.
 	failureGrace = 2 * time.Minute
+	// pendingGrace is how long the first evaluation of a rule may take before that needs an operator.
+	pendingGrace = 10 * time.Minute
 )
 
 // result is what a member publishes about one rule.
@@ -23,9 +25,15 @@ type result struct {
 	issue health.Issue // its condition is ok if there is no problem
 }
 
-// pending returns the result of a rule that has not been evaluated.
-func (r rule) pending() result {
-	return r.result(httpapi.Expectation{State: httpapi.ExpectPending}, spool.Condition{}, time.Time{})
+// pending returns the result of a rule that has waited for its first evaluation for the given time. Its issue has
+// the cause of all others, so that a restart does not report the recovery of a file that is still missing.
+func (r rule) pending(waited time.Duration) result {
+	c := spool.Waiting("not checked yet", "wait until the member has joined its network and has read the history")
+	if waited >= pendingGrace {
+		c = spool.Stuck("not checked yet, because the member has not joined its network or is still reading the history",
+			"`bucket-relay members` shows the network, and `bucket-relay history` shows whether the history can be read")
+	}
+	return r.result(httpapi.Expectation{State: httpapi.ExpectPending}, c, time.Time{})
 }
 
 func (r rule) result(e httpapi.Expectation, c spool.Condition, deadline time.Time) result {
@@ -70,6 +78,9 @@ func (t *tally) report(v verdict, s scope, now time.Time) result {
 
 func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
 	reason := "no " + t.arrival() + fromList(v.missing, v.senders)
+	if len(v.repeating) > 0 {
+		reason += "; only files that had arrived before came again" + fromList(v.repeating, v.senders)
+	}
 	if len(v.unknown) > 0 {
 		reason += fmt.Sprintf("; cannot tell for %s: %s", list(v.unknown), v.doubt.reason)
 	}

@@ -13,9 +13,14 @@ import (
 
 // surroundings is the network at one moment.
 type surroundings struct {
-	table   fsm.Table
-	sites   []httpapi.Site
-	members []query.Member // this node first
+	table    fsm.Table
+	sites    []httpapi.Site
+	members  []query.Member                            // this node first
+	removals func(cluster string) map[string]time.Time // see Config.Removals
+}
+
+func (net surroundings) hasMember(name string) bool {
+	return slices.ContainsFunc(net.members, func(m query.Member) bool { return m.Name == name })
 }
 
 // sender must deliver files.
@@ -103,8 +108,7 @@ func (r rule) selects(site httpapi.Site, table fsm.Table) bool {
 // unmatchedNames returns the names without wildcards in from that no member or site has.
 func (r rule) unmatchedNames(net surroundings) (names []string) {
 	for i, name := range r.From {
-		isMember := slices.ContainsFunc(net.members, func(m query.Member) bool { return m.Name == name })
-		if !isMember && !strings.ContainsAny(name, "*?[") && !slices.ContainsFunc(net.sites, func(s httpapi.Site) bool { return r.from[i].Matches(s.Name) }) {
+		if !net.hasMember(name) && !strings.ContainsAny(name, "*?[") && !slices.ContainsFunc(net.sites, func(s httpapi.Site) bool { return r.from[i].Matches(s.Name) }) {
 			names = append(names, name)
 		}
 	}

@@ -1,15 +1,16 @@
 package expect
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/query"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // anySender is the only sender of an expectation without from. It is not a valid name.
@@ -18,6 +19,7 @@ const anySender = "*"
 // rule is a parsed entry of the setting expect.
 type rule struct {
 	config.Expectation
+	match   spool.Pattern
 	from    []spool.Pattern
 	windows sendwindow.Windows
 }
@@ -25,6 +27,7 @@ type rule struct {
 // newRule parses an entry that package config has validated.
 func newRule(e config.Expectation) rule {
 	r := rule{Expectation: e}
+	r.match, _ = spool.ParsePattern(e.Match)
 	r.windows, _ = sendwindow.Parse(e.Window...)
 	for _, text := range e.From {
 		pattern, _ := spool.ParsePattern(text)
@@ -37,13 +40,15 @@ func (r rule) matches(sender string) bool {
 	return slices.ContainsFunc(r.from, func(p spool.Pattern) bool { return p.Matches(sender) })
 }
 
-// arrivals summarizes the files of one sender. Adding a delivery again does not change it.
-type arrivals struct {
-	latest time.Time
-	// The remaining fields describe a window.
-	before bool // a file arrived after the previous window had opened, and before this window
-	onTime bool // a file was picked up and arrived during the window
-	early  bool // a file was picked up between the two windows, and arrived during this window
+// senderOf returns the sender for which a delivery to the rule's cluster counts. ok is false if it does not match.
+func (r rule) senderOf(d httpapi.Delivery) (sender string, ok bool) {
+	switch {
+	case !r.match.Matches(d.Name) && (d.PublishedAs == "" || !r.match.Matches(d.PublishedAs)):
+		return "", false
+	case len(r.from) == 0:
+		return anySender, true
+	}
+	return d.Sender, r.matches(d.Sender)
 }
 
 // tally has what the members' histories say about one rule. It has no clock and does no I/O.
@@ -51,12 +56,12 @@ type tally struct {
 	rule
 	previous, window sendwindow.Period // the last two windows that have closed
 	nextClose        time.Time
-	arrived          map[string]arrivals // by sender
-	read             map[string]coverage // by the member's node id
+	files            map[string]*senderFiles // by sender
+	read             map[string]coverage     // by the member's node id
 }
 
 func newTally(r rule) *tally {
-	return &tally{rule: r, arrived: map[string]arrivals{}, read: map[string]coverage{}}
+	return &tally{rule: r, files: map[string]*senderFiles{}, read: map[string]coverage{}}
 }
 
 // advance forgets what no longer matters at the given time. A tally starts afresh when a window closes, so
@@ -69,10 +74,13 @@ func (t *tally) advance(now time.Time) {
 				oldest = t.lookback(c.until)
 			}
 		}
-		maps.DeleteFunc(t.arrived, func(_ string, a arrivals) bool { return a.latest.Before(oldest) })
+		maps.DeleteFunc(t.files, func(_ string, files *senderFiles) bool {
+			t.prune(files, now)
+			return len(files.candidates) == 0 && files.counted.latest.Before(oldest)
+		})
 	} else if !now.Before(t.nextClose) || now.Before(t.window.Closes) { // the clock may have been set back
 		t.previous, t.window, t.nextClose, _ = t.windows.Recent(now)
-		clear(t.arrived)
+		clear(t.files)
 		clear(t.read)
 	}
 }
@@ -93,40 +101,30 @@ func (t *tally) lookback(now time.Time) time.Time {
 	return t.previous.Opens
 }
 
-// add records a delivery that matches the rule's cluster and pattern.
-func (t *tally) add(d httpapi.Delivery) {
-	sender := d.Sender
-	if len(t.from) == 0 {
-		sender = anySender
-	} else if !t.matches(sender) {
-		return
+// unreadSince returns the time from which the rule needs the records of a member with the given coverage.
+func (t *tally) unreadSince(c coverage, now time.Time) time.Time {
+	if c.until.After(now) { // the clock was set back
+		return t.lookback(now)
 	}
-	if d.Repeated { // a restarted sender has asked for the receipt of a file that may have arrived days ago
-		d.Time = pickedUp(d)
-	}
-	a := t.arrived[sender]
-	a.latest = later(a.latest, d.Time)
-	switch taken := pickedUp(d); {
-	case t.Every > 0:
-	case d.Time.Before(t.window.Opens):
-		a.before = true
-	case !taken.Before(t.window.Opens):
-		a.onTime = true
-	case !taken.Before(t.previous.Closes):
-		a.early = true
-	}
-	t.arrived[sender] = a
+	return later(t.lookback(now), c.until.Add(-clockSlack))
 }
 
-// pickedUp returns when the sender's outbox claimed a file, by the sender's clock. It returns the time of
-// the delivery for a file that no outbox has sent.
-func pickedUp(d httpapi.Delivery) time.Time {
-	if id, err := spool.ParseID(d.ID); err == nil {
-		if at, ok := outbox.ClaimTime(id); ok {
-			return at
+// isDueSoon reports whether a rule that is satisfied should share a reading. Rules with every would otherwise each
+// read the same period at their own times.
+func (t *tally) isDueSoon(now time.Time) bool {
+	for _, c := range t.read {
+		if t.Every > 0 && c.isWitness && now.Sub(c.until) >= t.Every/2 {
+			return true
 		}
 	}
-	return d.Time
+	return false
+}
+
+// keepMembers forgets the coverage of all other members.
+func (t *tally) keepMembers(members []query.Member) {
+	maps.DeleteFunc(t.read, func(id string, _ coverage) bool {
+		return !slices.ContainsFunc(members, func(m query.Member) bool { return m.NodeID == id })
+	})
 }
 
 // verdict is the result for all senders of a rule.
@@ -135,6 +133,8 @@ type verdict struct {
 	missing, unknown []string  // in the order of the senders
 	doubt            doubt     // why the first of unknown is unknown
 	deadline         time.Time // the latest deadline that one of missing has passed
+	repeating        []string  // those of missing that have delivered only repeats
+	needsSearch      bool      // the verdict is not final, because it depends on candidates that have not been searched
 }
 
 func (v verdict) isOK() bool { return len(v.missing)+len(v.unknown) == 0 }
@@ -151,35 +151,28 @@ func (t *tally) judge(now time.Time, s scope) (v verdict) {
 			continue
 		}
 		v.senders++
-		a, deadline := t.arrived[from.name], t.window.Closes
+		files, deadline := *cmp.Or(t.files[from.name], &senderFiles{}), t.window.Closes
 		if t.Every > 0 {
-			deadline = later(a.latest, joined).Add(t.Every)
+			deadline = later(files.counted.latest, joined).Add(t.Every)
 		}
-		if t.isSatisfied(a, start, joined.After(t.previous.Opens) || known.hasGapAfter(t.previous.Opens)) {
+		noPrevious := joined.After(t.previous.Opens) || known.hasGapAfter(t.previous.Opens)
+		isSatisfied := func(s arrivals) bool { return t.isSatisfied(s, start, noPrevious) }
+		if isSatisfied(files.counted) {
 			continue
 		}
-		if d := t.doubtAbout(from, known, deadline, now); d.exists() {
+		p := t.prospectOf(files, known, now, isSatisfied)
+		v.needsSearch = v.needsSearch || p.needsSearch
+		if d := cmp.Or(t.doubtAbout(from, known, deadline, now), p.doubt); d.exists() {
 			if v.unknown = append(v.unknown, from.name); !v.doubt.exists() {
 				v.doubt = d
 			}
 			continue
 		}
-		v.missing, v.deadline = append(v.missing, from.name), later(v.deadline, deadline)
+		if v.missing, v.deadline = append(v.missing, from.name), later(v.deadline, deadline); p.hasRepeats {
+			v.repeating = append(v.repeating, from.name)
+		}
 	}
 	return v
-}
-
-// isSatisfied reports whether a sender has no overdue file. noPrevious is set if the sender cannot be shown
-// to have missed the previous window.
-//
-// A file that arrives after the window is late. It ends the problem, but does not count for the next window,
-// even if it arrives there: either it was picked up before its own window closed, or it was picked up between
-// the windows while a file was overdue.
-func (t *tally) isSatisfied(a arrivals, start time.Time, noPrevious bool) bool {
-	if t.Every > 0 {
-		return !a.latest.Before(start)
-	}
-	return a.onTime || !a.latest.Before(t.window.Closes) || a.early && (a.before || noPrevious)
 }
 
 // doubtAbout returns why the histories may lack a sender's file, or the zero doubt.
@@ -203,6 +196,13 @@ func (t *tally) doubtAbout(from sender, known evidence, deadline, now time.Time)
 		}
 	}
 	return doubt{}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
 }
 
 func later(a, b time.Time) time.Time {
