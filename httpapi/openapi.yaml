@@ -1356,6 +1356,7 @@ components:
         published_as: { type: string, description: 'the name in the inbox, if it differs from `name`' }
         size: { type: integer, format: int64, description: 'in bytes' }
         sha256: { type: string, description: 'omitted if the collector runs bucket-relay for Node.js and reported none' }
+        modified: { type: string, format: date-time, description: 'The file''s modification time at its sender, in whole seconds. It is omitted if it is unknown, as in a record of version 0.5.0.' }
         sender: { type: string, description: 'The name of the sending node or site, its id if the name is unknown, or the word "token" and the id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.' }
         sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender stated, in a network without a key or at version 0.4.0 or earlier.' }
         token: { type: string, description: 'id of the sender''s token, if the collector has made this record' }
@@ -1393,8 +1394,8 @@ components:
         remedy: { type: string, description: 'what an operator can do about `blocked`' }
         cause: { type: string, description: 'Classifies `blocked` if the destination of ''each --to'' has failed, for example as credentials, missing, full or unreachable.' }
         held_back: { type: integer, description: 'Counts the files that ''each --ordered'' leaves in the inbox behind a failed file.' }
-        retrying: { type: integer, description: 'Counts the files whose upload has failed and will be retried.' }
-        backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked or must retry an upload, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
+        retrying: { type: integer, description: 'Counts the files whose upload or command has failed and will be retried.' }
+        backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked, must retry them or makes no progress, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
     Expectation:

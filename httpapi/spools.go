@@ -202,9 +202,9 @@ type EachCounts struct {
 	Cause string `json:"cause,omitempty"`
 	// HeldBack counts the files that 'each --ordered' leaves in the inbox behind a failed file.
 	HeldBack int `json:"held_back,omitempty"`
-	// Retrying counts the files whose upload has failed and will be retried.
+	// Retrying counts the files whose upload or command has failed and will be retried.
 	Retrying int `json:"retrying,omitempty"`
-	// Backlog counts the files that wait because 'each' is blocked or must retry an upload, including those
+	// Backlog counts the files that wait because 'each' is blocked, must retry them or makes no progress, including those
 	// that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.
 	Backlog  int     `json:"backlog,omitempty"`
 	BacklogS float64 `json:"backlog_s,omitempty"`

@@ -28,7 +28,8 @@ retry or remove them.
 
 An outbox stores its dead letters and their reasons in .relay/dead/<queue>/,
 where <queue> is a name from 'bucket-relay queue ls'. Files that 'bucket-relay
-each' could not process are in .relay/each/dead/ in their inbox.
+each' could not process are in .relay/each/dead/ in their inbox. Doubtful
+downloads of 'bucket-relay fetch' are in .fetch/ in their outbox.
 
 To see the history of a dead letter, use 'bucket-relay trace'.`,
 	}, newDeadList(), newDeadRetry(), newDeadRemove())
@@ -129,7 +130,8 @@ func newDeadRetry() *cobra.Command {
 		Short: "Retry dead letters",
 		Long: `Return dead letters to the queues that they came from. Collectors that already
 have a file do not receive it again. Dead letters of 'bucket-relay each' return
-to their inbox.
+to their inbox. Those of 'bucket-relay fetch' are sent as they are, although
+they may be incomplete; their codes begin with fetch-.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
 		Example: `  bucket-relay dead retry 6f1c….1

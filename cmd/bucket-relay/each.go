@@ -36,6 +36,8 @@ directly, not by a shell. Its environment has these variables:
   RELAY_SENDER              the name of the site or member that sent the file;
                             empty if it is unknown
   RELAY_ATTEMPT             the number of the attempt, starting at 1
+  RELAY_FILE_ID             the same for all attempts and all copies of a file;
+                            deduplicate by it
   RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file,
                             otherwise empty
 
@@ -65,6 +67,9 @@ its command or upload has succeeded, or until 'dead rm' has removed it. With
 
 Do not write results next to {}, as 'gzip {}' does. Such files are moved to
 .relay/each/leftovers in the inbox and are not delivered.
+
+A retry never gets a file that a failed command has changed. The file is
+restored, is delivered again by its sender, or becomes a dead letter.
 
 After a crash, the command runs again for unfinished files, so it should be safe
 to repeat. Files are processed oldest first, except for retries and with

@@ -33,8 +33,10 @@ gets a number, as in a~2.json. The record of versions is in OUTBOX/.fetch.
 
 A file is fetched when two listings, --settle apart, show the same version. An
 upload that stalls for longer looks complete. If the partner writes NAME.done
-after each file, use --done-file .done instead. Names that begin with a dot or end
-like an unfinished upload (.part, .tmp) are skipped. Links are not followed.
+after each file, use --done-file .done instead. A name that begins with a dot is
+not fetched. Neither is a name that ends like an unfinished upload (.part, .tmp),
+unless a --match spells out that ending. Links are not followed. The output names
+each file that waits, with the reason.
 
 The server is changed only with --delete or --move-to, and only after the file
 has left the outbox: not while it is queued or a dead letter. With --once, a
@@ -51,7 +53,7 @@ Exit codes, of which 3 occurs only with --once, --dry-run and --skip-existing:
   0  Success, even if there was no new file.
   1  The server or the outbox has failed, or a signal has cut the run short.
   2  The command line is invalid.
-  3  Some files have failed. The others were fetched.
+  3  Some files have failed or become dead letters. The others were fetched.
   4  Another process is fetching this source into this outbox.`
 
 // The exit codes of fetch beyond the common ones.
@@ -87,9 +89,10 @@ func newFetch() *cobra.Command {
 	f.StringVar(&o.cfg.Out, "out", "", "publish the files in this existing `OUTBOX`")
 	f.StringVar(&o.every, "every", "1m", "`SCHEDULE` of the rounds: a duration, or a cron expression in UTC unless a time zone follows")
 	f.BoolVar(&o.once, "once", false, "run one round and exit")
-	f.DurationVar(&o.cfg.Settle, "settle", 0, "time for which a file must be unchanged (default 5s for SFTP, 0s for S3)")
+	f.DurationVar(&o.cfg.Settle, "settle", 0, "time for which a file must be unchanged (default 5s for SFTP, or 45s with --delete or --move-to; 0s for S3)")
 	f.StringVar(&o.cfg.DoneSuffix, "done-file", "", "fetch NAME when NAME plus this `SUFFIX` exists and is not older, instead of --settle")
-	f.StringArrayVar(&o.match, "match", nil, "fetch only the files that match this `PATTERN`, such as '*.csv'; may be repeated")
+	f.BoolVar(&o.cfg.AcceptOlderDoneFile, "accept-older-done-file", false, "also accept a done file that is older than its file, once that file is unchanged for --settle")
+	f.StringArrayVar(&o.match, "match", nil, "fetch only the files that match this `PATTERN`, such as '*.csv' or '*.{csv,txt}'; may be repeated")
 	f.StringArrayVar(&o.exclude, "exclude", nil, "leave out the files and directories that match this `PATTERN`; may be repeated")
 	f.BoolVar(&o.cfg.Subdirectories, "subdirectories", false, "also fetch the files in subdirectories, under their paths")
 	f.BoolVar(&o.cfg.Ordered, "ordered", false, "hold back later files while an older one is not ready or cannot be downloaded")
@@ -110,7 +113,7 @@ func (o *fetchFlags) run(ctx context.Context, c *call) error {
 		return usageError{err}
 	}
 	if o.retire {
-		return fetchExit(o.retireSource(c))
+		return fetchExit(o.retireSource(ctx, c))
 	}
 	source, err := o.server.openSource(c.args[0])
 	if err != nil {
@@ -118,7 +121,7 @@ func (o *fetchFlags) run(ctx context.Context, c *call) error {
 	}
 	defer func() { _ = source.Close() }() // all requests have ended
 	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
-	if err := o.cfg.Validate(); err != nil {
+	if err := errors.Join(rejectWildcards(c.args[0]), o.cfg.Validate()); err != nil {
 		return usageError{err}
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
@@ -141,7 +144,7 @@ func (o *fetchFlags) run(ctx context.Context, c *call) error {
 	switch {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted; the next run continues where this one has stopped")
-	case err == nil && summary.Failed > 0 && !isService:
+	case err == nil && summary.Failed+summary.Dead > 0 && !isService:
 		return exitError{errShown, exitFilesFailed}
 	}
 	return fetchExit(err)
@@ -157,17 +160,24 @@ func fetchExit(err error) error {
 // parse completes the configuration, except for its source.
 func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 	var errs []error
-	for _, pair := range [][2]string{{"settle", "done-file"}, {"dry-run", "skip-existing"}, {"retire", "dry-run"}, {"retire", "skip-existing"}} {
+	for _, pair := range [][2]string{{"dry-run", "skip-existing"}, {"retire", "dry-run"}, {"retire", "skip-existing"}} {
 		if flags.Changed(pair[0]) && flags.Changed(pair[1]) {
 			errs = append(errs, fmt.Errorf("--%s cannot be combined with --%s", pair[0], pair[1]))
 		}
+	}
+	if flags.Changed("settle") && flags.Changed("done-file") && !o.cfg.AcceptOlderDoneFile {
+		errs = append(errs, errors.New("--settle cannot be combined with --done-file, except with --accept-older-done-file"))
 	}
 	for _, name := range []string{"move-to", "done-file"} { // an unset variable in a script
 		if flags.Changed(name) && flags.Lookup(name).Value.String() == "" {
 			errs = append(errs, fmt.Errorf("--%s is empty", name))
 		}
 	}
-	if !flags.Changed("settle") && !strings.HasPrefix(url, "s3://") { // an object appears only when it is complete
+	switch {
+	case flags.Changed("settle"), strings.HasPrefix(url, "s3://"): // an object appears only when it is complete
+	case o.cfg.Delete, o.cfg.MoveTo != "":
+		o.cfg.Settle = fetch.DefaultRemovingSettle
+	default:
 		o.cfg.Settle = fetch.DefaultSettle
 	}
 	next, err := parseFetchSchedule(o.every)
@@ -175,8 +185,8 @@ func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 		o.cfg.Next = next
 	}
 	var matchErr, excludeErr error
-	o.cfg.Match, matchErr = parsePatterns("match", o.match)
-	o.cfg.Exclude, excludeErr = parsePatterns("exclude", o.exclude)
+	o.cfg.Match, matchErr = parsePatterns("match", o.match, o.cfg.Subdirectories)
+	o.cfg.Exclude, excludeErr = parsePatterns("exclude", o.exclude, o.cfg.Subdirectories)
 	return errors.Join(append(errs, err, matchErr, excludeErr)...)
 }
 
@@ -195,22 +205,8 @@ func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
 	return schedule.Next, nil
 }
 
-func parsePatterns(flag string, texts []string) (patterns []spool.Pattern, _ error) {
-	for _, text := range texts {
-		if text == "" { // it would match every name
-			return nil, fmt.Errorf("--%s needs a pattern, such as '*.csv'", flag)
-		}
-		p, err := spool.ParsePattern(strings.TrimSuffix(text, "/"))
-		if err != nil {
-			return nil, fmt.Errorf("--%s: %w", flag, err)
-		}
-		patterns = append(patterns, p)
-	}
-	return patterns, nil
-}
-
 // retireSource retires a fetcher. The URL that `spools` prints needs no credentials, which may be gone by now.
-func (o *fetchFlags) retireSource(c *call) error {
+func (o *fetchFlags) retireSource(ctx context.Context, c *call) error {
 	if o.cfg.Out == "" {
 		return usageError{errors.New("--out is missing: specify the fetcher's outbox")}
 	}
@@ -231,5 +227,6 @@ func (o *fetchFlags) retireSource(c *call) error {
 	if err != nil {
 		return err
 	}
+	_ = reportDeadLetters(ctx, c, o.cfg.Out) // the node reports them too
 	return c.done("retired", location, "retired the fetcher of %s; its record of versions remains")
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -43,7 +44,7 @@ func (t *fetchReporter) report(r fetch.Result) {
 		_ = json.NewEncoder(t.stdout).Encode(r) // keep fetching even if the reader has gone
 	}
 	name := console.Printable(r.Name)
-	if r.Outcome == fetch.Failed {
+	if r.Outcome == fetch.Failed || r.Outcome == fetch.Dead {
 		t.line.Above(t.stderr, name+": "+console.Printable(r.Why))
 	} else if !t.json {
 		t.line.Above(t.stdout, t.describe(r, name))
@@ -58,6 +59,8 @@ func (t *fetchReporter) describe(r fetch.Result, name string) string {
 			return "fetched " + sized + " as " + console.Printable(r.PublishedAs) + ", because the name was in use"
 		}
 		return "fetched " + sized
+	case fetch.Replaced:
+		return "discarded the interrupted download of " + sized + ", because the server now has another version"
 	case fetch.Deleted:
 		return "deleted " + name + " on the server"
 	case fetch.Moved:
@@ -67,7 +70,10 @@ func (t *fetchReporter) describe(r fetch.Result, name string) string {
 	case fetch.WouldRemove:
 		return "would remove " + name + " from the server"
 	case fetch.NotReady:
-		return "would wait for " + sized + ": " + r.Why
+		if t.dryRun {
+			return "would wait for " + sized + ": " + r.Why + "; " + r.Remedy
+		}
+		return "waiting for " + sized + ": " + r.Why + "; " + r.Remedy
 	}
 	return string(r.Outcome) + " " + name
 }
@@ -79,7 +85,7 @@ func (t *fetchReporter) progress(v remote.Version, bytes int64) {
 	if t.shown != v.Name && time.Since(t.shownAt) < time.Second {
 		return
 	}
-	if t.shown, t.shownAt = v.Name, time.Now(); bytes == v.Size {
+	if t.shown, t.shownAt = v.Name, time.Now(); bytes >= v.Size {
 		t.shownAt = time.Time{}
 		t.line.Erase()
 		return
@@ -107,5 +113,16 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 			parts = append(parts, fmt.Sprint(count.n, " ", count.text))
 		}
 	}
+	if s.DeadLetters > 0 {
+		parts = append(parts, console.Count(s.DeadLetters, "dead letter", "dead letters"))
+	}
 	fmt.Fprintf(t.stderr, "%s in %s\n", strings.Join(parts, ", "), console.Took(time.Since(t.started)))
+}
+
+// reportDeadLetters prints the dead letters that the fetchers of an outbox have left.
+func reportDeadLetters(ctx context.Context, c *call, outbox string) error {
+	return fetch.DeadLetters{Outbox: outbox}.Each(ctx, func(d fetch.DeadLetter) error {
+		fmt.Fprintln(c.stderr, console.Printable(d.Name+" is a dead letter: "+d.Reason+"; "+d.Remedy))
+		return nil
+	})
 }

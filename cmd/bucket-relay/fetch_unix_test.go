@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/fetch"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
@@ -49,6 +50,27 @@ func TestFetchOnce(t *testing.T) {
 	s.Put(t, "bad\x1b[2J\nname", "4")
 	step(exitFilesFailed, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
 		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
+}
+
+func TestFetchWaitsLongerIfItRemovesFiles(t *testing.T) {
+	for _, c := range []struct {
+		url    string
+		o      fetch.Config
+		isSet  bool
+		settle time.Duration
+	}{
+		{"sftp://a@b/", fetch.Config{}, false, fetch.DefaultSettle},
+		{"sftp://a@b/", fetch.Config{Delete: true}, false, fetch.DefaultRemovingSettle},
+		{"sftp://a@b/", fetch.Config{MoveTo: "done"}, false, fetch.DefaultRemovingSettle},
+		{"sftp://a@b/", fetch.Config{Delete: true}, true, 0},
+		{"s3://b/", fetch.Config{Delete: true}, false, 0},
+	} {
+		o, flags := fetchFlags{cfg: c.o, every: "1m"}, newFetch().Flags()
+		flags.Lookup("settle").Changed = c.isSet
+		if err := o.parse(flags, c.url); err != nil || o.cfg.Settle != c.settle {
+			t.Errorf("%+v: got %v, %v", c, o.cfg.Settle, err)
+		}
+	}
 }
 
 func TestFetchSchedule(t *testing.T) {

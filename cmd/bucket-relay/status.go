@@ -120,7 +120,7 @@ func expectationText(e httpapi.Expectation) string {
 		}
 		return "ok, " + console.Count(e.Senders, "sender", "senders")
 	case httpapi.ExpectPending:
-		return "not checked yet"
+		return cmp.Or(e.Reason, "not checked yet") // version 0.5.0 gives no reason
 	}
 	return e.Reason
 }

@@ -46,7 +46,7 @@ type checked struct {
 	Backlog *backlog `json:"backlog,omitempty"` // nil if the node did not respond
 }
 
-// backlog sums up a node's outboxes, and the files in its inboxes that wait for a blocked `each`.
+// backlog sums up a node's outboxes, and the files in its inboxes that wait for `each`.
 type backlog struct {
 	Files      int     `json:"files"`
 	Dead       int     `json:"dead"`
@@ -145,6 +145,11 @@ func backlogOf(spools []httpapi.Spool, queues []httpapi.Queue) (b backlog) {
 			continue
 		}
 		b.Files, b.Retained = b.Files+s.Queued+s.InFlight, b.Retained.Plus(s.Retained)
+		for _, f := range s.Fetchers {
+			if c := f.Condition(); !c.OK() && !c.Since.IsZero() {
+				consider(time.Since(c.Since).Seconds(), "a source of the outbox "+s.Name, c)
+			}
+		}
 		for _, w := range s.Waiting {
 			if c := w.Condition(); !c.OK() && !c.Since.IsZero() {
 				consider(time.Since(c.Since).Seconds(), "the outbox "+s.Name, c)

@@ -65,6 +65,17 @@ func TestStatusCheckCountsFilesThatWaitForEach(t *testing.T) {
 		"BUCKET-RELAY WARNING - n1: a file has waited for 1m1s in the inbox k1: s3 is unreachable | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0", "remedy: start it")
 }
 
+func TestStatusCheckWarnsOfALateFetcher(t *testing.T) {
+	since := time.Now().Add(-20 * time.Minute).Format(time.RFC3339)
+	f := newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"name":"n1","status":"waiting"}`}, "GET /v1/queues": {`{}`},
+		"GET /v1/spools": {`{"spools":[{"name":"out","kind":"outbox","fetchers":[{"status":"waiting","reason":"no progress","since":"` + since + `"}]}]}`},
+	})
+	if got := f.runAt(t, "status", "--check"); got.code != 1 || !strings.Contains(got.out, "in a source of the outbox out: no progress") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 // Each response is within the limit, but the three responses together exceed it.
 func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
 	t.Parallel()

@@ -21,14 +21,18 @@ import (
 // EachStatus is the state of `bucket-relay each` in one inbox.
 type EachStatus struct {
 	each.Counts
-	Err error // why the node cannot read the journal of `bucket-relay each`
+	Activity sidecar.Activity
+	Err      error // why the node cannot read the journal of `bucket-relay each`
 
-	// Backlog counts the files that wait because `bucket-relay each` is blocked or must retry their
-	// upload. BacklogSince is when the oldest began to wait, and is zero without such files.
+	// Backlog counts the files that wait because `bucket-relay each` is blocked, must retry them, or makes
+	// no progress. BacklogSince is when the oldest began to wait, and is zero without such files.
 	Backlog      int
 	BacklogSince time.Time
 
 	blockedSince time.Time // since when the node has seen a Blocker; zero without one
+
+	// leftSince is since when the node has seen the running process leave the oldest unread file, which arrived at leftFile.
+	leftSince, leftFile time.Time
 }
 
 // withBacklog returns the status with its backlog, given the files that are still in the inbox.
@@ -45,6 +49,10 @@ func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
 	case !s.Blocker.OK():
 		include(s.Taken-s.Retries.Files, s.blockedSince)
 		include(unread.Files, unread.Oldest)
+	case sidecar.IsOverdue(s.Activity.Since):
+		include(max(1, s.Taken-s.Retries.Files), s.Activity.Since)
+	case sidecar.IsOverdue(s.leftSince):
+		include(unread.Files, s.leftSince)
 	case s.Retries.Files > 0:
 		s.Backlog += s.Order.Retrying.Files
 	}
@@ -57,13 +65,57 @@ type eachWatcher struct {
 	status atomic.Pointer[EachStatus]
 }
 
-func (l *eachWatcher) refresh() {
+func (l *eachWatcher) refresh(unread inbox.Unread) {
 	counts, err := l.watch.Count()
-	s := &EachStatus{Counts: counts, Err: err}
-	if !counts.Blocker.OK() {
-		s.blockedSince = cmp.Or(l.status.Load().blockedSince, time.Now())
+	activity, activityErr := l.watch.Activity()
+	s := EachStatus{Counts: counts, Activity: activity, Err: cmp.Or(err, activityErr)}.following(*l.status.Load(), unread)
+	l.status.Store(&s)
+}
+
+// following returns a new status with the ages of the problems that the last status had too.
+func (s EachStatus) following(last EachStatus, unread inbox.Unread) EachStatus {
+	if !s.Blocker.OK() {
+		s.blockedSince = cmp.Or(last.blockedSince, time.Now())
 	}
-	l.status.Store(s)
+	if s.leavesOldest(unread) {
+		if s.leftSince, s.leftFile = time.Now(), unread.Oldest; last.leftFile.Equal(unread.Oldest) {
+			s.leftSince = last.leftSince
+		}
+	}
+	return s
+}
+
+// leavesOldest reports whether the running process could take the oldest unread file, and no other issue explains why it does not.
+// A process that works through a backlog is busy, and has not caught up since that file arrived.
+func (s EachStatus) leavesOldest(unread inbox.Unread) bool {
+	a := s.Activity
+	isExplained := !s.Blocker.OK() || s.Order != each.OrderStatus{}
+	return !a.Started.IsZero() && !unread.Oldest.IsZero() && !isExplained && (a.Tasks == 0 || a.CaughtUp.After(unread.Oldest))
+}
+
+// ageIssues returns the issues of the files that `bucket-relay each` has not finished, although it is not blocked.
+func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health.Issue) {
+	add := func(cause string, files int, c spool.Condition) {
+		if !c.OK() {
+			all = append(all, subject.Issue(cause, c).Affecting(files, c.Since))
+		}
+	}
+	if r := s.Retries; r.Files > 0 {
+		c := sidecar.ConditionByAge(time.Unix(r.Since, 0), retryReason(r), r.Remedy)
+		if c.OK() { // the failure is known already
+			c.Status = spool.StatusWaiting
+		} else if !r.IsCommand { // like any other failure of a server
+			c.Status = spool.StatusStuck
+		}
+		add("each-retrying", r.Files, c)
+	}
+	if s.Blocker.OK() {
+		add("each-hung", 1, sidecar.ConditionByAge(s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
+			"check its command or server, and that `each` is not suspended; --timeout ends attempts that hang, and allows slow ones that much time"))
+	}
+	add("each-skips", 0, sidecar.ConditionByAge(s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
+		fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path)))
+	return all
 }
 
 // issues returns the issues of `bucket-relay each` in the inbox at path. None of them stops the
@@ -82,13 +134,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		}
 		all = append(all, subject.Issue("each-blocked"+string(b.Cause), b.Condition).Affecting(s.Backlog, s.BacklogSince))
 	}
-	if r := s.Retries; r.Files > 0 {
-		condition, since := spool.Waiting, time.Unix(r.Since, 0)
-		if sidecar.IsOverdue(since) {
-			condition = spool.Stuck
-		}
-		all = append(all, subject.Issue("each-retrying", condition(retryReason(r), r.Remedy)).Affecting(r.Files, since))
-	}
+	all = append(all, s.ageIssues(subject, path)...)
 	if s.Waiting > 0 {
 		add("each-left", s.Waiting, "files are waiting for `bucket-relay each`, which is not running",
 			fmt.Sprintf("start `bucket-relay each` for %s, or move the files back from .relay/each/try and .relay/each/later in that inbox", path))
@@ -122,13 +168,17 @@ const blockerPrefix = "`bucket-relay each` cannot process files: "
 
 const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
 
-// retryReason names the oldest file whose upload will be retried, and why it has failed.
+// retryReason names the oldest file that will be retried, and why it has failed.
 func retryReason(r each.RetryStatus) string {
 	others := ""
 	if r.Files > 1 {
 		others = fmt.Sprintf(" and %d more", r.Files-1)
 	}
-	return fmt.Sprintf("`bucket-relay each` will retry the upload of %q%s: %s", r.Oldest, others, r.Reason)
+	what := "the upload of"
+	if r.IsCommand {
+		what = "the command for"
+	}
+	return fmt.Sprintf("`bucket-relay each` will retry %s %q%s: %s", what, r.Oldest, others, r.Reason)
 }
 
 // blockedReason names the first file that holds back others, and says what has happened to it.
@@ -215,6 +265,8 @@ func (r *role) refreshEach() {
 	r.checking.Lock()
 	defer r.checking.Unlock()
 	if !r.closed {
-		r.each.refresh()
+		r.refreshEachLocked()
 	}
 }
+
+func (r *role) refreshEachLocked() { r.each.refresh(r.inbox.Load().Stats().Unread) }

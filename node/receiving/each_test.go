@@ -2,6 +2,7 @@ package receiving
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -44,4 +45,56 @@ func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 			t.Errorf("%s: got %d files since %s, and %+v", name, s.Backlog, s.BacklogSince, worst)
 		}
 	}
+}
+
+func TestUnfinishedFilesOfEachAge(t *testing.T) {
+	const period = sidecar.StuckAfter
+	ok, waiting, stuck := spool.StatusOK, spool.StatusWaiting, spool.StatusStuck
+	silent, healthy := [3]spool.Status{ok, waiting, stuck}, [3]spool.Status{ok, ok, ok}
+	start := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // the clock of synctest
+	left := inbox.Unread{Files: 2, Oldest: start.Add(-time.Hour)}
+	busy := sidecar.Activity{Started: start, Tasks: 1, Since: start.Add(time.Hour)}
+	failing := each.Counts{Retries: each.RetryStatus{Files: 1, Since: start.Unix(), IsCommand: true, Remedy: "how"}}
+	busyAgain := busy
+	busyAgain.CaughtUp = start
+	for name, c := range map[string]struct {
+		status EachStatus
+		unread inbox.Unread
+		want   [3]spool.Status // at once, and after one and two periods
+	}{
+		"an attempt hangs":           {EachStatus{Activity: sidecar.Activity{Started: start, Tasks: 1, Since: start}}, inbox.Unread{}, silent},
+		"a command keeps failing":    {EachStatus{Counts: failing}, inbox.Unread{}, [3]spool.Status{waiting, waiting, stuck}},
+		"an idle runner leaves some": {EachStatus{Activity: sidecar.Activity{Started: start}}, left, silent},
+		"a busy runner skips some":   {EachStatus{Activity: busyAgain}, left, silent},
+		"a long backlog":             {EachStatus{Activity: busy}, left, healthy},
+		"an empty inbox":             {EachStatus{Activity: sidecar.Activity{Started: start}}, inbox.Unread{}, healthy},
+		"another consumer":           {EachStatus{}, left, healthy},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var s EachStatus
+			for i, want := range c.want {
+				s = c.status.following(s, c.unread)
+				got := s.withBacklog(c.unread)
+				worst := health.Worst(got.issues(health.Subject{}, "in"))
+				if worst.Status != want || worst.OK() != got.BacklogSince.IsZero() || worst.OK() != (worst.Remedy == "") {
+					t.Errorf("%s, after %d periods: got %+v and a backlog since %s, want %s", name, i, worst, got.BacklogSince, want)
+				}
+				<-time.After(period)
+			}
+		})
+	}
+}
+
+func TestEachThatTakesTheOldestFilesIsHealthy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s EachStatus
+		idle := EachStatus{Activity: sidecar.Activity{Started: time.Now()}} // a report can be a minute old
+		for range 3 {
+			s = idle.following(s, inbox.Unread{Files: 1, Oldest: time.Now()})
+			if issues := s.issues(health.Subject{}, "in"); len(issues) > 0 {
+				t.Errorf("got %+v", issues)
+			}
+			<-time.After(sidecar.StuckAfter)
+		}
+	})
 }

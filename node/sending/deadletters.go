@@ -12,7 +12,7 @@ import (
 // DeadLetters implements deadletter.Source.
 func (o *Outboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
 	for _, r := range o.all() {
-		stores = append(stores, r.deadLetters(selects))
+		stores = append(stores, r.deadLetters(selects), r.fetchDeadLetters(selects))
 	}
 	return stores
 }

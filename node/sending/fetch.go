@@ -42,6 +42,7 @@ func (r *role) sampleFetchers() {
 		s.err = nil
 	}
 	r.fetchers.Store(&s)
+	r.sampleFetchDead()
 }
 
 // describe returns the status and the issues of the fetchers of the outbox at path. No issue stops the outbox.
@@ -88,12 +89,26 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 		}
 		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), retire))
 	}
-	if late := f.NotReady; sidecar.IsOverdue(late.Since) { // a slow upload is normal
-		add("not-ready", late.Count, spool.Condition{
-			Status: spool.StatusWaiting, Reason: fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), Remedy: late.Remedy + retire, Since: late.Since,
-		})
+	if c := sidecar.ConditionByAge(f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
+		add("hung", 0, c)
+	}
+	if c := notReadyCondition(f, retire); !c.OK() {
+		add("not-ready", f.NotReady.Count, c)
 	}
 	return all
+}
+
+const remedyHungRound = "check that the process is not suspended, and that the server and the outbox's disk respond; then restart `fetch`"
+
+// notReadyCondition rates the files that a fetcher has seen and left on the server.
+func notReadyCondition(f fetch.Fetcher, moreRemedy string) spool.Condition {
+	late := f.NotReady
+	c := sidecar.ConditionByAge(late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), late.Remedy+moreRemedy)
+	// A daily round may have met an upload by chance. The next round then fetches the file without an operator.
+	if c.Status == spool.StatusStuck && f.LastRound.Equal(late.Since) && (f.IsRunning || !f.Due.IsZero()) {
+		c.Status = spool.StatusWaiting
+	}
+	return c
 }
 
 // problemCondition is waiting while a problem could still end by itself, and otherwise stuck.

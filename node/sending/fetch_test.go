@@ -48,6 +48,29 @@ func TestFetcherIssues(t *testing.T) {
 	}
 }
 
+func TestUnfinishedWorkOfAFetcherAges(t *testing.T) {
+	now := time.Now()
+	old, older := now.Add(-sidecar.StuckAfter), now.Add(-2*sidecar.StuckAfter)
+	left := fetch.Files{Count: 1, Example: "a", Problem: fetch.Problem{Reason: "why", Remedy: "how", Since: older}}
+	for name, c := range map[string]struct {
+		fetcher fetch.Fetcher
+		want    spool.Status
+	}{
+		"a round makes progress":       {fetch.Fetcher{IsRunning: true, LastProgress: now}, spool.StatusOK},
+		"a round is slow":              {fetch.Fetcher{IsRunning: true, LastProgress: old}, spool.StatusWaiting},
+		"a round hangs":                {fetch.Fetcher{IsRunning: true, LastProgress: older}, spool.StatusStuck},
+		"many rounds leave a file":     {fetch.Fetcher{IsRunning: true, Status: fetch.Status{NotReady: left, LastRound: now}}, spool.StatusStuck},
+		"a daily round leaves a file":  {fetch.Fetcher{IsRunning: true, Status: fetch.Status{NotReady: left, LastRound: older}}, spool.StatusWaiting},
+		"a daily run leaves a file":    {fetch.Fetcher{Status: fetch.Status{NotReady: left, LastRound: older, Due: now.Add(time.Hour)}}, spool.StatusWaiting},
+		"the only run has left a file": {fetch.Fetcher{Status: fetch.Status{NotReady: left, LastRound: older}}, spool.StatusStuck},
+	} {
+		got := health.Worst(fetcherIssues(health.Subject{}, "/srv/out", c.fetcher))
+		if got.Status != c.want || !got.OK() && (got.Remedy == "" || got.Since.IsZero()) {
+			t.Errorf("%s: got %+v, want %s", name, got.Condition, c.want)
+		}
+	}
+}
+
 func TestFetcherContradictsDoneFiles(t *testing.T) {
 	sample := fetcherSample{fetchers: []fetch.Fetcher{{IsRunning: true}}}
 	for ready, want := range map[intake.Readiness]spool.Status{intake.Auto: spool.StatusOK, intake.DoneFile: spool.StatusStuck} {

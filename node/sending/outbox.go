@@ -38,6 +38,7 @@ type role struct {
 	awayReason atomic.Pointer[string]          // why the outbox is not at its path; nil while it is
 	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
 	fetchers   atomic.Pointer[fetcherSample]   // nil before the first sample
+	fetchDead  atomic.Int64                    // the dead letters of the fetchers
 	swept      atomic.Uint64                   // files that were removed from the archive
 	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
 }

@@ -132,6 +132,7 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))
 		s.Issues = append(s.Issues, issues...)
 	}
+	s.addFetchDead(int(r.fetchDead.Load()))
 	if reason := r.sweepErr.Load(); reason != nil {
 		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
 			fmt.Sprintf("check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))

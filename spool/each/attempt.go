@@ -42,7 +42,8 @@ type Result struct {
 	// uses up no attempt. That can happen every 16 s for as long as the server rejects all files.
 	IsRepeat bool `json:"-"`
 
-	failure      *remote.Failure // why an upload or a check has failed, or nil
+	failure      *remote.Failure // why an attempt or a check has failed, or nil
+	changed      *Dead           // the dead letter, if the command has changed its input
 	isUndecided  bool            // the decision was isUndecided
 	isCheck      bool            // the result of Destination.Check, not of an attempt
 	droppedEmpty bool            // the input and the output were empty, and nothing was published
@@ -86,12 +87,15 @@ func classify(e commandResult) decision {
 // ended does not count as an attempt, because the shutdown may have caused it.
 func (r *runner) attempt(t *input) Result {
 	defer r.store.release(t)
+	t.task = r.tracker.Begin(t.path, r.cfg.Timeout)
+	defer t.task.End()
 	res, began, log := Result{Name: t.path, Attempt: t.try}, time.Now(), &outputLog{}
 	var v decision
 	var e commandResult
 	var settled bool
 	if r.cfg.To == nil {
 		v, e = r.runFor(t, log, &res)
+		res.failure = commandFailure(e)
 	} else {
 		var fingerprint string
 		v, e, fingerprint = r.send(t, &res)
@@ -159,6 +163,9 @@ func (r *runner) begin(t *input) (*output, error) {
 	if err := t.saveTag(); err != nil {
 		return nil, err
 	}
+	if err := t.saveChecksum(); err != nil {
+		return nil, err
+	}
 	if err := t.dir.Sync(); err != nil || r.cfg.Out == "" {
 		return nil, err
 	}
@@ -202,6 +209,7 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 		return "", err
 	}
 	t.successNote = out.note()
+	t.closeOriginal()
 	if !r.retryUntilDone(func() error { return r.store.recordSuccess(t) }) || !r.retryUntilDone(t.removeInputDurably) {
 		return "", nil
 	}
@@ -221,20 +229,11 @@ func (r *runner) deliver(t *input, out *output) (as string, err error) {
 // settle moves or removes the input according to the decision, and clears the work directory. It
 // returns false if the input is still there.
 func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, res *Result) bool {
-	var move func() error
-	switch {
-	case res.Outcome == PutBack:
-		move = func() error { return r.store.putBack(t) }
-	case v == isDone:
-		res.Outcome = Done
-	case v == isRejected || v == hasFailed && t.try >= r.cfg.Tries:
-		why := Why{Code: codeOf(e), Reason: res.Why, Tries: t.try}
-		res.Outcome, move = DeadLettered, func() error { return r.store.setAside(t, why, log.text()) }
-	default:
-		to, pause := r.nextTry(t, v)
-		res.NextS = pause.Seconds()
-		res.Outcome, move = Retry, func() error { return r.store.postpone(t, to) }
+	if v != isDone && !r.retryUntilDone(t.restore) {
+		return false
 	}
+	blockErr, move := errors.New(res.Why), r.chooseMove(t, v, e, log, res)
+	t.closeOriginal()
 	remove := t.removeInput
 	if r.cfg.To != nil { // otherwise a power cut could repeat the file without its record
 		remove = t.removeWorkDirDurably
@@ -247,9 +246,13 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	if move == nil && !r.retryUntilDone(remove) || move != nil && !r.moveInput(t, move, res) {
 		return false // the next start recovers the work directory
 	}
-	if v == isBlocked && res.Outcome == Retry {
-		res.blockErr, res.blocker = errors.New(res.Why), r.attemptBlocker(e)
+	if res.changed != nil {
+		res.changed.ID = t.deadID
 	}
+	if v == isBlocked && (res.Outcome == Retry || res.changed != nil) {
+		res.blockErr, res.blocker = blockErr, r.attemptBlocker(e)
+	}
+	r.retryUntilDone(t.removeSavedChecksum)
 	r.retryUntilDone(func() (err error) {
 		var kept string
 		if res.Outcome == Done || res.Outcome == Gone {
@@ -263,13 +266,38 @@ func (r *runner) settle(t *input, v decision, e commandResult, log *outputLog, r
 	return true
 }
 
+// chooseMove sets the outcome of an attempt. It returns the function that moves the input, or nil after a success.
+func (r *runner) chooseMove(t *input, v decision, e commandResult, log *outputLog, res *Result) func() error {
+	setAside := func(why Why) func() error {
+		res.Outcome, res.Why = DeadLettered, why.Reason
+		return func() error { return r.store.setAside(t, why, log.text()) }
+	}
+	if v == isDone {
+		res.Outcome = Done
+		return nil
+	}
+	if e.ran && t.hasChanged() {
+		res.changed = &Dead{Name: t.path, Why: r.whyChanged(t, v, res.Why)}
+		return setAside(res.changed.Why)
+	}
+	if t.wasReplaced {
+		res.Why = "the command changed its input, which has been restored; " + res.Why
+	}
+	switch {
+	case res.Outcome == PutBack:
+		return func() error { return r.store.putBack(t) }
+	case v == isRejected || v == hasFailed && t.try >= r.cfg.Tries:
+		return setAside(Why{Code: codeOf(e), Reason: res.Why, Tries: t.try})
+	}
+	to, pause := r.nextTry(t, v)
+	res.Outcome, res.NextS = Retry, pause.Seconds()
+	return func() error { return r.store.postpone(t, to) }
+}
+
 // moveInput calls the function move until it succeeds. If the command has removed an untracked input, the
 // outcome becomes Gone. It returns false if the input stays in its work directory, where the next
 // open recovers it.
 func (r *runner) moveInput(t *input, move func() error, res *Result) (moved bool) {
-	if !r.retryUntilDone(t.restore) {
-		return false
-	}
 	tried := false
 	r.retryUntilDone(func() error {
 		err := t.checkInput()

@@ -99,7 +99,7 @@ func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened [
 	}
 	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), "RELAY_NAME="+publicName(t.path, r.cfg.Ordered), fmt.Sprint("RELAY_ATTEMPT=", t.try), r.marker(t.try, workName(t.path)),
-		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t.tag), "RELAY_SENDER="+r.cfg.senderOf(t.tag, t.path))
+		"RELAY_POSSIBLE_DUPLICATE="+possibleDuplicate(t.tag), "RELAY_SENDER="+r.cfg.senderOf(t.tag, t.path), "RELAY_FILE_ID="+string(spool.FileIDOf(t.tag)))
 	cmd.SysProcAttr = ownGroup()
 	cmd.Cancel = func() error { return endGroup(cmd.Process) }
 	cmd.WaitDelay = r.cfg.seams.exitTimeout // between SIGTERM and SIGKILL

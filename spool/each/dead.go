@@ -17,7 +17,7 @@ import (
 
 // Why records why a file became a dead letter. It is stored beside the file as JSON.
 type Why struct {
-	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open, crash, input-lost, output-lost or a Cause
+	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open, crash, input-changed, input-lost, output-lost or a Cause
 	Reason string    `json:"reason"` // ends with the last line that the command printed
 	Tries  int       `json:"tries"`
 	At     time.Time `json:"at"` // UTC
@@ -25,6 +25,8 @@ type Why struct {
 	Output string `json:"output,omitempty"`
 	// Path is the inbox path of the file, if it is too long to be part of the dead letter's entry.
 	Path string `json:"path,omitempty"`
+	// IsRequested is set if the sender of a changed input is to deliver it again.
+	IsRequested bool `json:"requested,omitempty"`
 }
 
 // Dead is a dead letter: a file that the command could not process. The dead letter of a lost file has no content.
@@ -79,7 +81,7 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 				return err
 			}
 		}
-		if err := s.writeWhy(id, t.path, why); err != nil {
+		if err := writeWhy(s.dead, id, t.path, why); err != nil {
 			return err
 		}
 		err := t.dir.RenameNew(t.name, s.dead, id.FileName(label(t.path)))
@@ -89,12 +91,13 @@ func (s *store) setAside(t *input, why Why, printed string) error {
 		if err != nil {
 			return errors.Join(err, removeSidecars(s.dead, id, t.path))
 		}
+		t.deadID = id
 		return s.dead.Sync()
 	}
 }
 
 // writeWhy durably writes the reason file of a dead letter.
-func (s *store) writeWhy(id spool.ID, path string, why Why) error {
+func writeWhy(dead disk.Dir, id spool.ID, path string, why Why) error {
 	if !fitsInEntry(path) {
 		why.Path = path
 	}
@@ -102,7 +105,7 @@ func (s *store) writeWhy(id spool.ID, path string, why Why) error {
 	if err != nil {
 		return err
 	}
-	return disk.ReplaceFile(s.dead, sidecarName(id, reasonInfix, path), append(text, '\n'), 0o640)
+	return disk.ReplaceFile(dead, sidecarName(id, reasonInfix, path), append(text, '\n'), 0o640)
 }
 
 // removeSidecars removes the reason and the output of a dead letter that no longer exists.
@@ -232,10 +235,17 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 }
 
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
-// is taken, a number is added to it. A lost file is requested from its sender instead.
+// is taken, a number is added to it. A lost or changed file is requested from its sender instead.
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 	lost := map[spool.TrackingID]Dead{}
+	var changed []Dead
 	isLocal := func(one Dead) bool {
+		if one.Code == codeInputChanged {
+			if match(one) {
+				changed = append(changed, one)
+			}
+			return false
+		}
 		if one.lost == "" || isSubstitute(one.lost) {
 			return match(one)
 		}
@@ -251,6 +261,9 @@ func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 		_, err := sidecar.MoveFree(d.dead, one.entry(), d.root, one.Name, nil)
 		return err
 	})
+	if len(changed) > 0 {
+		err = errors.Join(err, a.requestRefills(changed))
+	}
 	if len(lost) == 0 {
 		return err
 	}

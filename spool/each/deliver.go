@@ -83,7 +83,7 @@ func (r *runner) deliverFile(ctx context.Context, t *input, res *Result) (finger
 	if err == nil {
 		defer func() { _ = in.Close() }() // opened for reading
 		t.setTag(in.Tag())
-		f, err = describe(ctx, t.path, in)
+		f, err = describe(ctx, t.path, advancingFile{in, t.task})
 	}
 	if err != nil {
 		return "", &remote.Failure{Cause: unreadable, Reason: "cannot read the file: " + disk.RootCauseText(err), Remedy: "check its permissions and the disk of the inbox"}
@@ -131,6 +131,17 @@ func (r *runner) finishSending(fingerprint string, settled bool, outcome Outcome
 	if settled && (outcome == Done || outcome == DeadLettered && cause == remote.InDoubt) {
 		r.retryUntilDone(func() error { return r.store.sent.remove(fingerprint) })
 	}
+}
+
+// advancingFile counts each read of an input as progress. A destination reads only as fast as it can send.
+type advancingFile struct {
+	disk.File
+	task *sidecar.Task
+}
+
+func (f advancingFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.task.Advance()
+	return f.File.ReadAt(p, offset)
 }
 
 var hashBuffers = sync.Pool{New: func() any { return new([128 << 10]byte) }}

@@ -5,8 +5,9 @@
 // A file leaves the inbox by a rename that is durable before its command starts, so a crash never
 // forgets an attempt. The command's standard output can be published in an outbox exactly once,
 // however often the command ran. run.go has the main loop, and attempt.go runs one attempt.
-// process.go ends an attempt's processes, workdir.go manages its directory, and output.go publishes
-// its output. backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
+// checksum.go detects a command that changes its input. process.go ends an attempt's processes,
+// workdir.go manages its directory, and output.go publishes its output.
+// backoff.go schedules retries, dead.go stores dead letters, and recover.go recovers
 // after a crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
 // and blocked.go reports the ones that wait.
 //
@@ -17,7 +18,8 @@
 // A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
 // [States] returns the state of such a file to a node. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
-// lost.go turns a file that only its sender still has into a dead letter. substitute.go tracks a file that has lost its tag.
+// lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
+// substitute.go tracks a file that has lost its tag.
 //
 // The package itself does not use a node or the network, and does not interpret file contents.
 //
@@ -35,11 +37,13 @@
 //	                              the last byte is a tab if no tracked file lacks its note
 //	  ordered                     exists if that process is ordered: a line with the version and [Config.BySender], then [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
-//	  retries                     its [RetryStatus] in the same form, if it has a destination
+//	  retries                     its [RetryStatus] in the same form
+//	  activity                    its [sidecar.Activity] in the same form
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input
+//	  try/<n>/.sum.<hash>.<…>     an empty file whose name ends in the file id and the checksum of a command's input
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
 //	  dead/<id>.<name>            a dead letter; for a lost file, a symbolic link whose target is its tag
 //	  dead/<id>-why.<name>        the reason, as JSON
@@ -79,7 +83,7 @@
 //
 // At start, Run removes each .part and completes steps 5 to 7 for each .whole. It then kills the
 // surviving processes of the other attempts in try/ and schedules their files again. The
-// interrupted attempts count toward [Config.Tries].
+// interrupted attempts count toward [Config.Tries]. An input that differs from its checksum becomes a dead letter.
 //
 // # Notes
 //
@@ -88,10 +92,11 @@
 //
 //	(empty)              pending; durable before the file leaves try/ without success, and before a dead letter is retried
 //	failed <code>        durable before the file becomes a dead letter; <code> is the Code of its [Why]
+//	changed              failed, but the next query makes the inbox forget the file, so that its sender delivers it again
 //	discarded            durable before a dead letter is removed; expires after 30 days
 //	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1
 //	lost <directory>     the same, but failed for as long as that link is missing
-//	requested            pending; durable before the inbox forgets a lost file, so that its sender delivers it again
+//	requested            pending; durable before the inbox forgets a lost file, and before a refill leaves the inbox
 //
 // A NUL byte and the name of the output follow <directory>.
 //

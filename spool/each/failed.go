@@ -1,9 +1,12 @@
 package each
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,18 +27,28 @@ const (
 	maxRetryTextBytes = 420
 )
 
-// RetryStatus describes the files whose upload has failed and will be retried. It includes those whose
+// RetryStatus describes the files whose upload or command has failed and will be retried. It includes those whose
 // failure has blocked all files, because the next success clears the Blocker even if one file keeps failing.
 // Every client of the node may read it.
 type RetryStatus struct {
 	Files  int    `json:"files"`
 	Oldest string `json:"oldest"` // the name of the file that failed first
-	Since  int64  `json:"since"`  // when it did, or when the process started, as a Unix time
+	Since  int64  `json:"since"`  // when it did, as a Unix time; an estimate after a restart
 	Reason string `json:"reason"` // why it failed the last time
 	Remedy string `json:"remedy"`
+	// IsCommand is set if the runner has a command instead of a destination.
+	IsCommand bool `json:"command,omitempty"`
 }
 
-// failedUploads tracks the files that wait for another upload, and collects the evidence on whether a
+// commandFailure describes a failed command without its output. It returns nil after a success.
+func commandFailure(e commandResult) *remote.Failure {
+	if e.err == nil {
+		return nil
+	}
+	return &remote.Failure{Reason: e.err.Error(), Remedy: "fix the cause, which `bucket-relay each` prints on its standard error"}
+}
+
+// failedUploads tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a
 // rejection is due to the file or the server. The file is at fault if the server rejects it, then
 // accepts another file, and then rejects it again. It is safe for concurrent use.
 type failedUploads struct {
@@ -182,47 +195,62 @@ func (u *failedUploads) entryLocked(path string) *failedUpload {
 	return f
 }
 
-// add adds a file that an earlier process has put in backoff.
-func (u *failedUploads) add(path string) {
+// add adds files that an earlier process has put in backoff. They first failed at the given times.
+func (u *failedUploads) add(since map[string]time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.entryLocked(path)
+	oldestFirst := func(a, b string) int { return cmp.Or(since[a].Compare(since[b]), cmp.Compare(a, b)) }
+	for _, path := range slices.SortedFunc(maps.Keys(since), oldestFirst) {
+		u.entryLocked(path).since = since[path]
+	}
 }
 
 // failedBeforeStart stands for the failure of a file that an earlier process has put in backoff.
 var failedBeforeStart = &remote.Failure{
-	Reason: "its upload was interrupted or failed before `each` was restarted",
+	Reason: "its last attempt was interrupted or failed before `each` was restarted",
 	Remedy: "wait for the next attempt; `bucket-relay trace NAME` shows when it is due",
 }
 
 // openRetryStatus replaces the last runner's RetryStatus with the files that are in backoff. It omits
 // a file whose path is too long for a directory entry. No attempt may be running.
 func (r *runner) openRetryStatus() error {
-	if r.cfg.To == nil {
-		return disk.RemoveIfExists(r.store.each, retriesFile)
-	}
-	defer r.publishRetryStatus()
-	return eachAttemptDir(r.store.each, func(sub disk.Dir, _ slot) error {
+	since := map[string]time.Time{}
+	err := eachAttemptDir(r.store.each, func(sub disk.Dir, s slot) error {
+		first := r.firstFailure(s)
 		return disk.Each(sub, func(e disk.Entry) error {
-			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() {
-				r.failed.add(path)
+			if path, ok := cutSlotName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedUploads {
+				since[path] = first
 			}
 			return nil
 		})
 	})
+	r.failed.add(since)
+	r.publishRetryStatus()
+	return err
+}
+
+// firstFailure estimates from their backoffs when the files of a slot first failed, so that a restart does not reset their age.
+func (r *runner) firstFailure(s slot) time.Time {
+	first, now := time.Unix(s.due, 0), time.Now()
+	for waits := range min(s.waits, r.cfg.Tries+maxTempFailWaits) {
+		first = first.Add(-r.cfg.seams.backoff(waits + 1))
+	}
+	if s.waits == 0 || first.After(now) {
+		return now
+	}
+	return first
 }
 
 func (r *runner) publishRetryStatus() {
-	if err := sidecar.WriteReport(r.store.each, retriesFile, r.failed.status()); err != nil {
-		r.reportOnce("cannot report the failed uploads to the node: "+err.Error(), retriesFile)
+	s := r.failed.status()
+	s.IsCommand = s.Files > 0 && r.cfg.To == nil
+	if err := sidecar.WriteReport(r.store.each, retriesFile, s); err != nil {
+		r.reportOnce("cannot report the failed attempts to the node: "+err.Error(), retriesFile)
 	}
 }
 
-// recordUpload tracks the result of an attempt if the runner has a destination.
-func (r *runner) recordUpload(res Result) suspicion {
-	if r.cfg.To == nil {
-		return rejectedOnce
-	}
+// recordAttempt tracks the result of an attempt.
+func (r *runner) recordAttempt(res Result) suspicion {
 	s, changed := r.failed.record(res)
 	if changed {
 		r.publishRetryStatus()

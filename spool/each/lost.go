@@ -44,7 +44,7 @@ func (s *store) addPlaceholder(tag, path string, why Why) error {
 		return err
 	}
 	why.At = time.Now().UTC()
-	if err := s.writeWhy(d.ID, path, why); err != nil {
+	if err := writeWhy(s.dead, d.ID, path, why); err != nil {
 		return err
 	}
 	if err := s.dead.Symlink(tag, d.entry()); err != nil {

@@ -20,6 +20,7 @@ const (
 	noteOutput    noteKind = "output"    // the input is done, and its output is in an outbox
 	noteLost      noteKind = "lost"      // like noteOutput, but the link to the output is missing
 	noteRequested noteKind = "requested" // the file was lost, and its sender is to deliver it again
+	noteChanged   noteKind = "changed"   // like noteFailed, but the next query makes the sender deliver the file again
 )
 
 // maxNoteBytes exceeds the size of a note with the longest paths.
@@ -78,11 +79,9 @@ func (s *store) writeNoteOf(t *input, n note) error {
 	if t.identify(); t.isUnreadable { // the input may have a tracking id, so the note is named after its path
 		return writeNote(s.notes, workName(t.path), note{})
 	}
+	t.restoreTag() // stores a substitute id or a new file id
 	if err := writeNote(s.notes, string(t.trackingID()), n); err != nil || t.trackingID() == "" {
 		return err
-	}
-	if isSubstitute(t.trackingID()) { // the file may return to the inbox under another name
-		t.restoreTag()
 	}
 	if err := t.removeSavedTag(); err != nil {
 		return err
@@ -139,6 +138,8 @@ func failureClass(code string) string {
 		return "output left open"
 	case "crash":
 		return "interrupted by a crash"
+	case codeInputChanged:
+		return "input changed by the command"
 	case codeInputLost:
 		return "input lost"
 	case codeOutputLost:

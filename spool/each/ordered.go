@@ -246,6 +246,15 @@ func (o *orderedInbox) returned(t *input) {
 	o.stale = true
 }
 
+// replaced records that a refill has taken the place of a dead letter, and is in backoff.
+func (o *orderedInbox) replaced(name, sender string) {
+	if f, ok := o.keys.parse(name, sender); ok {
+		o.senders[name] = f.sender
+		o.seq.addLater(f)
+	}
+	o.stale = true
+}
+
 // record frees or blocks the key of a finished attempt.
 func (o *orderedInbox) record(res Result) {
 	f, ok := o.parseTaken(res.Name)

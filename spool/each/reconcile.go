@@ -43,6 +43,9 @@ func (r *runner) recoverNotes() error {
 			r.chain.add(spool.TrackingID(name), n)
 		}
 	}
+	if err := r.recoverRefills(notes); err != nil {
+		return err
+	}
 	r.status.confirmNotes()
 	return nil
 }
@@ -110,7 +113,7 @@ func (c *reconciliation) load(e disk.Entry) error {
 		if st, err = c.store.notes.Stat(e.Name); err == nil && time.Since(st.MTime) > discardedNoteAge {
 			err = c.store.notes.Remove(e.Name)
 		}
-	case n.kind == notePending || n.kind == noteFailed:
+	case n.kind == notePending || n.kind == noteFailed || n.kind == noteChanged:
 		c.notes[e.Name], c.unmatched[e.Name] = n, true
 	default:
 		c.notes[e.Name] = n

@@ -40,7 +40,7 @@ func (r *runner) recover() error {
 	if err := s.eachTry(r.recoverEntry); err != nil {
 		return err
 	}
-	if err := errors.Join(r.recoverSavedTags(), s.removeOrphanedSidecars()); err != nil {
+	if err := errors.Join(r.recoverSavedTags(), s.eachTry(removeIfSavedChecksum), s.removeOrphanedSidecars()); err != nil {
 		return err
 	}
 	return r.recoverNotes()
@@ -83,7 +83,7 @@ func (s *store) migrate(_ int, d *disk.Tree, e disk.Entry) error {
 
 // recoverEntry clears one entry of try/<n>.
 func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
-	if isSavedTag(e) {
+	if isAttemptRecord(e) {
 		return nil
 	}
 	if !e.Type.IsDir() {
@@ -108,15 +108,32 @@ func (r *runner) recoverEntry(n int, d *disk.Tree, e disk.Entry) error {
 	if err := t.recoverTag(); err != nil {
 		return err
 	}
-	if n < r.cfg.Tries {
+	if err := t.recoverChecksum(); err != nil {
+		return err
+	}
+	const cause = "bucket-relay or the machine stopped while the command was running"
+	switch {
+	case t.hasChanged():
+		why := r.whyChanged(t, hasFailed, cause)
+		if err = r.store.setAside(t, why, ""); err == nil {
+			r.reportError(fmt.Errorf("%q is a dead letter: %s", path, why.Reason))
+		}
+	case n < r.cfg.Tries:
 		err = r.store.postpone(t, slot{due: time.Now().Unix(), tries: n, waits: t.waits})
-	} else {
-		err = r.store.setAside(t, Why{Code: "crash", Reason: "bucket-relay or the machine stopped while the command was running", Tries: n}, "")
+	default:
+		err = r.store.setAside(t, Why{Code: "crash", Reason: cause, Tries: n}, "")
 	}
 	if err != nil {
 		return err
 	}
 	return r.reportLeftovers(r.store.discard(t))
+}
+
+func removeIfSavedChecksum(_ int, d *disk.Tree, e disk.Entry) error {
+	if !isSavedChecksum(e) {
+		return nil
+	}
+	return d.Remove(e.Name)
 }
 
 // reportLeftovers reports leftovers that belong to no running attempt, and returns err.

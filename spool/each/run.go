@@ -32,13 +32,14 @@ const (
 )
 
 // runner processes the files of an inbox as long as the inbox stays at its path. One goroutine owns
-// all fields. Attempts use only cfg, store, status, failed, chain, children, settling, finder.Signal and the two contexts.
+// all fields. Attempts use only cfg, store, status, tracker, failed, chain, children, settling, finder.Signal and the two contexts.
 type runner struct {
 	cfg      Config
 	ctx      context.Context // ends when no more files may be taken
 	kill     context.Context // ends when commands must be terminated
 	store    *store
 	status   *status
+	tracker  *sidecar.Tracker
 	children *children
 	failed   *failedUploads
 	chain    *chain
@@ -60,6 +61,7 @@ type runner struct {
 	check        checkState
 	login        *sidecar.LoginWait // set during the wait after a rejected login
 	reconcileAt  time.Time          // when the notes are next compared with the files
+	refills      refills
 
 	ordered   *orderedInbox // nil unless cfg.Ordered
 	published *OrderStatus  // the content of the file blocked; nil until it is written
@@ -140,6 +142,9 @@ func open(ctx, kill context.Context, cfg Config, procs *children) (_ *runner, er
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
+	if r.tracker, err = sidecar.Track(s.each); err != nil {
+		r.reportError(fmt.Errorf("cannot report the status to the node: %w", err))
+	}
 	r.finder = intake.New(intake.Config{
 		Ready:          ready,
 		Subdirectories: cfg.Subdirectories, Watch: true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
@@ -218,7 +223,10 @@ func (r *runner) drain() {
 	}
 }
 
-func (r *runner) close() error { return errors.Join(r.finder.Close(), r.store.close()) }
+func (r *runner) close() error {
+	r.tracker.Close()
+	return errors.Join(r.finder.Close(), r.store.close())
+}
 
 // record reports a finished attempt, and pauses all files if its cause affects them all.
 func (r *runner) record(res Result) {
@@ -236,12 +244,15 @@ func (r *runner) record(res Result) {
 	if r.ordered != nil {
 		r.ordered.record(res)
 	}
+	if res.changed != nil {
+		r.retryUntilDone(func() error { return r.awaitRefill(*res.changed) })
+	}
 	res.IsRepeat = r.failed.isRepeat(res)
 	r.cfg.Report(res)
 	if res.droppedEmpty {
 		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
 	}
-	suspect := r.recordUpload(res)
+	suspect := r.recordAttempt(res)
 	switch {
 	case res.Outcome == PutBack, r.login != nil: // an upload on an open connection does not end the wait for a login
 	case res.isRejectedLogin():
@@ -332,6 +343,7 @@ func (r *runner) startAttempts() {
 				r.publishOrderStatus()
 			}
 			if r.running == 0 {
+				r.tracker.CatchUp()
 				r.reconcileIfDue()
 			}
 			r.finder.ScheduleWake(r.nextDue())
@@ -415,9 +427,15 @@ func (r *runner) claimNew() (*input, error) {
 		}
 		f := r.found[0]
 		r.found = r.found[1:]
-		t, err := r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
+		var t *input
+		isRefill, err := r.acceptRefill(f.Name)
+		if err == nil && !isRefill {
+			t, err = r.store.claim(r.store.root, f.Name, f.Name, 1, 0)
+		}
 		if err == nil {
-			r.finder.Claimed(f)
+			if r.finder.Claimed(f); isRefill {
+				continue
+			}
 			return t, nil
 		}
 		r.finder.ClaimFailed(f, err)
@@ -453,6 +471,9 @@ func (r *runner) checkInbox() error {
 		return err
 	}
 	if r.ordered != nil {
+		if err := r.searchRefills(); err != nil {
+			r.reportOnce("cannot retry the files that senders have delivered again: "+err.Error(), codeInputChanged)
+		}
 		r.publishOrderStatus()
 		r.ordered.recheck()
 	} else if len(r.found) == 0 && (r.finder.IsUpToDate() || r.finder.PassPaused()) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -21,7 +22,7 @@ type Tracked struct {
 //
 // Only a missing entry counts as absent. Any other error, such as a note that this user may not read,
 // fails the whole call. States reads only the inbox's disk, so an outbox that hangs cannot delay it. It changes
-// nothing and is safe for concurrent use, also while Run is active.
+// nothing, and a final state that it returns is durable. It is safe for concurrent use, also while Run is active.
 func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err error) {
 	j := journalView{inbox: disk.NewTree(inbox)}
 	defer func() {
@@ -38,12 +39,16 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 			return nil, err
 		}
 	}
-	return states, nil
+	if slices.ContainsFunc(states, func(s spool.Processing) bool { return s.State.Final() }) {
+		err = j.sync()
+	}
+	return states, err
 }
 
 // journalView reads a journal for one call of States. A directory that does not exist is nil.
 type journalView struct {
 	inbox           *disk.Tree
+	tries           disk.Dir
 	firstTry, notes disk.Dir
 	opened          []disk.Dir
 	isUnmarked      bool // the journal exists and lacks notesMarker
@@ -75,8 +80,27 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 	if j.isUnmarked && err == nil {
 		j.lacksNotes, err = lacksNotes(each)
 	}
-	j.firstTry, j.notes = sub(sub(each, tryDir), "1"), sub(each, notesDir)
+	j.tries = sub(each, tryDir)
+	j.firstTry, j.notes = sub(j.tries, "1"), sub(each, notesDir)
 	return err
+}
+
+// sync makes the removal of finished inputs and notes durable. The runner does not sync after a success, so a
+// power cut would run the command again for a file that its sender has released.
+func (j *journalView) sync() error {
+	if j.tries == nil {
+		return nil
+	}
+	err := disk.Each(j.tries, func(e disk.Entry) error {
+		if !e.Type.IsDir() {
+			return nil
+		}
+		return withSub(j.tries, e.Name, disk.Dir.Sync)
+	})
+	if err != nil || j.notes == nil {
+		return err
+	}
+	return j.notes.Sync()
 }
 
 func (j *journalView) close() error {
@@ -122,6 +146,8 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 		return spool.Processing{State: spool.ProcessingDone}, nil
 	case n.kind == noteLost:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(codeOutputLost)}, nil
+	case n.kind == noteChanged:
+		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(codeInputChanged), NeedsRefill: true}, nil
 	case n.kind == noteDiscarded:
 		return spool.Processing{State: spool.ProcessingDiscarded}, nil
 	}

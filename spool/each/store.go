@@ -82,10 +82,16 @@ type input struct {
 	dir   *disk.Tree // try/<try>
 	name  string     // the path of the file below dir
 
+	task *sidecar.Task // receives the progress of the attempt; nil outside it
+
 	tag            string // valid if isIdentified
 	isIdentified   bool
 	isUnreadable   bool      // the tag cannot be read
-	original       disk.File // a tracked input as its command received it, or nil
+	original       disk.File // the file that the command received, or nil
+	checksum       checksum  // of that file before the command, or ""
+	savedChecksum  string    // the name of the entry that holds the checksum, or ""
+	wasReplaced    bool      // the command has replaced the input, and restore has undone that
+	deadID         spool.ID  // set by setAside
 	hasSavedTag    bool      // a saved tag was created or found; it may have been removed since
 	successNote    note      // the note after a success; zero unless the output is followed
 	hadNote        bool      // recordSuccess has removed a note
@@ -213,7 +219,7 @@ func (s *store) close() error {
 		}
 	}
 	if s.lock != nil {
-		errs = append(errs, s.lock.Close())
+		errs = append(errs, disk.Unlock(s.lock))
 	}
 	return errors.Join(errs...)
 }
@@ -268,9 +274,7 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 
 // release marks an attempt as finished.
 func (s *store) release(t *input) {
-	if t.original != nil {
-		_ = t.original.Close() // opened for reading
-	}
+	t.closeOriginal()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busy, attemptKey{t.try, t.path})

@@ -2,6 +2,7 @@ package each
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,7 +15,7 @@ import (
 )
 
 // A command may replace or remove its input, and the tracking id is then lost with the input's tag. While
-// a command runs, the runner therefore keeps a tracked input open and saves its tag beside the work directory.
+// a command runs, the runner therefore keeps the input open, and saves a tracked input's tag beside the work directory.
 // The saved tag is removed before the runner moves or removes the input.
 
 // savedTagPrefix precedes the name of a work directory in the name of a saved tag.
@@ -40,17 +41,18 @@ func (t *input) identify() {
 	}
 }
 
-// saveTag reads the input's tag, and prepares a tracked input for a command that replaces or removes
+// saveTag reads the input's tag, and prepares the input for a command that replaces or removes
 // it. The next Sync of t.dir makes the saved tag durable.
 func (t *input) saveTag() error {
 	f, err := t.dir.Open(t.name)
 	if err != nil {
 		return nil // the command cannot read the file either
 	}
-	if t.setTag(f.Tag()); t.trackingID() == "" {
-		return f.Close()
+	t.setTag(f.Tag())
+	t.original, t.tag = f, withFileID(t.tag, spool.NewFileID([]byte(rand.Text())))
+	if t.trackingID() == "" {
+		return nil
 	}
-	t.original = f
 	// The path replaces the hops. The result is short enough for a symbolic link on every file system.
 	name := t.path
 	if !fitsInEntry(name) {
@@ -61,6 +63,23 @@ func (t *input) saveTag() error {
 		return nil
 	}
 	return err
+}
+
+// withFileID adds a file id to a tag that has none.
+func withFileID(tag string, id spool.FileID) string {
+	if id == "" || spool.FileIDOf(tag) != "" {
+		return tag
+	}
+	rest := strings.TrimSuffix(tag, spool.DuplicateTag) // stays the last line
+	return rest + spool.FileIDTag + string(id) + tag[len(rest):]
+}
+
+// closeOriginal closes the file that saveTag has opened. NFS keeps a removed file under another name while it is open.
+func (t *input) closeOriginal() {
+	if t.original != nil {
+		_ = t.original.Close() // opened for reading
+		t.original = nil
+	}
 }
 
 // readSavedTag returns a saved tag and the path of its input. A long path is reduced to its last element.
@@ -94,7 +113,8 @@ func (t *input) recoverTag() error {
 }
 
 // restoreTag returns its tag to an input that a command has replaced, as `sed -i` does. The input would
-// otherwise lose its tracking id and its sender, and with the sender its place in the order.
+// otherwise lose its tracking id and its sender, and with the sender its place in the order. restoreTag also
+// stores a file id that the runner has chosen, except in a file with other names, which may be other inputs.
 func (t *input) restoreTag() {
 	if t.tag == "" {
 		return
@@ -104,22 +124,43 @@ func (t *input) restoreTag() {
 		return // the command has removed the input
 	}
 	defer func() { _ = f.Close() }() // opened for reading
-	if f.Tag() == "" && f.SetTag(t.tag) == nil {
+	if t.trackingID() == "" && f.Opened().Links > 1 {
+		return
+	}
+	stored := f.Tag()
+	if tag := withFileID(cmp.Or(stored, t.tag), spool.FileIDOf(t.tag)); tag != stored && f.SetTag(tag) == nil {
 		_ = f.Sync() // the command's own changes are not durable either
 	}
 }
 
-// restore recreates a tracked input that an unsuccessful command has removed, or has replaced with a
-// file that cannot take the tag. The sender would otherwise retain a file that no operator can retry or discard.
-func (t *input) restore() error {
+// needsRestore reports whether the command has replaced its input, or has removed a tracked input or its tag.
+// The sender would otherwise retain a file that no operator can retry or discard.
+func (t *input) needsRestore() (bool, error) {
 	if t.original == nil {
-		return nil
+		return false, nil
 	}
-	if t.checkInput() == nil {
-		t.restoreTag()
-		if tag, err := readTag(t.dir, t.name); err == nil && spool.TrackingIDOf(tag) == t.trackingID() {
-			return nil
-		}
+	if t.checkInput() != nil && t.trackingID() != "" {
+		return true, nil
+	}
+	st, err := t.dir.Stat(t.name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, spool.ErrUnsafe) {
+		return false, err
+	}
+	if err == nil && st.Mode.IsRegular() && st.Ino != t.original.Opened().Ino { // the number of an open file is not reused
+		t.wasReplaced = true
+	}
+	if t.wasReplaced || t.trackingID() == "" {
+		return t.wasReplaced, nil
+	}
+	t.restoreTag()
+	tag, _ := readTag(t.dir, t.name) // a copy replaces an input that cannot be read
+	return spool.TrackingIDOf(tag) != t.trackingID(), nil
+}
+
+// restore recreates the input of an unsuccessful command from the file that saveTag has opened, if necessary.
+func (t *input) restore() error {
+	if needed, err := t.needsRestore(); !needed {
+		return err
 	}
 	if st, err := t.dir.Stat(workName(t.path)); err == nil {
 		makeWritable(filepath.Join(t.dir.Path(), workName(t.path)), st.Mode)
@@ -132,7 +173,7 @@ func (t *input) restore() error {
 	if err = disk.RemoveIfExists(work, copyName); err == nil {
 		err = errors.Join(t.copyOriginal(work, copyName), work.Sync())
 	}
-	if err == nil { // the leftovers may be the only copy until now, and may occupy the input's path
+	if err == nil && t.checkInput() != nil { // the leftovers may be the only copy until now, and may occupy the input's path
 		err = disk.Each(work, func(e disk.Entry) error {
 			if e.Name == copyName {
 				return nil
@@ -141,7 +182,7 @@ func (t *input) restore() error {
 		})
 	}
 	if err == nil {
-		err = t.dir.Put(work, copyName, t.name, false)
+		err = t.dir.Put(work, copyName, t.name, true)
 	}
 	if err == nil {
 		err = t.dir.Sync()
@@ -151,8 +192,11 @@ func (t *input) restore() error {
 
 // copyOriginal writes a durable copy of the file that saveTag has opened.
 func (t *input) copyOriginal(to disk.Dir, name string) error {
-	st := t.original.Opened()
-	f, err := to.Create(name, st.Mode.Perm()|0o600)
+	st, err := t.original.Stat()
+	if err != nil {
+		return err
+	}
+	f, err := to.Create(name, t.original.Opened().Mode.Perm()|0o600)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ type Counts struct {
 
 	Blocker sidecar.Blocker // why the running process makes no progress
 	Order   OrderStatus     // the files that the running process holds back to keep their order
-	Retries RetryStatus     // the files whose upload the running process will retry
+	Retries RetryStatus     // the files that the running process will retry
 	Chain   ChainStatus     // the outputs of the running process that are not protected
 	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
 	// notes, so [States] reports no file as processed until a later version has started.
@@ -92,6 +92,19 @@ func (w *Watch) Count() (c Counts, err error) {
 	return c, err
 }
 
+// Activity describes the attempts of the running process. Their names are the paths of their files.
+func (w *Watch) Activity() (a sidecar.Activity, err error) {
+	d, err := DeadLetters{Inbox: w.Inbox}.open()
+	if errors.Is(err, fs.ErrNotExist) {
+		return a, nil
+	}
+	if err != nil {
+		return a, err
+	}
+	a, err = sidecar.ReadActivity(d.each)
+	return a, errors.Join(err, d.close())
+}
+
 // maxCountedOutputs bounds the cost of counting, because each note must be read.
 const maxCountedOutputs = 1000
 
@@ -160,7 +173,7 @@ func countUnfinished(each disk.Dir) (waiting, taken int, err error) {
 	n := 0
 	err = eachAttemptDir(each, func(sub disk.Dir, _ slot) error {
 		return disk.Each(sub, func(e disk.Entry) error {
-			if !isSavedTag(e) {
+			if !isAttemptRecord(e) {
 				n++
 			}
 			return nil

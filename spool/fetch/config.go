@@ -13,12 +13,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 // Defaults of the command-line flags.
 const (
 	DefaultParallel = 4
 	DefaultSettle   = 5 * time.Second
+	// DefaultRemovingSettle applies with Delete or MoveTo, where no complete version follows an upload that was fetched
+	// during a pause. With maxLinger, a run that cron starts every minute still ends before the next.
+	DefaultRemovingSettle = 45 * time.Second
 )
 
 // maxParallel bounds Config.Parallel.
@@ -40,8 +44,10 @@ type Config struct {
 	// DoneSuffix replaces Settle if it is set. A file is then ready when a file with its name and this
 	// suffix exists and is not older. That done file is not fetched.
 	DoneSuffix string
+	// AcceptOlderDoneFile lets an older done file count too, once its file has been unchanged for Settle.
+	AcceptOlderDoneFile bool
 	// Match selects the files that match one of its patterns, or all files if it is empty. Exclude leaves out
-	// files and directories.
+	// files and directories. A file with a temporary ending is fetched only if a pattern of Match spells out that ending.
 	Match, Exclude []spool.Pattern
 	// Subdirectories also fetches the files below the source's subdirectories, under their paths.
 	Subdirectories bool
@@ -69,6 +75,8 @@ type Config struct {
 
 	location        string // of Source
 	checkpointBytes int64  // 0: checkpointBytes
+	// task receives the progress of the rounds. It is nil unless the fetcher reports its status.
+	task *sidecar.Task
 }
 
 // Validate reports all configuration errors at once, one per line.
@@ -86,6 +94,9 @@ func (c Config) Validate() error {
 	}
 	if c.DoneSuffix != "" && (spool.CheckName("a"+c.DoneSuffix) != nil || strings.ContainsAny(c.DoneSuffix, "*{")) {
 		problem("--done-file %q must be the text that the partner appends to a file's name, such as .done", c.DoneSuffix)
+	}
+	if c.AcceptOlderDoneFile && c.DoneSuffix == "" {
+		problem("--accept-older-done-file needs --done-file")
 	}
 	if c.Ordered && c.Subdirectories {
 		problem("--ordered cannot be combined with --subdirectories, which an ordered outbox does not support")
@@ -126,11 +137,26 @@ func (c Config) resolve() (_ Config, err error) {
 // removes reports whether remote files are deleted or moved.
 func (c Config) removes() bool { return c.Delete || c.MoveTo != "" }
 
-// moveToInSource returns the path of MoveTo below the source's directory, or "" if it is elsewhere.
-// Listings must leave that directory out, or each moved file would be fetched again.
-func (c Config) moveToInSource() (string, error) {
+// isS3 reports whether the source is a bucket. It has no directories, and its names never ignore case.
+func (c Config) isS3() bool { return strings.HasPrefix(c.Source.Location(), "s3://") }
+
+// moveTarget is the directory of Config.MoveTo as a listing of the source would show it. Listings must leave it out, or
+// each moved file would be fetched again. SFTP does not show whether a server ignores case, so any server may.
+type moveTarget struct {
+	dir           string // the path below the source's directory; "" if it is elsewhere
+	isCertain     bool   // the source's directory has the same spelling in the URL and in MoveTo
+	mayIgnoreCase bool
+}
+
+func (t moveTarget) is(dir string) bool { return t.isCertain && dir == t.dir }
+func (t moveTarget) mayBe(dir string) bool {
+	return dir == t.dir || t.mayIgnoreCase && strings.EqualFold(dir, t.dir)
+}
+
+// moveToInSource locates MoveTo relative to the source's directory.
+func (c Config) moveToInSource() (moveTarget, error) {
 	if c.MoveTo == "" {
-		return "", nil
+		return moveTarget{}, nil
 	}
 	source := strings.TrimPrefix(c.Source.Location(), "s3://") // which is not escaped
 	if location, err := url.Parse(source); err == nil && strings.Contains(source, "://") {
@@ -142,13 +168,19 @@ func (c Config) moveToInSource() (string, error) {
 	if !path.IsAbs(target) {
 		target = path.Join(source, target)
 	} else if c.Subdirectories && strings.HasPrefix(source+"/", "/~/") {
-		return "", errors.New("cannot tell whether --move-to is inside the source, which is relative to the home directory: give --move-to as a relative path")
+		return moveTarget{}, errors.New("cannot tell whether --move-to is inside the source, which is relative to the home directory: give --move-to as a relative path")
 	}
-	if target == source {
-		return "", fmt.Errorf("--move-to %s is the source directory itself: name another directory, such as done or ../done", c.MoveTo)
+	start := moveTarget{dir: source, isCertain: true, mayIgnoreCase: !c.isS3()}
+	if start.is(target) {
+		return moveTarget{}, fmt.Errorf("--move-to %s is the source directory itself: name another directory, such as done or ../done", c.MoveTo)
 	}
-	if below, ok := strings.CutPrefix(target, strings.TrimSuffix(source, "/")+"/"); ok {
-		return below, nil
+	if start.mayBe(target) {
+		return moveTarget{}, fmt.Errorf("--move-to %s is the source directory itself on a server that ignores case: name another directory, such as done or ../done", c.MoveTo)
 	}
-	return "", nil
+	for parent := target; parent != "/"; {
+		if parent = path.Dir(parent); start.mayBe(parent) {
+			return moveTarget{strings.TrimPrefix(target[len(parent):], "/"), start.is(parent), start.mayIgnoreCase}, nil
+		}
+	}
+	return moveTarget{}, nil
 }

@@ -7,10 +7,11 @@
 //
 // # A round
 //
-//  1. List the source until the new files have settled, and forget the names that two complete listings
-//     have lacked (listing.go).
+//  1. List the source until the new files have settled (listing.go). selector.go and ready.go decide which files are
+//     wanted and finished. shift.go and absence.go decide which records still apply.
 //  2. Download the ready files in parallel (download.go), and publish them oldest first (transfer.go, publish.go).
 //  3. Delete or move the remote files whose local file has left the outbox (remove.go).
+//  4. After downloads over SFTP, list again to find out which files have outlived them (absence.go).
 //
 // A failure of one file is reported, and the next round tries again (failures.go). Any other failure ends the round.
 //
@@ -22,18 +23,22 @@
 //	  login                  the last run's rejected login, in the same form; see login.go
 //	  versions               the ledger: the latest known version of each remote name
 //	  writing                exists while the ledger may have lines that are not durable
+//	  seen                   since when each new version is unchanged, if the settle time is long; see sightings.go
 //	  origins, origins.old   the latest published files, for `trace`
 //	  <hash of a version>.<n>   a staged file, of which n bytes are durable
 //
-// A hash is the first half of a SHA-256 in hexadecimal. Each line of versions and origins starts with the CRC-32C
+// A hash is the first half of a SHA-256 in hexadecimal. Each line of versions, seen and origins starts with the CRC-32C
 // of its remainder. Texts are quoted as in Go, and times are Unix times.
 //
 //	versions   <crc> bucket-relay fetch 1 "<source>"
-//	           <crc> <state> <missed> <size> <modified> "<name>" "<etag>" "<name in the outbox, if it differs>"
+//	           <crc> <state> <missed> <size> <modified> "<name>" "<etag>" "<name in the outbox, if it differs>" [2 <confirmed> <absent> <shift>]
+//	seen       <crc> 1 <first listed> <hash of a version>
 //	origins    <crc> 1 <published, in µs> <size> "<source>" "<name>" "<name in the outbox>"
 //
 // A line of the ledger replaces the earlier lines of its name. The state is published, skipped, removed or forgotten.
-// missed is true if the last complete listing lacked the name.
+// missed is true if the last complete listing lacked the name. The fields of version 2 are omitted if they are all 0, and
+// earlier releases ignore them. They are the times at which the version was first listed after its download and at which its
+// name was found to be absent, and the seconds by which its time has shifted.
 //
 // # Publishing a batch
 //

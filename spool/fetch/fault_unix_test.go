@@ -271,7 +271,7 @@ func TestDamagedLedger(t *testing.T) {
 		w.deliver()
 		text, err := os.ReadFile(w.statePath(ledgerName))
 		w.must(err)
-		w.must(os.WriteFile(w.statePath(ledgerName), bytes.Replace(text, []byte(`"b"`), []byte(`"x"`), 1), 0o640))
+		w.must(os.WriteFile(w.statePath(ledgerName), bytes.ReplaceAll(text, []byte(`"b"`), []byte(`"x"`)), 0o640))
 		w.mustOnce()
 		if w.wantOutbox("b", "1"); len(w.errors) != 1 {
 			t.Errorf("got %v, want a warning about the damage", w.errors)
@@ -292,6 +292,11 @@ func TestLedgerFormat(t *testing.T) {
 	if back, err := parseRecord(want[9:]); err != nil || *back != *r {
 		t.Errorf("got %+v, %v; want %+v", back, err, r)
 	}
+	r.confirmedAt, r.absentAt, r.shift = 1_700_000_001, 1_700_000_002, -time.Hour
+	extended := want[9:] + " 2 1700000001 1700000002 -3600"
+	if back, err := parseRecord(extended); err != nil || *back != *r || string(r.appendTo(nil)[9:]) != extended+"\n" {
+		t.Errorf("got %+v, %v from %s; want %+v", back, err, r.appendTo(nil), r)
+	}
 }
 
 func TestLedgerDoesNotGrowWithForgottenFiles(t *testing.T) {
@@ -302,7 +307,8 @@ func TestLedgerDoesNotGrowWithForgottenFiles(t *testing.T) {
 		_, err := SkipExisting(w.t.Context(), w.cfg)
 		w.must(err)
 		clear(w.files)
-		w.mustOnce()
+		w.runWithout("")
+		w.pass(maxAbsence + time.Second)
 		w.mustOnce()
 		if st, err := os.Stat(w.statePath(ledgerName)); err != nil || st.Size() > 100 {
 			t.Errorf("got %v, %v; want only the first line", st, err)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
@@ -21,10 +22,12 @@ func SkipExisting(ctx context.Context, cfg Config) (Summary, error) {
 		if err := f.list(ctx); err != nil {
 			return err
 		}
-		var versions []remote.Version
+		versions := slices.DeleteFunc(f.listing.leftVersions(), func(v remote.Version) bool { return strings.HasSuffix(v.Name, "/") })
 		for _, c := range f.listing.fresh {
 			versions = append(versions, c.Version)
-			f.ledger.set(&record{Version: c.Version, state: skipped})
+		}
+		for _, v := range versions {
+			f.ledger.set(&record{Version: v, state: skipped, confirmedAt: f.listing.began.Unix()})
 		}
 		if err := f.ledger.commit(); err != nil {
 			return err
@@ -63,34 +66,18 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 			f.cfg.Report(resultOf(v, WouldFetch))
 		}
 	}
-	f.reportNotReady(others)
+	f.notReady = others
+	f.reportNotReady()
 	var delivered []*record
 	if f.cfg.removes() {
-		f.reportReturned()
+		f.reportUnremovable()
 		delivered, f.summary.Kept, err = f.removable(root)
 	}
 	for _, r := range delivered {
 		f.cfg.Report(resultOf(r.Version, WouldRemove))
 	}
-	f.summary.Removed, f.summary.Failed, f.summary.NotReady = len(delivered), len(f.failures.files), len(others)+len(f.listing.temporary)
+	f.summary.Removed, f.summary.Failed = len(delivered), len(f.failures.files)
 	return f.summary, err
-}
-
-// reportNotReady reports the given candidates and the files with temporary names, each with its reason.
-func (f *fetcher) reportNotReady(candidates []remote.Version) {
-	report := func(v remote.Version, why string) {
-		result := resultOf(v, NotReady)
-		result.Why = why
-		f.cfg.Report(result)
-	}
-	for _, v := range candidates {
-		reason, _ := f.whyNotReady(v.Name)
-		report(v, reason)
-	}
-	slices.SortFunc(f.listing.temporary, compareVersions)
-	for _, v := range f.listing.temporary {
-		report(v, "it has a temporary name")
-	}
 }
 
 // peekLedger loads the ledger of a source without its lock.

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -19,12 +17,22 @@ const maxFiles = 1_000_000
 
 // listing is what the fetcher keeps of one listing. The ledger's records hold the rest.
 type listing struct {
-	number    uint32 // counts the listings of this process, from 1
-	began     time.Time
-	fresh     map[string]candidate      // the selected files whose version is not recorded
-	doneFiles map[string]remote.Version // by the name of the file that they declare complete
-	temporary []remote.Version          // files with the name of an unfinished upload
-	isPartial bool                      // a subdirectory could not be listed
+	number     uint32 // counts the listings of this process, from 1
+	began      time.Time
+	fresh      map[string]candidate      // the selected files whose version is not recorded
+	doneFiles  map[string]remote.Version // by the name of the file that they declare complete
+	left       map[string]leftFile       // the other selected files whose version is not recorded
+	unselected string                    // an example of a file that --match or --exclude leaves out
+	isPartial  bool                      // a subdirectory could not be listed
+}
+
+// leftVersions returns the left files, oldest first.
+func (l *listing) leftVersions() (versions []remote.Version) {
+	for _, file := range l.left {
+		versions = append(versions, file.Version)
+	}
+	slices.SortFunc(versions, compareVersions)
+	return versions
 }
 
 // candidate is a version that is not recorded.
@@ -35,58 +43,35 @@ type candidate struct {
 
 func (c candidate) hasName(v remote.Version) bool { return v.Name == c.Name }
 
-// selector decides which remote names concern the fetcher.
-type selector struct {
-	cfg    *Config
-	moveTo string // see Config.moveToInSource
-}
-
-// enters reports whether a listing includes a directory whose parent it includes.
-func (s selector) enters(dir string) bool {
-	name := path.Base(dir)
-	return s.cfg.Subdirectories && dir != s.moveTo && !isHidden(name) && !isTemporaryDir(name) && !matchesAny(s.cfg.Exclude, dir)
-}
-
-// reaches reports whether a listing would show a file.
-func (s selector) reaches(name string) bool {
-	for i := range len(name) {
-		if name[i] == '/' && !s.enters(name[:i]) {
-			return false
-		}
-	}
-	return true
-}
-
-// selects reports whether a listed name is wanted.
-func (s selector) selects(name string) bool {
-	return !isHidden(path.Base(name)) && !matchesAny(s.cfg.Exclude, name) && (len(s.cfg.Match) == 0 || matchesAny(s.cfg.Match, name))
-}
-
-func isHidden(name string) bool { return strings.HasPrefix(name, ".") }
-
-// isTemporaryDir reports whether an outbox would leave a directory alone.
-func isTemporaryDir(name string) bool {
-	return spool.IncompleteSuffix(name) != "" || name == "_temporary" || name == "lost+found"
-}
-
-func matchesAny(patterns []spool.Pattern, name string) bool {
-	return slices.ContainsFunc(patterns, func(p spool.Pattern) bool { return p.Matches(name) })
+// leftFile is a selected file, or a directory, that stays on the server because of its name.
+type leftFile struct {
+	remote.Version // the name of a directory ends in a slash
+	why            *obstacle
 }
 
 // list replaces f.listing. After an error, f.listing still knows since when each candidate is unchanged.
 func (f *fetcher) list(ctx context.Context) error {
 	f.listings++
-	l := &listing{number: f.listings, began: time.Now(), fresh: map[string]candidate{}, doneFiles: map[string]remote.Version{}}
+	l := &listing{
+		number: f.listings, began: time.Now(), fresh: map[string]candidate{}, doneFiles: map[string]remote.Version{}, left: map[string]leftFile{},
+	}
 	var enter func(string) bool
 	if f.cfg.Subdirectories {
-		enter = f.selector.enters
+		enter = func(dir string) bool {
+			ok, why := f.selector.enters(dir)
+			if why != nil {
+				l.left[dir+"/"] = leftFile{remote.Version{Name: dir + "/"}, why}
+			}
+			return ok
+		}
 	}
 	err := f.cfg.Source.List(ctx, enter, func(page []remote.Entry) error {
 		now := time.Now()
 		for _, e := range page {
+			f.stage.observe(e, l.number)
 			f.addEntry(l, e, now)
 		}
-		if max(len(l.fresh), len(l.doneFiles), len(l.temporary), len(f.failures.files)) > maxFiles {
+		if max(len(l.fresh), len(l.doneFiles), len(l.left), len(f.failures.files)) > maxFiles {
 			return &remote.Failure{
 				Cause: remote.Unsupported, Reason: fmt.Sprintf("%s has more than %d new files", f.cfg.location, maxFiles),
 				Remedy: "fetch or skip a part of them with --match, or use one `fetch` for each subdirectory",
@@ -97,7 +82,9 @@ func (f *fetcher) list(ctx context.Context) error {
 	if l.isPartial = errors.Is(err, remote.ErrPartial); err != nil && !l.isPartial {
 		return err
 	}
+	f.absorbShifts(l)
 	f.listing = l
+	f.warnOfNoFiles()
 	return nil
 }
 
@@ -108,7 +95,7 @@ func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 		return
 	}
 	if name, ok := strings.CutSuffix(e.Name, f.cfg.DoneSuffix); ok && f.cfg.DoneSuffix != "" {
-		if e.Kind == remote.Regular && f.selector.selects(name) {
+		if isSelected, _ := f.selector.selects(name); isSelected && e.Kind == remote.Regular {
 			l.doneFiles[name] = e.Version
 		}
 		return
@@ -117,62 +104,39 @@ func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 	if r != nil {
 		r.nameListed = l.number
 	}
-	switch {
-	case !f.selector.selects(e.Name):
+	switch isSelected, why := f.selector.selects(e.Name); {
+	case !isSelected:
+		if why == nil {
+			l.unselected = e.Name
+		}
 	case e.Kind != remote.Regular:
-		f.fail(e.Version, e.Problem)
-	case r != nil && r.covers(e.Version):
-		r.versionListed = l.number
-	case spool.IncompleteSuffix(e.Name) != "":
-		l.temporary = append(l.temporary, e.Version)
+		if why == nil {
+			f.fail(e.Version, e.Problem)
+		}
+	case r != nil && r.covers(e.Version, f.cfg.removes()):
+		if why == nil { // a file with an obstacle may be unfinished, so it must not be removed
+			r.versionListed = l.number
+		}
+	case why != nil:
+		l.left[e.Name] = leftFile{e.Version, why}
 	default:
 		c, ok := f.listing.fresh[e.Name]
 		if !ok || !c.Same(e.Version) {
-			c.seen = now
+			c.seen = f.firstSeen(e.Version, now)
 		}
 		l.fresh[e.Name] = candidate{e.Version, c.seen}
 	}
 }
 
-const excludeRemedy = ", or leave it out with --exclude"
-
-// forgetMissing forgets the names that the last two complete listings have lacked. One listing is not enough,
-// because a listing can miss a file while its directory changes.
-func (f *fetcher) forgetMissing() error {
-	if f.listing.isPartial {
-		return f.ledger.commit()
+// warnOfNoFiles points out the usual mistakes if the fetcher has never found a file.
+func (f *fetcher) warnOfNoFiles() {
+	switch l := f.listing; {
+	case len(f.ledger.records)+len(l.fresh)+len(l.left)+len(f.failures.files) > 0:
+	case l.unselected != "" && len(f.cfg.Match) > 0:
+		f.warnOnce("no files", fmt.Errorf("--match selects none of the files on the server, such as %q; a pattern must match the whole name, in the same case", l.unselected))
+	case l.unselected == "" && f.cfg.isS3() && !f.ledger.exists: // a store does not reject a prefix that it lacks
+		f.warnOnce("no files", fmt.Errorf("%s has no files; if it should, check that the URL names a directory, and whether you need --subdirectories", f.cfg.location))
 	}
-	for name, r := range f.ledger.records {
-		switch isMissing := r.nameListed != f.listing.number; {
-		case isMissing && !f.selector.reaches(name):
-		case isMissing && r.missed:
-			f.ledger.forget(name)
-		case isMissing != r.missed:
-			r.missed = isMissing
-			f.ledger.set(r)
-		}
-	}
-	return f.ledger.commit()
-}
-
-// isReady reports whether the partner has finished a file.
-func (f *fetcher) isReady(c candidate) bool {
-	if f.cfg.DoneSuffix != "" { // an older done file belongs to an earlier version
-		done, ok := f.listing.doneFiles[c.Name]
-		return ok && !done.ModTime.Before(c.ModTime)
-	}
-	return f.cfg.Settle == 0 || f.listing.began.Sub(c.seen) >= f.cfg.Settle
-}
-
-// whyNotReady explains why survey has not returned a candidate as ready.
-func (f *fetcher) whyNotReady(name string) (reason, remedy string) {
-	switch c := f.listing.fresh[name]; {
-	case f.cfg.Ordered && f.isReady(c) && !slices.ContainsFunc(f.outdated, c.hasName):
-		return "an older file is not ready", "run `fetch` with --dry-run to find that file"
-	case f.cfg.DoneSuffix != "":
-		return "its done file is missing or older than the file", "ask the partner to write the done file last" + excludeRemedy
-	}
-	return "it keeps changing", "ask the partner to finish the file" + excludeRemedy
 }
 
 // candidates returns the versions that are ready and the others, each oldest first.
@@ -189,8 +153,8 @@ func (f *fetcher) candidates() (ready, others []remote.Version) {
 	return ready, others
 }
 
-// survey lists the source until the new files have had their time to settle, and returns the candidates. It calls
-// listed after each listing.
+// survey lists the source until the new files have had their time to settle. It returns the candidates that are
+// ready, and all other selected files that are not recorded. It calls listed after each listing.
 //
 // A round without new files takes one listing, and otherwise usually two. The second may show an old file that the
 // first has missed, and a third then lets that file take its place in the order.
@@ -202,16 +166,19 @@ func (f *fetcher) survey(ctx context.Context, listed func() error) (ready, other
 		if err := listed(); err != nil {
 			return nil, nil, err
 		}
+		f.saveSightings()
 		ready, others = f.candidates()
 		wouldOvertake := len(ready) > 0 && len(others) > 0 && compareVersions(others[0], ready[len(ready)-1]) < 0
-		if len(others) == 0 || f.cfg.DoneSuffix != "" || n == 3 || n == 2 && !wouldOvertake {
+		settled := f.settledAt(others)
+		if settled.IsZero() || n == 3 || n == 2 && !wouldOvertake {
 			if wouldOvertake && f.cfg.Ordered {
 				i, _ := slices.BinarySearchFunc(ready, others[0], compareVersions)
 				ready, others = ready[:i], append(others, ready[i:]...)
 			}
-			return ready, others, nil
+			return ready, append(others, f.listing.leftVersions()...), nil
 		}
-		if sidecar.Sleep(ctx, f.cfg.Settle); ctx.Err() != nil {
+		f.cfg.task.WaitUntil(settled)
+		if sidecar.Sleep(ctx, time.Until(settled)); ctx.Err() != nil {
 			return nil, nil, ctx.Err()
 		}
 	}
@@ -228,7 +195,7 @@ func (f *fetcher) explainOutdated(ctx context.Context) error {
 	}
 	for _, v := range f.outdated {
 		c, isFresh := f.listing.fresh[v.Name]
-		if r := f.ledger.records[v.Name]; isFresh && c.Same(v) || r != nil && r.Same(v) && r.versionListed == f.listing.number {
+		if r := f.ledger.records[v.Name]; isFresh && c.Same(v) || r != nil && r.covers(v, true) && r.versionListed == f.listing.number {
 			f.fail(v, &remote.Failure{
 				Cause: remote.Conflict, Reason: "the server lists the file, but reports it as changed or missing when it is requested",
 				Remedy: "ask the partner to upload it under another name" + excludeRemedy,

@@ -78,9 +78,10 @@ func TestVersionIsForgottenOnlyAfterTwoCompleteListings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.put("sub/a", "1")
+				w.put("sub/b", "2")
 				for _, kind := range "l" + c.rounds + "l" {
 					w.cfg.Subdirectories = kind != 't'
-					w.omits = func(string) bool { return kind != 'l' }
+					w.omits = func(name string) bool { return name == "sub/a" && kind != 'l' }
 					w.onList = func() error { return map[rune]error{'p': remote.ErrPartial, 'f': errCut}[kind] }
 					if _, err := Once(w.t.Context(), w.cfg); (err != nil) != (kind == 'f') {
 						t.Fatal(err)
@@ -96,7 +97,7 @@ func TestVersionIsForgottenOnlyAfterTwoCompleteListings(t *testing.T) {
 
 func TestSelection(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.cfg.Subdirectories, w.cfg.Match, w.cfg.Exclude = true, patterns("*.csv", "*.part"), patterns("old", "x*")
+		w.cfg.Subdirectories, w.cfg.Match, w.cfg.Exclude = true, patterns("*.csv", "d*"), patterns("old", "x*")
 		for _, name := range []string{"a.csv", "b.txt", ".c.csv", "d.part", "x.csv", "sub/e.csv", "old/f.csv", ".git/g.csv", "job.tmp/h.csv", "_temporary/i.csv"} {
 			w.put(name, "1")
 		}

@@ -41,12 +41,12 @@ type originLog struct {
 }
 
 // propose logs that a file is about to be moved into the outbox. It replaces a tentative line.
-func (l *originLog) propose(r *record) {
+func (l *originLog) propose(r dueFile) {
 	if l.withdraw(); l.file == nil && l.err == nil {
 		l.err = l.open()
 	}
 	if l.err == nil {
-		l.line = appendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.Size, l.source, r.Name, r.as))
+		l.line = appendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.length, l.source, r.Name, r.as))
 		_, l.err = l.file.Write(l.line)
 	}
 }

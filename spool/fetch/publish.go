@@ -18,19 +18,38 @@ import (
 type dueFile struct {
 	*record
 	staged stagedFile
+	length int64 // of the staged file; the record has the listed size
 }
 
-// publish performs the steps F2 to F5 for a batch. After an error, only recover can determine which files are due.
+func newDueFile(v remote.Version, staged stagedFile, length int64) dueFile {
+	return dueFile{&record{Version: v, state: published, as: v.Name}, staged, length}
+}
+
+// publish publishes files in order. After an error, only recover can determine which files are due.
 func (f *fetcher) publish(files []dueFile) error {
-	if len(files) == 0 {
-		return nil
+	for len(files) > 0 {
+		n, names := 0, map[string]bool{}
+		for ; n < len(files) && !names[files[n].Name]; n++ { // the ledger has one record for each name
+			names[files[n].Name] = true
+		}
+		if err := f.publishBatch(files[:n]); err != nil {
+			return err
+		}
+		files = files[n:]
 	}
+	return nil
+}
+
+// publishBatch performs the steps F2 to F5.
+func (f *fetcher) publishBatch(files []dueFile) error {
 	if err := f.store.Stage.Sync(); err != nil { // a record without its staged file would count as published
 		return err
 	}
 	disk.Crash(disk.PointFetchStaged)
 	for _, file := range files {
-		file.nameListed, file.versionListed = f.listing.number, f.listing.number
+		if f.isListed(file.Version) {
+			file.nameListed, file.versionListed = f.listing.number, f.listing.number
+		}
 		f.ledger.set(file.record)
 	}
 	if err := f.ledger.commit(); err != nil {
@@ -39,6 +58,9 @@ func (f *fetcher) publish(files []dueFile) error {
 	disk.Crash(disk.PointFetchRecorded)
 	return f.moveIntoOutbox(files)
 }
+
+// isListed reports whether the last listing had a version as a new file.
+func (f *fetcher) isListed(v remote.Version) bool { return f.listing.fresh[v.Name].Same(v) }
 
 // recover loads the ledger, and publishes the staged files that it records.
 func (f *fetcher) recover() (err error) {
@@ -54,8 +76,7 @@ func (f *fetcher) recover() (err error) {
 	if err := f.ledger.makeDurable(); err != nil {
 		return err
 	}
-	staged, err := f.store.listStaged()
-	if err != nil {
+	if f.stage, err = readStage(f.store.Stage); err != nil {
 		return err
 	}
 	var due []dueFile
@@ -64,9 +85,9 @@ func (f *fetcher) recover() (err error) {
 			continue
 		}
 		f.store.Root.MarkUnsynced(r.as) // a killed process may have moved the file into a subdirectory
-		if len(staged) > 0 {
-			if file, ok := staged[stagedID(r.Version)]; ok {
-				due = append(due, dueFile{record: r, staged: file})
+		if len(f.stage.files) > 0 {
+			if file, ok := f.stage.files[stagedID(r.Version)]; ok {
+				due = append(due, dueFile{r, file.stagedFile, file.length})
 			}
 		}
 	}
@@ -93,16 +114,16 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 	}
 	err = cmp.Or(err, f.store.Root.Sync())
 	for _, r := range moved { // even after an error, because recovery will not see these files
-		f.summary.Fetched, f.summary.Bytes, f.advanced = f.summary.Fetched+1, f.summary.Bytes+r.Size, true
+		f.summary.Fetched, f.summary.Bytes, f.advanced = f.summary.Fetched+1, f.summary.Bytes+r.length, true
 		result := resultOf(r.Version, Fetched)
-		result.PublishedAs = r.as
+		result.Size, result.PublishedAs = r.length, r.as
 		f.cfg.Report(result)
 	}
 	if err != nil || len(moved) == 0 {
 		return err
 	}
 	disk.Crash(disk.PointFetchPublished)
-	return f.store.Stage.Sync()
+	return f.store.Stage.Sync() // a staged name that returned after a power cut would be published again
 }
 
 // moveFile moves a file into the outbox. If its name is taken, the record gets the other name first, because the removal of
@@ -121,7 +142,7 @@ func (f *fetcher) moveFile(file dueFile, origins *originLog) error {
 				return err
 			}
 		}
-		origins.propose(file.record)
+		origins.propose(file)
 		return nil
 	})
 	if err == nil {
@@ -146,8 +167,8 @@ func (f *fetcher) awaitClockTick(file dueFile) error {
 	return errors.Join(err, content.Close())
 }
 
-// withdraw undoes the record of a file that the outbox does not accept, so that the file holds up no other. It returns
-// moveErr if that error concerns all files.
+// withdraw undoes the record of a file that the outbox does not accept, so that the file holds up no other. The
+// file stays staged for the next round. withdraw returns moveErr if that error concerns all files.
 func (f *fetcher) withdraw(file dueFile, moveErr error) error {
 	concernsFile := slices.ContainsFunc([]error{fs.ErrPermission, syscall.ENAMETOOLONG, syscall.EINVAL, syscall.EILSEQ, syscall.EXDEV},
 		func(cause error) bool { return errors.Is(moveErr, cause) })
@@ -161,9 +182,12 @@ func (f *fetcher) withdraw(file dueFile, moveErr error) error {
 	if err := f.ledger.commit(); err != nil { // until then, a missing staged file would count as published
 		return err
 	}
+	if mayBeFixed := errors.Is(moveErr, fs.ErrPermission) || errors.Is(moveErr, syscall.EXDEV); !mayBeFixed && !f.isListed(file.Version) {
+		return f.abandon(leftover{file.staged, f.stage.manifests.entries[file.staged.id], file.length}, rejected)
+	}
 	f.fail(file.Version, &remote.Failure{
 		Cause: remote.Rejected, Reason: "cannot move the file into the outbox: " + disk.RootCauseText(moveErr),
 		Remedy: "give this user write access to the file's directory in " + f.cfg.Out + ", and use a local file system that allows its name",
 	})
-	return f.store.Stage.Remove(file.staged.name())
+	return nil
 }

@@ -34,14 +34,26 @@ type record struct {
 	as     string // the name in the outbox, if the version was published
 	missed bool   // the last complete listing lacked the name
 
+	// confirmedAt is when a listing first showed the version after its download, or when it was skipped. absentAt is when
+	// its name was found to be missing, if the record is kept nevertheless. Both are Unix times, or 0.
+	confirmedAt, absentAt int64
+	shift                 time.Duration // by which the server's time for the version has moved; see absorbShifts
+
 	// The numbers of the last listings that had the name, and this version of it. They are not stored.
 	nameListed, versionListed uint32
 }
 
-// covers reports whether a listed version needs no download. An object that is uploaded again with the same
-// content keeps its ETag. After its removal it is still a new file, which must not be removed unfetched.
-func (r *record) covers(v remote.Version) bool {
-	return r.Same(v) && (r.state != removed || r.ModTime.Equal(v.ModTime))
+// listedTime returns the time that the server lists for the recorded version.
+func (r *record) listedTime() time.Time { return r.ModTime.Add(r.shift) }
+
+// covers reports whether a listed version of the record's name needs no download. An object that is uploaded again with
+// the same content keeps its ETag. It is a new file if it would otherwise be removed unfetched, which isStrict says,
+// or if the earlier object has been removed or absent.
+func (r *record) covers(v remote.Version, isStrict bool) bool {
+	if v.ModTime = v.ModTime.Add(-r.shift); isStrict || r.state == removed || r.absentAt != 0 {
+		return r.Same(v)
+	}
+	return r.SameContent(v)
 }
 
 // compareVersions orders versions from the oldest to the newest, and then by name.
@@ -66,7 +78,11 @@ func (r *record) appendTo(b []byte) []byte {
 	if as == r.Name {
 		as = ""
 	}
-	return appendLine(b, fmt.Sprintf("%s %t %d %d %q %q %q", r.state, r.missed, r.Size, r.ModTime.Unix(), r.Name, r.ETag, as))
+	text := fmt.Sprintf("%s %t %d %d %q %q %q", r.state, r.missed, r.Size, r.ModTime.Unix(), r.Name, r.ETag, as)
+	if r.confirmedAt != 0 || r.absentAt != 0 || r.shift != 0 {
+		text += fmt.Sprintf(" 2 %d %d %d", r.confirmedAt, r.absentAt, r.shift/time.Second)
+	}
+	return appendLine(b, text)
 }
 
 func parseRecord(text string) (*record, error) {
@@ -78,7 +94,10 @@ func parseRecord(text string) (*record, error) {
 	r.missed = p.word() == "true"
 	r.Size, r.ModTime = p.number(), time.Unix(p.number(), 0).UTC()
 	r.Name, r.ETag = p.quoted(), p.quoted()
-	if r.as = cmp.Or(p.quoted(), r.Name); p.failed || r.state == "" {
+	if r.as = cmp.Or(p.quoted(), r.Name); p.word() == "2" {
+		r.confirmedAt, r.absentAt, r.shift = p.number(), p.number(), time.Duration(p.number())*time.Second
+	}
+	if p.failed || r.state == "" {
 		return nil, fmt.Errorf("unknown record %.60q", text)
 	}
 	return r, nil

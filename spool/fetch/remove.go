@@ -16,11 +16,11 @@ import (
 )
 
 // removable returns the records whose remote file may be removed, oldest first. The last listing has shown
-// their version, and their local file has left the outbox. kept counts the files that are still in the outbox.
+// exactly their version, and their local file has left the outbox. kept counts the files that are still in the outbox.
 func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err error) {
 	var names []string
 	for _, r := range f.ledger.records {
-		if r.state == published && r.versionListed == f.listing.number {
+		if r.state == published && r.shift == 0 && r.versionListed == f.listing.number {
 			records, names = append(records, r), append(names, r.as)
 		}
 	}
@@ -44,7 +44,7 @@ func (f *fetcher) removeDelivered(ctx context.Context) error {
 	if !f.cfg.removes() {
 		return nil
 	}
-	f.reportReturned()
+	f.reportUnremovable()
 	records, kept, err := f.removable(f.store.Root)
 	if f.summary.Kept = kept; err != nil {
 		return err
@@ -62,16 +62,23 @@ func (f *fetcher) removeDelivered(ctx context.Context) error {
 	return nil
 }
 
-// reportReturned reports the files that the server lists again after their removal, with the same size and time.
-// Fetching such a file could duplicate it, and removing it could lose other content.
-func (f *fetcher) reportReturned() {
+// reportUnremovable reports the listed files that may or may not be the fetched version. Fetching such a file could
+// duplicate it, and removing it could lose other content.
+func (f *fetcher) reportUnremovable() {
 	for _, r := range f.ledger.records {
-		if r.state == removed && r.versionListed == f.listing.number {
-			f.fail(r.Version, &remote.Failure{
-				Cause: remote.Conflict, Reason: "it was fetched and removed, but the server lists it again with the same size and time",
-				Remedy: "to fetch it again, ask the partner to give it a new time or name; otherwise remove it from the server",
-			})
+		reason := "it was fetched and removed, but the server lists it again with the same size and time"
+		switch {
+		case r.versionListed != f.listing.number:
+			continue
+		case r.state == published && r.shift != 0:
+			reason = "it was fetched, but stays on the server, because its time has since shifted by whole hours"
+		case r.state != removed:
+			continue
 		}
+		f.fail(r.Version, &remote.Failure{
+			Cause: remote.Conflict, Reason: reason,
+			Remedy: "to fetch it again, ask the partner to give it a new time or name; otherwise remove it from the server",
+		})
 	}
 }
 

@@ -72,20 +72,24 @@ func TestNewVersionIsNotRemovedInPlaceOfTheOldOne(t *testing.T) {
 	})
 }
 
-func TestSameContentIsANewFileOnlyAfterItsRemoval(t *testing.T) {
+func TestSameContentIsANewFileIfItWouldBeRemoved(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.etags = true
 		w.put("a", "1")
 		w.mustOnce()
 		w.deliver()
 		w.put("a", "1")
-		w.cfg.Delete = true
 		w.mustOnce()
 		w.wantOutbox()
-		w.wantRemote()
-		w.put("a", "1")
-		w.mustOnce()
-		w.wantOutbox("a", "1")
+		w.cfg.Delete = true
+		for range 2 { // before and after the removal of the earlier object
+			w.mustOnce()
+			w.wantOutbox("a", "1")
+			w.deliver()
+			w.mustOnce()
+			w.wantRemote()
+			w.put("a", "1")
+		}
 	})
 }
 
@@ -121,7 +125,7 @@ func TestMovedFilesAreNotFetchedAgain(t *testing.T) {
 			}
 		})
 	}
-	for _, dir := range []string{".", "/out/", "../out"} {
+	for _, dir := range []string{".", "/out/", "../out", "/OUT"} {
 		if cfg := (Config{Source: &partner{}, Out: "out", Parallel: 1, MoveTo: dir}); cfg.Validate() == nil {
 			t.Errorf("--move-to %s is accepted", dir)
 		}

@@ -21,21 +21,27 @@ type fetcher struct {
 	selector selector
 	store    *store  // nil in a dry run
 	ledger   *ledger // nil until recovery, and after an error of the disk
+	stage    *stage  // as it was when the current round began
 	status   Status  // as it was last written
+
+	tracker       *sidecar.Tracker     // set between openStatus and closeStatus
+	notReadySince map[string]time.Time // by name: when a round first ended without the file
 
 	lostRecord *remote.Failure // set for good when store only holds the status; see checkInPlace
 
-	listings uint32   // counts the listings that have begun
-	listing  *listing // the last successful listing
-	failures failures
-	notReady []remote.Version // of the current round
-	outdated []remote.Version // listed in the current round, but changed or gone when they were requested
-	advanced bool             // the current round has published a file or continued a large one
-	summary  Summary
+	listings  uint32    // counts the listings that have begun
+	listing   *listing  // the last successful listing
+	sightings sightings // as they are stored; nil until they are needed
+	failures  failures
+	notReady  []remote.Version // of the current round
+	outdated  []remote.Version // listed in the current round, but changed or gone when they were requested
+	advanced  bool             // the current round has published a file or continued a large one
+	summary   Summary
 
-	lastPublished string          // the name in the outbox; "" before the first file
-	lastBlocked   string          // the blocking cause that was last reported
-	warned        map[string]bool // by topic
+	lastPublished   string            // the name in the outbox; "" before the first file
+	lastBlocked     string            // the blocking cause that was last reported
+	reportedReasons map[string]string // why each file of notReady waits, by name
+	warned          map[string]bool   // by topic
 }
 
 func newFetcher(cfg Config) (*fetcher, error) {
@@ -43,7 +49,7 @@ func newFetcher(cfg Config) (*fetcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &fetcher{cfg: cfg, listing: &listing{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
+	f := &fetcher{cfg: cfg, listing: &listing{}, stage: &stage{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
 	f.selector.cfg = &f.cfg
 	f.selector.moveTo, err = cfg.moveToInSource()
 	if err == nil && cfg.Source != nil {
@@ -84,14 +90,18 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 		f.openStatus(true)
 		defer f.closeStatus()
 		var pauses retry.Backoff
-		for ctx.Err() == nil {
+		for blocked := 0; ctx.Err() == nil; {
 			began := time.Now()
 			err := f.round(ctx)
 			if ctx.Err() != nil {
 				break
 			}
-			if err == nil || f.advanced {
+			if blocked++; err == nil || f.advanced {
+				blocked = 0
 				pauses.Reset()
+			}
+			if err != nil && (blocked >= onceTries || !remote.CauseOf(err).IsTransient()) { // a short outage keeps the order
+				f.stopWaiting()
 			}
 			f.pause(ctx, err, &pauses, f.cfg.Next(began))
 		}
@@ -112,9 +122,11 @@ func (f *fetcher) pause(ctx context.Context, blocked error, pauses *retry.Backof
 	switch {
 	case login != nil:
 		for ctx.Err() == nil && !login.IsOver() {
+			f.cfg.task.Advance() // the status has the blocker
 			sidecar.Sleep(ctx, retry.Poll.Limit())
 		}
 	case blocked == nil:
+		f.cfg.task.WaitUntil(next)
 		sleepUntil(ctx, next)
 	case remote.CauseOf(blocked).IsTransient() || failure == nil:
 		sidecar.Sleep(ctx, pauses.Next(retry.Work))
@@ -142,6 +154,7 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 		defer f.closeStatus()
 		credentials := describeFiles(f.cfg.CredentialFiles) // before the login, so that no change is missed
 		if rejection := f.recentRejection(credentials); rejection != nil {
+			f.stopWaiting()
 			f.updateStatus(rejection)
 			return rejection
 		}
@@ -162,6 +175,9 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 		if err != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if err != nil {
+			f.stopWaiting()
+		}
 		err = f.recordLogin(err, credentials)
 		f.updateStatus(err)
 		return err
@@ -173,6 +189,7 @@ func Once(ctx context.Context, cfg Config) (Summary, error) {
 func (f *fetcher) round(ctx context.Context) (err error) {
 	f.failures.round++
 	f.advanced, f.outdated = false, nil
+	f.cfg.task.Advance()
 	defer func() {
 		if _, isFailure := errors.AsType[*remote.Failure](err); err != nil && !isFailure {
 			_ = f.closeLedger() // the disk has failed, so the next round recovers
@@ -186,7 +203,10 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	ready, others, err := f.survey(ctx, f.forgetMissing)
+	if f.stage, err = readStage(f.store.Stage); err != nil {
+		return err
+	}
+	ready, others, err := f.survey(ctx, f.updateRecords)
 	if err != nil {
 		return err
 	}
@@ -198,10 +218,13 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 	if err := cmp.Or(f.removeDelivered(ctx), paused); err != nil {
 		return err
 	}
+	if err := f.confirmFetched(ctx); err != nil {
+		return err
+	}
 	if err := f.explainOutdated(ctx); err != nil {
 		return err
 	}
-	f.summary.NotReady = len(f.notReady) + len(f.listing.temporary)
+	f.reportNotReady()
 	f.failures.endRound()
 	return nil
 }

@@ -56,6 +56,7 @@ func problemOf(err error, since time.Time) Problem {
 func (s Status) fitted() Status {
 	texts := []*string{
 		&s.Source, &s.Blocked.Reason, &s.Blocked.Remedy, &s.Failed.Example, &s.Failed.Reason, &s.Failed.Remedy, &s.NotReady.Example,
+		&s.NotReady.Reason, &s.NotReady.Remedy,
 	}
 	for maxBytes := spool.MaxPathBytes; ; maxBytes /= 2 {
 		for _, text := range texts {
@@ -77,8 +78,24 @@ func (f *fetcher) openStatus(isService bool) {
 	}
 	f.writeStatus()
 	f.store.share(statusName)
+	f.trackProgress()
 	if file, err := f.store.Stage.Append(statusName); err == nil { // the node must know the fetcher after a power cut
 		_, _ = file.Sync(), file.Close()
+	}
+}
+
+// trackProgress reports the progress of the rounds, so that the node notices a round that hangs. Downloaded bytes and
+// the result for any file count as progress. The pages of a listing do not, because a faulty server could send them for ever.
+func (f *fetcher) trackProgress() {
+	var err error
+	if f.tracker, err = sidecar.Track(f.store.Stage); err != nil {
+		f.warnOnce(statusName, fmt.Errorf("cannot report the status to the node: %w", err))
+	}
+	f.store.share(sidecar.ActivityName)
+	task, report := f.tracker.Begin("", 0), f.cfg.Report
+	f.cfg.task, f.cfg.Report = task, func(r Result) {
+		task.Advance()
+		report(r)
 	}
 }
 
@@ -123,17 +140,22 @@ func (f *fetcher) updateFailed() {
 	f.status.Failed = failed
 }
 
-// describeNotReady describes the files that are not ready. The example stays the same for as long as it waits.
-func (f *fetcher) describeNotReady(now time.Time) Files {
-	if len(f.notReady) == 0 {
-		return Files{}
+// describeNotReady describes the files that are not ready. The example is the file that has waited longest.
+func (f *fetcher) describeNotReady(now time.Time) (files Files) {
+	known, last := f.notReadySince, f.status.NotReady
+	f.notReadySince = make(map[string]time.Time, len(f.notReady))
+	for _, v := range f.notReady {
+		since := cmp.Or(known[v.Name], now)
+		if sidecar.Truncate(v.Name, spool.MaxPathBytes) == sidecar.Truncate(last.Example, spool.MaxPathBytes) {
+			since = cmp.Or(last.Since, since) // an earlier process may have seen it
+		}
+		if f.notReadySince[v.Name] = since; files.Since.IsZero() || since.Before(files.Since) {
+			files.Example, files.Since = v.Name, since
+		}
 	}
-	files := f.status.NotReady
-	if !slices.ContainsFunc(f.notReady, func(v remote.Version) bool { return v.Name == files.Example }) {
-		files.Example, files.Since = f.notReady[0].Name, now
+	if files.Count = len(f.notReady); files.Count > 0 {
+		files.Reason, files.Remedy = f.whyNotReady(files.Example)
 	}
-	files.Count = len(f.notReady)
-	files.Reason, files.Remedy = f.whyNotReady(files.Example)
 	return files
 }
 
@@ -149,13 +171,15 @@ func (f *fetcher) writeStatus() {
 // closeStatus withdraws the status of a source that has never been listed, such as a mistyped URL. A run
 // that announces further runs keeps it.
 func (f *fetcher) closeStatus() {
+	f.tracker.Close()
 	if _, err := f.store.Stage.Stat(ledgerName); errors.Is(err, fs.ErrNotExist) && f.status.Due.IsZero() {
 		_ = f.store.Stage.Remove(statusName) // otherwise the node reports it, with the remedy
 	}
 }
 
-// Retire removes the status and the partial downloads of a source that is no longer fetched. The record
-// of versions remains, so that a later start repeats no file. location is the result of remote.Source.Location.
+// Retire removes the status of a source that is no longer fetched. It publishes the finished downloads, and keeps
+// the partial ones as dead letters if they may be the only copy. The record of versions remains, so that a later start
+// repeats no file. location is the result of remote.Source.Location.
 //
 // Retire returns fs.ErrNotExist if the outbox has no such fetcher, and spool.ErrLocked if it is running.
 func Retire(outbox, location string) error {
@@ -163,10 +187,7 @@ func Retire(outbox, location string) error {
 		return err
 	}
 	_, err := withFetcher(Config{Out: outbox, Parallel: 1, location: location}, func(f *fetcher) error {
-		if err := f.recover(); err != nil {
-			return err
-		}
-		if _, err := f.sweepStaged(); err != nil {
+		if err := f.emptyStage(); err != nil {
 			return err
 		}
 		return errors.Join(disk.RemoveIfExists(f.store.Stage, statusName), f.store.Stage.Sync())
@@ -178,6 +199,8 @@ func Retire(outbox, location string) error {
 type Fetcher struct {
 	Status
 	IsRunning bool
+	// LastProgress is when the running process last made progress, or when its next round begins. It is zero if unknown.
+	LastProgress time.Time
 }
 
 // IsMissing reports whether the fetcher should be running, or should have run by now.
@@ -197,9 +220,11 @@ func Fetchers(outbox string) (all []Fetcher, err error) {
 			return err
 		}
 		isRunning, err := sidecar.IsRunning(dir)
-		if err == nil {
-			all = append(all, Fetcher{s, isRunning})
+		if err != nil {
+			return err
 		}
+		activity, err := sidecar.ReadActivity(dir)
+		all = append(all, Fetcher{Status: s, IsRunning: isRunning, LastProgress: activity.Since})
 		return err
 	})
 	slices.SortFunc(all, func(a, b Fetcher) int { return strings.Compare(a.Source, b.Source) })

@@ -8,8 +8,6 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -124,26 +122,13 @@ func (f *fetcher) checkInPlace() error {
 	return failure
 }
 
-// stagedFile is a file in the source's directory that holds the content of a version, or its start.
-type stagedFile struct {
-	id     string // see stagedID
-	synced int64  // this many bytes are durable
-}
-
-func (f stagedFile) name() string { return f.id + "." + strconv.FormatInt(f.synced, 10) }
-
-// listStaged returns the staged files by their IDs.
-func (s *store) listStaged() (map[string]stagedFile, error) {
-	found := map[string]stagedFile{}
-	err := disk.Each(s.Stage, func(e disk.Entry) error {
-		id, number, _ := strings.Cut(e.Name, ".")
-		synced, err := strconv.ParseInt(number, 10, 64)
-		if f := (stagedFile{id, synced}); err == nil && synced >= 0 && len(id) == len(s.id) && f.name() == e.Name {
-			found[id] = f
-		}
-		return nil
-	})
-	return found, err
+// createStaged creates a file that will be published.
+func (s *store) createStaged(name string) (disk.File, error) {
+	f, err := s.Stage.Create(name, 0o666) // the umask applies
+	if err == nil && s.owner.isOther() {
+		s.share(name)
+	}
+	return f, err
 }
 
 func (s *store) close() error {
@@ -152,7 +137,7 @@ func (s *store) close() error {
 		err = errors.Join(err, s.owner.root.Close())
 	}
 	if s.lock != nil {
-		err = errors.Join(err, s.lock.Close())
+		err = errors.Join(err, disk.Unlock(s.lock))
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package fetch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,45 +20,30 @@ const maxAhead = 128
 
 // transfer downloads the versions in parallel, and publishes them in the given order. It skips a file that fails by
 // itself, unless Config.Ordered is set. It stops at a failure that blocks all files, so that no later file overtakes the blocked one.
+// The whole files that earlier rounds have left take their places in that order.
 func (f *fetcher) transfer(ctx context.Context, versions []remote.Version) error {
-	resumable, err := f.sweepStaged()
-	if err != nil {
+	if err := f.sweepStaged(); err != nil {
 		return err
 	}
-	versions = slices.DeleteFunc(versions, func(v remote.Version) bool { return !f.mayDownload(v) })
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	downloads := make(chan *download, maxAhead+f.cfg.Parallel)
-	go f.startDownloads(ctx, versions, resumable, downloads) // ends by closing the channel, which is drained below
-	err = f.publishInOrder(downloads)
-	cancel()
-	for d := range downloads {
-		if <-d.done; d.err == nil && !d.isLarge() {
-			_ = f.store.Stage.Remove(d.staged.name()) // otherwise the next round removes it
-		}
+	versions = f.stage.withWholeFiles(slices.DeleteFunc(versions, func(v remote.Version) bool { return !f.mayDownload(v) }))
+	if f.notReady = slices.DeleteFunc(f.notReady, f.stage.hasWhole); f.cfg.Ordered && len(f.notReady) > 0 {
+		first := slices.MinFunc(f.notReady, compareVersions)
+		versions = slices.DeleteFunc(versions, func(v remote.Version) bool { return compareVersions(first, v) < 0 })
 	}
-	return err
-}
-
-// sweepStaged removes the staged files that no download can resume, and returns the others. No staged file is due.
-func (f *fetcher) sweepStaged() (map[string]stagedFile, error) {
-	staged, err := f.store.listStaged()
-	if err != nil || len(staged) == 0 {
-		return nil, err
+	reading, stopReading := withGrace(ctx)
+	defer stopReading()
+	ctx, stopStarting := context.WithCancel(ctx)
+	defer stopStarting()
+	s, tick := f.newStarter(), time.NewTicker(statusInterval)
+	defer tick.Stop()
+	await := func(d *download) { f.await(d, s.finished, tick.C) }
+	go s.run(ctx, reading, versions) // ends by closing s.started, which is drained below
+	err := f.publishInOrder(s.started, await)
+	stopStarting()
+	for d := range s.started { // their staged files remain for the next round
+		await(d)
 	}
-	resumable := map[string]stagedFile{}
-	for _, c := range f.listing.fresh {
-		if file := staged[stagedID(c.Version)]; file.synced > 0 {
-			resumable[file.id] = file
-			delete(staged, file.id)
-		}
-	}
-	for _, file := range staged {
-		if err := f.store.Stage.Remove(file.name()); err != nil {
-			return nil, err
-		}
-	}
-	return resumable, nil
+	return cmp.Or(err, f.tidyStage())
 }
 
 // mayDownload reports whether a version is worth an attempt in this round. Otherwise the file counts as failed.
@@ -82,39 +68,10 @@ func patternFor(name string) string {
 	}, name)
 }
 
-// startDownloads starts the downloads in order, and sends each one to the channel. Space is checked in the same order,
-// so that an older file gets it first. The last download has failed unless all versions were started.
-func (f *fetcher) startDownloads(ctx context.Context, versions []remote.Version, resumable map[string]stagedFile, started chan<- *download) {
-	defer close(started)
-	slots := make(chan struct{}, f.cfg.Parallel)
-	release := func() { <-slots }
-	for _, v := range versions {
-		slots <- struct{}{}
-		id := stagedID(v)
-		earlier, resumes := resumable[id]
-		d := &download{Version: v, staged: stagedFile{id, earlier.synced}, done: make(chan struct{}), cfg: &f.cfg, dir: f.store.Stage}
-		err := ctx.Err()
-		if err == nil {
-			err = d.begin(f.store, resumes)
-		}
-		if d.err = err; err == nil {
-			go d.read(ctx, release) // the receiver of the channel waits for it
-		} else {
-			release()
-			close(d.done)
-		}
-		if started <- d; err != nil && fileFailure(err) == nil {
-			return
-		}
-	}
-}
-
 // publishInOrder publishes the downloads as they finish. The files that have finished meanwhile share the syncs of
 // one batch. It may leave downloads in the channel, but has waited for all that it took.
-func (f *fetcher) publishInOrder(downloads <-chan *download) error {
+func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*download)) error {
 	var batch []dueFile
-	tick := time.NewTicker(statusInterval)
-	defer tick.Stop()
 	flush := func() error {
 		files := batch
 		batch = nil
@@ -123,15 +80,16 @@ func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 	for d := range downloads {
 		if len(batch) >= maxAhead || !isClosed(d.done) {
 			if err := flush(); err != nil {
-				<-d.done
+				await(d)
 				return err
 			}
 		}
-		f.await(d, tick.C)
+		await(d)
 		f.advanced = f.advanced || d.advanced
 		switch failure := f.failures.blame(d.Version, d.err, d.advanced); {
 		case d.err == nil:
-			batch = append(batch, dueFile{record: &record{Version: d.Version, state: published, as: d.Name}, staged: d.staged})
+			batch = append(batch, newDueFile(d.Version, d.staged, d.written))
+		case d.dead != deadFile{} && (isOutdated(d.err) || errors.Is(d.err, remote.ErrDoubtful)):
 		case isOutdated(d.err):
 			if f.outdated = append(f.outdated, d.Version); f.cfg.Ordered {
 				return flush() // a listing may have shown a file that is still being written
@@ -157,15 +115,24 @@ func (f *fetcher) publishInOrder(downloads <-chan *download) error {
 // statusInterval is the interval at which a long round updates the status.
 const statusInterval = time.Minute
 
-// await waits for a download, and updates the status at each tick.
-func (f *fetcher) await(d *download, tick <-chan time.Time) {
-	for {
+// await waits for a download, and reports its dead letter. It updates the status at each tick, and makes the names
+// of the later downloads durable when they finish.
+func (f *fetcher) await(d *download, finished <-chan struct{}, tick <-chan time.Time) {
+	for !isClosed(d.done) {
 		select {
 		case <-d.done:
-			return
+		case <-finished:
+			if !isClosed(d.done) {
+				_ = f.store.Stage.Sync() // step F2 repeats it
+			}
 		case <-tick:
-			f.updateStatusDuringRound()
+			if d.hasReceived.Load() { // a download that hangs does not end an earlier blocker
+				f.updateStatusDuringRound()
+			}
 		}
+	}
+	if d.dead != (deadFile{}) {
+		f.reportDead(d.dead, manifestEntry{Version: d.Version, source: f.cfg.location}, d.written, d.err)
 	}
 }
 

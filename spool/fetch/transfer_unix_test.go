@@ -181,7 +181,7 @@ func TestFileThatTheOutboxRejectsHoldsUpNoOther(t *testing.T) {
 		w.cfg.Delete = true
 		w.put("bad", "1")
 		w.put("good", "2")
-		staged := stagedFile{id: stagedID(w.versionLocked("bad"))}.name()
+		staged := stagedFile{id: stagedID(w.versionLocked("bad")), isWhole: true}.name()
 		w.disk.FailWhen(func(op disktest.Op) error {
 			return map[bool]error{true: syscall.EACCES}[op.Kind == "rename" && op.Name == staged]
 		})

@@ -5,5 +5,8 @@
 // [Blocker]. The node reads both. [Outbox] stages files and publishes them. [LoginWait] is the pause
 // after a rejected login.
 //
-// The package defines no layout beyond the name of the lock file.
+// No work may stay unfinished in silence. A [Tracker] reports the work in progress as an [Activity], and
+// the node rates all unfinished work with [StatusByAge].
+//
+// The package defines no layout beyond the names of the lock file and of the Activity.
 package sidecar

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -36,13 +35,6 @@ func BlockerOf(err error) Blocker {
 	}
 	return NewBlocker("", err.Error(), "free up space on that disk, or repair the directory or its permissions")
 }
-
-// StuckAfter is how long a failure that could be temporary may last. After that the node reports it as
-// stuck, so that webhooks announce it.
-const StuckAfter = 15 * time.Minute
-
-// IsOverdue reports whether something that began at the given time has lasted for StuckAfter.
-func IsOverdue(since time.Time) bool { return !since.IsZero() && time.Since(since) >= StuckAfter }
 
 // ReportBytes is the constant size of a report, so that an update needs no free space.
 const ReportBytes = 8192

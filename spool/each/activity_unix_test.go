@@ -1,0 +1,62 @@
+//go:build unix
+
+package each
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+)
+
+func (w *fixture) awaitCounts(what string, holds func(Counts) bool) {
+	w.t.Helper()
+	nodetest.Eventually(w.t, what, func() (bool, string) {
+		c, err := (&Watch{Inbox: w.in}).Count()
+		return err == nil && holds(c), fmt.Sprintf("%+v; %v", c, err)
+	})
+}
+
+func TestNodeSeesARunningCommandAndItsTimeout(t *testing.T) {
+	w := newFixture(t, "sleep 600")
+	w.cfg.Timeout, w.cfg.Grace = 2*time.Hour, time.Millisecond
+	w.put("a")
+	stop := w.start()
+	watch := &Watch{Inbox: w.in}
+	nodetest.Eventually(t, "the attempt", func() (bool, string) {
+		a, err := watch.Activity()
+		return a.Oldest == "a" && time.Until(a.Since) > time.Hour, fmt.Sprintf("%+v; %v", a, err)
+	})
+	if err := stop(); err != nil {
+		t.Fatal(err)
+	}
+	if a, err := watch.Activity(); !a.Started.IsZero() || err != nil {
+		t.Errorf("after the stop: got %+v, %v", a, err)
+	}
+}
+
+func TestNodeSeesAFailedCommandAcrossARestart(t *testing.T) {
+	w := newFixture(t, "echo secret >&2; exit 75")
+	w.cfg.seams.backoff = func(int) time.Duration { return time.Hour }
+	w.put("a")
+	stop := w.start()
+	w.awaitCounts("the retry", func(c Counts) bool {
+		r := c.Retries
+		return r.Files == 1 && r.Oldest == "a" && r.IsCommand && strings.Contains(r.Reason, "75") && !strings.Contains(r.Reason, "secret")
+	})
+	if err := stop(); err != nil {
+		t.Fatal(err)
+	}
+	w.start()
+	w.awaitCounts("the retry after a restart", func(c Counts) bool { return c.Retries.Files == 1 && c.Retries.IsCommand })
+}
+
+func TestRestartKeepsTheAgeOfARetriedFile(t *testing.T) {
+	r := &runner{cfg: Config{Tries: 5, seams: seams{backoff: func(n int) time.Duration { return time.Duration(n) * time.Hour }}}}
+	due := time.Now().Add(time.Minute).Truncate(time.Second)
+	if got, want := r.firstFailure(slot{due: due.Unix(), waits: 3}), due.Add(-6*time.Hour); !got.Equal(want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
