@@ -12,7 +12,7 @@ import (
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
 //	#<tracking id>             only in an inbox that acknowledges processed files
-//	=<file id>                 only if the file may be published a second time
+//	=<file id>                 the same; each derives an id for other files
 //	@<name of the sender>
 //	possible-duplicate
 const (
@@ -66,7 +66,7 @@ type FileID string
 
 const fileIDBytes = 16
 
-// NewFileID derives a file id from the bytes that identify a file at its sender.
+// NewFileID derives a file id from the bytes that identify a file in all its copies.
 func NewFileID(identity []byte) FileID {
 	sum := sha256.Sum256(identity)
 	return FileID(hex.EncodeToString(sum[:fileIDBytes]))

@@ -2,7 +2,6 @@ package each
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -49,7 +48,7 @@ func (t *input) saveTag() error {
 		return nil // the command cannot read the file either
 	}
 	t.setTag(f.Tag())
-	t.original, t.tag = f, withFileID(t.tag, spool.NewFileID([]byte(rand.Text())))
+	t.original, t.tag = f, withFileID(t.tag, t.fileID(f))
 	if t.trackingID() == "" {
 		return nil
 	}

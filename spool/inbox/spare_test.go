@@ -465,17 +465,3 @@ func TestUploadSucceedsWhenTheSpareFails(t *testing.T) {
 		}
 	}
 }
-
-func TestFileInTheSpareGetsItsFileID(t *testing.T) {
-	withSpare(t, func(t *testing.T, in *spareInbox) {
-		_, err := in.fill(2, "b", "two").Publish()
-		wantErr(t, "publish", err, nil)
-		want(t, "used the spare", in.usedSpare(), true)
-		f, err := in.dirs.root.Open("b")
-		wantErr(t, "open", err, nil)
-		defer func() { _ = f.Close() }()
-		if k, _ := parseKey(testID(2)); f.Tag() != "" { // "" without extended attributes
-			want(t, "file id", spool.FileIDOf(f.Tag()), k.fileID(arrival(testID(2), "b", "two")))
-		}
-	})
-}

@@ -19,10 +19,7 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 		tag += "\n" + k.id().String() + " " + strconv.FormatInt(a.MTime.UnixNano(), 10)
 	}
 	if in.cfg.AcknowledgeProcessed {
-		tag += spool.TrackingTag + string(k.trackingID())
-	}
-	if in.cfg.AcknowledgeProcessed || a.PossibleDuplicate || k.mayFailOver() {
-		tag += spool.FileIDTag + string(k.fileID(a))
+		tag += spool.TrackingTag + string(k.trackingID()) + spool.FileIDTag + string(k.fileID(a))
 	}
 	if a.From != "" {
 		tag += spool.SenderTag + a.From
@@ -31,11 +28,6 @@ func (in *Inbox) tagOf(k itemKey, a spool.Arrival) string {
 		tag += spool.DuplicateTag
 	}
 	return tag
-}
-
-// mayFailOver reports whether the sender may deliver the item to another collector too.
-func (k itemKey) mayFailOver() bool {
-	return k.kind == keyForeign || k.kind == keyItem && k.id().Seq&spool.FixedBit == 0
 }
 
 // fileID derives the id that all copies of an item share. It leaves out the epoch, which differs at a

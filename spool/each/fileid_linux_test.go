@@ -1,0 +1,75 @@
+package each
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+func TestCopiesWithoutAnIDInTheirTagShareADerivedID(t *testing.T) {
+	t.Parallel()
+	type published struct {
+		path, tag, content string
+		seconds            int64
+		isNumbered         bool
+	}
+	idOf := func(p published) spool.FileID {
+		t.Helper()
+		dir := t.TempDir()
+		file, mtime := filepath.Join(dir, "input"), time.Unix(p.seconds, 0)
+		mustSucceed(t, os.WriteFile(file, []byte(p.content), 0o600), os.Chtimes(file, mtime, mtime), os.Mkdir(filepath.Join(dir, relayDir), 0o700))
+		if p.isNumbered {
+			mustSucceed(t, os.WriteFile(filepath.Join(dir, relayDir, spool.NumberedMarker), nil, 0o600))
+		}
+		root, err := disk.Open(dir)
+		mustSucceed(t, err)
+		f, err := root.Open("input")
+		mustSucceed(t, err, f.SetTag(p.tag))
+		if f.Tag() != p.tag {
+			t.Skip("the file system has no extended attributes")
+		}
+		tree := disk.NewTree(root)
+		in := &input{inbox: tree, dir: tree, path: p.path, name: "input"}
+		mustSucceed(t, in.saveTag())
+		in.closeOriginal()
+		mustSucceed(t, f.Close(), root.Close())
+		return spool.FileIDOf(in.tag)
+	}
+	const tag = "n1" + spool.SenderTag + "shop"
+	original := idOf(published{"a.csv", tag, "text", 1000, false})
+	if original != "71cc5a39910b3d8b7da33f8c8a8c823e" {
+		t.Errorf("the id is %s, but it must never change", original)
+	}
+	for what, p := range map[string]published{
+		"flagged":        {"a.csv", tag + spool.DuplicateTag, "text", 1000, false},
+		"renamed":        {"a~12.csv", tag, "text", 1000, false},
+		"numbered":       {"000000000007.a.csv", tag, "text", 1000, true},
+		"passed further": {"a.csv", "n1, n2" + spool.SenderTag + "depot", "text", 1000, false},
+	} {
+		if id := idOf(p); id != original {
+			t.Errorf("a copy that was %s has the id %s", what, id)
+		}
+	}
+	seen := map[spool.FileID]string{original: "the original", "": "no file"}
+	for what, p := range map[string]published{
+		"another name":          {"b.csv", tag, "text", 1000, false},
+		"another directory":     {"sub/a.csv", tag, "text", 1000, false},
+		"another origin":        {"a.csv", strings.Replace(tag, "n1", "n2", 1), "text", 1000, false},
+		"other content":         {"a.csv", tag, "next", 1000, false},
+		"another time":          {"a.csv", tag, "text", 1002, false},
+		"the producer's number": {"000000000007.a.csv", tag, "text", 1000, false},
+		"no hops":               {"a.csv", spool.SenderTag + "unknown", "text", 1000, false},
+		"no hops and a suffix":  {"a~2.csv", spool.SenderTag + "unknown", "text", 1000, false},
+	} {
+		id := idOf(p)
+		if other, ok := seen[id]; ok {
+			t.Errorf("a file with %s shares its id with %s", what, other)
+		}
+		seen[id] = what
+	}
+}
