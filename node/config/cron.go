@@ -53,10 +53,10 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 			return nil, errors.New("a field has no value")
 		}
 	}
-	if schedule.Next(cronEpoch).IsZero() {
+	if schedule = (zonedSchedule{fields}); schedule.Next(cronEpoch).IsZero() {
 		return nil, errors.New("the schedule never runs because the date does not exist")
 	}
-	return zonedSchedule{fields}, nil
+	return schedule, nil
 }
 
 // checkCronText rejects input that must not reach the cron library.

@@ -29,7 +29,7 @@ type Expectation struct {
 }
 
 const (
-	// maxExpectations limits the expectations of a node, because each one reads the history.
+	// maxExpectations limits the expectations of a node, because each one keeps a state for every sender.
 	maxExpectations = 100
 	// maxEvery allows a monthly file.
 	maxEvery = 62 * 24 * time.Hour

@@ -49,10 +49,15 @@ func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now t
 	if until.IsZero() {
 		return page.Gap
 	}
-	if until.After(c.gapUntil) {
-		c.gapUntil, c.gap = until, doubt{reason: member + " " + page.Gap, remedy: remedyGap}
-	}
+	c.addGap(until, member+" "+page.Gap)
 	return ""
+}
+
+// addGap records a gap that ends at the given time, unless a later gap is known.
+func (c *coverage) addGap(until time.Time, reason string) {
+	if until.After(c.gapUntil) {
+		c.gapUntil, c.gap = until, doubt{reason: reason, remedy: remedyGap}
+	}
 }
 
 // include adds what a reading has found out about the member's history.
@@ -60,9 +65,7 @@ func (c *coverage) include(read coverage) {
 	if read.responded {
 		c.began = read.began
 	}
-	if read.gapUntil.After(c.gapUntil) {
-		c.gapUntil, c.gap = read.gapUntil, read.gap
-	}
+	c.addGap(read.gapUntil, read.gap.reason)
 }
 
 // finish records the end of a reading that began at the time now.

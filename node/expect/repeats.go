@@ -1,13 +1,10 @@
 package expect
 
 import (
-	"context"
+	"cmp"
 	"maps"
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // Only the first arrival of a file counts. No record says whether it is the first, but a file cannot have arrived
@@ -15,11 +12,14 @@ import (
 // files are new. If its own time would count for more, it also becomes a candidate. The histories are searched for
 // earlier records of the candidates only if a verdict depends on them.
 
+// keptCandidates bounds the memory that a backlog or a large refill takes. See [tally.prune].
+const keptCandidates = 20
+
 // senderFiles has what a tally knows about the files of one sender.
 type senderFiles struct {
 	counted    arrivals
-	candidates map[recordKey]candidate
-	pruneAt    int // the number of candidates at which the obsolete ones are removed
+	candidates map[recordKey]*candidate
+	pruneAt    int // the number of candidates at which add prunes them
 }
 
 // recordKey recognizes a record that is read again.
@@ -27,6 +27,8 @@ type recordKey struct {
 	claim  fingerprint
 	micros int64
 }
+
+func (a arrival) key() recordKey { return recordKey{a.claim, a.at.UnixMicro()} }
 
 // candidate is a record that may be a repeat.
 type candidate struct {
@@ -42,18 +44,17 @@ func (t *tally) add(sender string, a arrival, now time.Time) {
 	}
 	files := t.files[sender]
 	if files == nil {
-		files = &senderFiles{candidates: map[recordKey]candidate{}}
+		files = &senderFiles{candidates: map[recordKey]*candidate{}}
 		t.files[sender] = files
 	}
 	atEarliest := a
 	if atEarliest.at = a.earliest; t.Every > 0 || a.at.Before(t.window.Opens) || !a.earliest.Before(t.window.Opens) {
 		files.counted = t.with(files.counted, atEarliest) // otherwise it would pass for a file before the window
 	}
-	key := recordKey{a.claim, a.at.UnixMicro()}
-	if _, isKnown := files.candidates[key]; isKnown || !t.mayCount(files, a, now) {
+	if files.candidates[a.key()] != nil || !t.mayCount(files, a, now) {
 		return
 	}
-	if files.candidates[key] = (candidate{arrival: a}); len(files.candidates) > files.pruneAt {
+	if files.candidates[a.key()] = (&candidate{arrival: a}); len(files.candidates) > files.pruneAt {
 		t.prune(files, now)
 	}
 }
@@ -63,14 +64,48 @@ func (t *tally) mayCount(files *senderFiles, a arrival, now time.Time) bool {
 	return t.with(files.counted, a) != files.counted && (t.Every == 0 || !a.at.Before(t.start(now)))
 }
 
+// prune removes the candidates that can no longer count. Of the candidates that would have the same effect, it keeps
+// the newest files and the last arrivals, keptCandidates of each. The others are presumed to be repeats.
 func (t *tally) prune(files *senderFiles, now time.Time) {
-	maps.DeleteFunc(files.candidates, func(_ recordKey, c candidate) bool { return !t.mayCount(files, c.arrival, now) })
+	maps.DeleteFunc(files.candidates, func(_ recordKey, c *candidate) bool { return !t.mayCount(files, c.arrival, now) })
+	if len(files.candidates) > keptCandidates {
+		byEffect := map[arrivals][]*candidate{}
+		for _, c := range files.candidates {
+			effect := t.with(arrivals{}, c.arrival)
+			effect.latest = time.Time{}
+			byEffect[effect] = append(byEffect[effect], c)
+		}
+		clear(files.candidates)
+		for _, same := range byEffect {
+			for _, order := range [...]func(a, b *candidate) int{newestFirst, lastArrivalFirst} {
+				slices.SortFunc(same, order)
+				for _, c := range same[:min(len(same), keptCandidates)] {
+					files.candidates[c.key()] = c
+				}
+			}
+		}
+	}
 	files.pruneAt = 2 * len(files.candidates)
+}
+
+func newestFirst(a, b *candidate) int {
+	return cmp.Or(b.earliest.Compare(a.earliest), lastArrivalFirst(a, b))
+}
+
+func lastArrivalFirst(a, b *candidate) int {
+	return cmp.Or(b.at.Compare(a.at), b.taken.Compare(a.taken), cmp.Compare(a.claim, b.claim))
+}
+
+// pruneAll prunes the candidates of all senders.
+func (t *tally) pruneAll(now time.Time) {
+	for _, files := range t.files {
+		t.prune(files, now)
+	}
 }
 
 // awaitsWitness reports whether the search for a candidate must wait, because a witness cannot be read. A file
 // without the flag waits only as long as a restart takes, so that the other collectors can satisfy a rule.
-func (c candidate) awaitsWitness(known evidence, now time.Time) bool {
+func (c *candidate) awaitsWitness(known evidence, now time.Time) bool {
 	return known.failure.exists() && (c.flagged || now.Sub(known.failure.failingSince) < failureGrace)
 }
 
@@ -104,102 +139,4 @@ func (t *tally) prospectOf(files senderFiles, known evidence, now time.Time, isS
 		p.doubt = known.failure
 	}
 	return p
-}
-
-// firstArrivals finds the earliest records of some files.
-type firstArrivals struct {
-	byFile map[fingerprint]arrival // by claim and by version
-	// undated has, by content, the last claimed record without a modification time, as version 0.5.0 writes it.
-	undated map[fingerprint]arrival
-}
-
-// want makes add consider the file of a record.
-func (f firstArrivals) want(a arrival) {
-	f.byFile[a.claim], f.byFile[a.version], f.undated[a.content] = arrival{}, arrival{}, arrival{}
-}
-
-func (f firstArrivals) add(a arrival) {
-	for _, key := range [...]fingerprint{a.claim, a.version} {
-		if first, isWanted := f.byFile[key]; isWanted && (first.at.IsZero() || a.at.Before(first.at)) {
-			f.byFile[key] = a
-		}
-	}
-	if last, isWanted := f.undated[a.content]; isWanted && a.modified.IsZero() && a.taken.After(last.taken) {
-		f.undated[a.content] = a
-	}
-}
-
-// of returns the first arrival of a wanted file.
-func (f firstArrivals) of(a arrival) arrival {
-	same := []arrival{a, f.byFile[a.claim], f.byFile[a.version]}
-	if undated := f.undated[a.content]; !a.modified.IsZero() && undated.taken.After(a.modified) { // the file existed then
-		same = append(same, undated)
-	}
-	same = slices.DeleteFunc(same, func(a arrival) bool { return a.at.IsZero() }) // a member has failed
-	return slices.MinFunc(same, func(a, b arrival) int { return a.at.Compare(b.at) }).dated()
-}
-
-// searchFirstArrivals reads all members back to the oldest candidate of the rules, and counts the first arrivals.
-func (r *round) searchFirstArrivals(ctx context.Context, all []*evaluation) {
-	first, since := firstArrivals{map[fingerprint]arrival{}, map[fingerprint]arrival{}}, r.now
-	for _, e := range all {
-		for _, files := range e.files {
-			e.prune(files, r.now)
-			for _, c := range files.candidates {
-				if !c.searched {
-					first.want(c.arrival)
-					since = earlier(since, c.earliest)
-				}
-			}
-		}
-	}
-	read, failures := make([]coverage, len(r.members)), make([]string, len(r.members))
-	var wg sync.WaitGroup
-	for i, m := range r.members {
-		wg.Go(func() {
-			read[i], failures[i] = r.read(ctx, m, all, since.Add(-clockSlack), func(d httpapi.Delivery) { first.add(arrivalOf(d)) })
-		})
-	}
-	wg.Wait()
-	for _, e := range all {
-		gaps := r.lostRecords(e.Cluster)
-		for i, m := range r.members {
-			if c := e.read[m.NodeID]; c.isWitness {
-				if gaps.include(read[i]); failures[i] != "" {
-					c.finish(m.Name, failures[i], r.now)
-					e.read[m.NodeID] = c
-				}
-			}
-		}
-		e.countFirstArrivals(first, gaps, e.coverageOf(e.scope.witnesses, r.now), r.now)
-	}
-}
-
-// lostRecords returns the gap that the collectors of a cluster have left when their nodes were removed.
-func (r *round) lostRecords(cluster string) (c coverage) {
-	for node, left := range r.removals(cluster) {
-		if left.After(c.gapUntil) && !r.hasMember(node) {
-			c.gapUntil, c.gap = left, doubt{reason: "the history of the former collector on " + node + " is gone", remedy: remedyGap}
-		}
-	}
-	return c
-}
-
-// countFirstArrivals ends the search for the candidates. If an earlier record may be lost, a file still counts
-// unless it is flagged. Otherwise a producer of files with old modification times could never satisfy a rule.
-func (t *tally) countFirstArrivals(first firstArrivals, gaps coverage, known evidence, now time.Time) {
-	for _, files := range t.files {
-		for key, c := range files.candidates {
-			if c.searched || c.awaitsWitness(known, now) {
-				continue
-			}
-			if a := first.of(c.arrival); a.flagged && gaps.gapUntil.After(a.earliest) && !a.at.Before(t.start(now)) {
-				c.doubt = &doubt{reason: "a possible duplicate has arrived, and " + gaps.gap.reason, remedy: remedyGap}
-			} else {
-				files.counted = t.with(files.counted, a)
-			}
-			c.searched = true
-			files.candidates[key] = c
-		}
-	}
 }

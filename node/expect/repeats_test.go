@@ -1,6 +1,7 @@
 package expect
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -72,6 +73,7 @@ func TestOnlyTheFirstArrivalOfAFileCounts(t *testing.T) {
 			n.record(n.n1, now, c.second)
 			if got := n.want(now, c.want); c.want != "ok" {
 				n.wantCondition(got, "stuck", "only files that had arrived before came again from shop-1")
+				n.wantCondition(got, "stuck", "only with a new modification time")
 			}
 			before := n.n2.served
 			if n.wantRunning("07-05 08:01", c.want); n.n2.served != before {
@@ -111,21 +113,87 @@ func TestOldFileWhoseFirstArrivalMayBeLost(t *testing.T) {
 			n.n2.node = httpapi.HistoryNode{Gap: "has a short history", Since: new(utc("07-02 00:00"))}
 		},
 		"removed member": func(n *fakeNetwork) { n.removals = map[string]time.Time{"n3": utc("07-02 00:00")} },
-		"failed member":  func(n *fakeNetwork) { n.n2.failure = "is down" },
+		"failed former collector": func(n *fakeNetwork) {
+			n.collectAt("n1")
+			n.removals, n.n2.failure = map[string]time.Time{"n2": utc("07-02 00:00")}, "is down"
+		},
+		"replaced machine": func(n *fakeNetwork) {
+			n.n2.node = httpapi.HistoryNode{FromStart: true, Since: new(utc("07-02 00:00"))}
+		},
+		"failed member": func(n *fakeNetwork) { n.n2.failure = "is down" },
 	} {
 		for flagged, want := range map[bool]string{true: "unknown ?shop-1", false: "ok"} {
 			forBothKindsOfRules(t, name, func(n *fakeNetwork) {
 				lose(n)
 				n.record(n.n1, "07-05 08:00", sent{"07-01 00:30", "07-01 01:00", 0, flagged})
-				if n.n2.failure != "" { // it may only be restarting
+				if name == "failed member" { // it may only be restarting
 					n.wantRunning("07-05 08:00", "unknown ?shop-1")
 				}
 				n.wantRunning("07-05 08:02", want)
-				if n.n2.failure != "" {
+				if name == "failed member" {
 					n.n2.failure = ""
 					n.want("07-05 08:03", "ok")
 				}
 			})
 		}
 	}
+}
+
+func TestFlaggedFileCountsIfAFormerCollectorHasNoRecordOfIt(t *testing.T) {
+	forBothKindsOfRules(t, "moved collector", func(n *fakeNetwork) {
+		n.collectAt("n1")
+		n.removals = map[string]time.Time{"n2": utc("07-02 00:00")}
+		n.n2.node = httpapi.HistoryNode{Gap: "has a gap", Gaps: []httpapi.HistoryGap{{Until: new(utc("07-04 00:00"))}}}
+		n.record(n.n1, "07-05 08:00", sent{"07-03 00:30", "07-03 01:00", 0, true})
+		n.want("07-05 08:00", "ok")
+	})
+}
+
+// recordMany records different files, each a microsecond after the other.
+func (n *fakeNetwork) recordMany(count int, at string, f sent) {
+	for i := range count {
+		n.record(n.n2, at, f)
+		d := &n.n2.records[len(n.n2.records)-1]
+		d.Name, d.Time = fmt.Sprintf("sales-%d.csv", i), d.Time.Add(time.Duration(i)*time.Microsecond)
+	}
+}
+
+func (n *fakeNetwork) wantFewCandidates() {
+	n.t.Helper()
+	if got := len(n.monitor.entries[0].files["shop-1"].candidates); got > 4*keptCandidates {
+		n.t.Errorf("the rule keeps %d records", got)
+	}
+}
+
+func TestManyOldFilesTakeBoundedMemory(t *testing.T) {
+	const many = 15 * keptCandidates
+	original, resent := sent{written: "07-01 00:30", claimed: "07-01 01:00"}, sent{written: "07-01 00:30", claimed: "07-05 08:00"}
+	forBothKindsOfRules(t, "resend", func(n *fakeNetwork) {
+		n.recordMany(many, "07-01 01:00", original)
+		n.recordMany(many, "07-05 08:00", resent)
+		n.want("07-05 08:01", "missing shop-1")
+		n.wantFewCandidates()
+		before := n.n2.requests
+		if n.wantRunning("07-05 08:01", "missing shop-1"); n.n2.requests != before+1 {
+			n.t.Error("the records that were dropped have caused another search")
+		}
+		n.record(n.n2, "07-05 08:02", sent{written: "01-01 00:00", claimed: "07-05 08:02"}) // the oldest file, but the last
+		n.want("07-05 08:02", "ok")
+	})
+	forBothKindsOfRules(t, "late file before a resend", func(n *fakeNetwork) {
+		n.recordMany(many, "07-01 01:00", original)
+		n.record(n.n2, "07-05 07:59", sent{written: "07-02 00:30", claimed: "07-02 01:00"})
+		n.recordMany(many, "07-05 08:00", resent)
+		n.want("07-05 08:01", "ok")
+		n.wantFewCandidates()
+	})
+	// A site with a send window delivers at night what it has picked up during the day. Both nights matter.
+	rule := nightly
+	rule.From = []string{"shop-1"}
+	simulate(t, rule, "07-01 00:00", func(n *fakeNetwork) {
+		n.recordMany(many, "07-03 22:00", sent{written: "07-03 12:00", claimed: "07-03 12:00"})
+		n.recordMany(many, "07-04 22:00", sent{written: "07-04 12:00", claimed: "07-04 12:00"})
+		n.want("07-05 06:00", "ok")
+		n.wantFewCandidates()
+	})
 }

@@ -91,6 +91,9 @@ func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
 	case len(t.From) == 0:
 		remedy = "check the program that writes the file; `bucket-relay spools --all` shows whether it waits in an outbox"
 	}
+	if len(v.repeating) > 0 {
+		remedy += "; an unchanged file counts again only with a new modification time"
+	}
 	c := spool.Stuck(reason, remedy)
 	if t.Every == 0 {
 		c.Since = t.window.Closes

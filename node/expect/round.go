@@ -61,6 +61,7 @@ func (r *round) update(ctx context.Context, all []*evaluation) {
 	r.readNewRecords(ctx, all)
 	var unsure []*evaluation
 	for _, e := range all {
+		e.pruneAll(r.now)
 		if e.verdict = e.judge(r.now, e.scope); e.verdict.needsSearch {
 			unsure = append(unsure, e)
 		}
