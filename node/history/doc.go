@@ -25,6 +25,8 @@
 // Within a segment, no event is more than a minute older than an event before it. The first and the
 // last event therefore show which period a segment covers.
 //
+// Readers ignore fields that they do not know, so a new field needs no new version.
+//
 // A retained file can have several "delivered" events, because its sender asks for the receipt again after
 // a restart and sends the file again to a replaced inbox. Its outcome is a later event of the same [Entry].
 //

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 const (
@@ -36,6 +38,7 @@ func (o *Overview) History(own HistoryReader) *History { return &History{own, o}
 // after the sequence has ended, and reports the nodes that failed.
 func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode) {
 	var nodes []httpapi.HistoryNode // this node first
+	f, matches := withoutBraces(f)
 	all := func(yield func(httpapi.Delivery) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -55,7 +58,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		isReceiver := receiverFilter(f.To, names)
 		for d := range mergeByTime(sources) {
 			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names
-			if d.Receiver = receiverOf(d, names, collectors); !isFiltered && !isReceiver(d) {
+			if d.Receiver = receiverOf(d, names, collectors); !matches(d) || !isFiltered && !isReceiver(d) {
 				continue
 			}
 			d.CollectorName = collectorNameOf(d, collectors)
@@ -70,6 +73,18 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 	}
 	return all, func() []httpapi.HistoryNode {
 		return sortByName(slices.Clone(nodes), func(n httpapi.HistoryNode) (name, id string) { return n.Name, n.NodeID })
+	}
+}
+
+// withoutBraces removes a pattern that has braces from a filter, and returns a function that applies it instead.
+// Version 0.5.0 takes braces literally, and would leave out its records without a gap.
+func withoutBraces(f httpapi.HistoryFilter) (_ httpapi.HistoryFilter, matches func(httpapi.Delivery) bool) {
+	var pattern spool.Pattern
+	if parsed, err := spool.ParsePattern(f.Match); err == nil && strings.Contains(f.Match, "{") {
+		pattern, f.Match = parsed, ""
+	}
+	return f, func(d httpapi.Delivery) bool {
+		return pattern.Matches(d.Name) || d.PublishedAs != "" && pattern.Matches(d.PublishedAs)
 	}
 }
 

@@ -112,3 +112,31 @@ func TestSitesDoNotShrinkThePagesOfMembers(t *testing.T) {
 		t.Errorf("a page has %d records for a member and %d for a site", member, site)
 	}
 }
+
+func TestPatternWithBracesFindsTheRecordsOfAnOlderNode(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var page httpapi.HistoryPage
+		if r.URL.Query().Get("match") == "" { // no name has braces
+			page.Deliveries = []httpapi.Delivery{{Name: "a.csv"}, {Name: "b.pdf"}, {Name: "c", PublishedAs: "c.txt"}}
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(page)
+	}))
+	defer server.Close()
+	client, err := httpapi.NewClient(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	o := New(Config{Network: collectingFleet(1), SiteClient: func(string) (*httpapi.Client, error) { return client, nil }})
+	h := o.History(HistoryReader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }})
+	f := httpapi.HistoryFilter{Match: "*.{csv,txt}"}
+	ofSite, _ := h.Deliveries(t.Context(), f)
+	ofMember, _ := h.Members([]network.Other{{Name: "n2", NodeID: "n2", Client: client}})[1].Page(t.Context(), f, "")
+	for _, got := range [][]httpapi.Delivery{slices.Collect(ofSite), ofMember.Deliveries} {
+		if len(got) != 2 || got[0].Name != "a.csv" || got[1].Name != "c" {
+			t.Errorf("got %+v", got)
+		}
+	}
+}

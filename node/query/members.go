@@ -3,6 +3,7 @@ package query
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/network"
@@ -33,9 +34,11 @@ func remoteMember(other network.Other) Member {
 	return Member{
 		Name: other.Name, NodeID: other.NodeID,
 		Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
+			f, matches := withoutBraces(f)
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
 				return c.HistoryPage(ctx, f, after, httpapi.MaxHistoryPage)
 			})
+			resp.value.Deliveries = slices.DeleteFunc(resp.value.Deliveries, func(d httpapi.Delivery) bool { return !matches(d) })
 			return resp.value, resp.memberFailure()
 		},
 		Settings: func(ctx context.Context) (*httpapi.SharedSettings, string) {
