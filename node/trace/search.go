@@ -45,7 +45,7 @@ func (s *Search) has(is func(httpapi.Step) bool) bool { return slices.ContainsFu
 // AddClaim adds one step for the claim of a file, however many recipients it has.
 func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
 	at = at.UTC().Truncate(time.Microsecond) // the precision of the history
-	if at.IsZero() || s.repeatsClaim(step) || s.has(func(o httpapi.Step) bool {
+	if at.IsZero() || s.markClaimed(step) || s.has(func(o httpapi.Step) bool {
 		return o.Step == httpapi.StepTaken && o.Spool == step.Spool && o.Name == step.Name && (o.ID == step.ID || o.At.Equal(at))
 	}) {
 		return
@@ -53,8 +53,8 @@ func (s *Search) AddClaim(step httpapi.Step, at time.Time) {
 	s.Add(httpapi.Step{Step: httpapi.StepTaken, At: &at, Name: step.Name, ID: step.ID, Size: step.Size, Spool: step.Spool})
 }
 
-// repeatsClaim reports whether an earlier call had a step of the same file.
-func (s *Search) repeatsClaim(step httpapi.Step) bool {
+// markClaimed records that the claim of a step's file needs no further step, and reports whether that was known.
+func (s *Search) markClaimed(step httpapi.Step) (wasMarked bool) {
 	id, err := spool.ParseID(step.ID)
 	if err != nil {
 		return false
@@ -64,9 +64,9 @@ func (s *Search) repeatsClaim(step httpapi.Step) bool {
 		s.claimed = map[claimKey]bool{}
 	}
 	k := claimKey{step.Spool, step.Name, id}
-	repeats := s.claimed[k]
+	wasMarked = s.claimed[k]
 	s.claimed[k] = true
-	return repeats
+	return wasMarked
 }
 
 // WasRetained reports whether the history shows that a queue has delivered and retained a file.
@@ -111,7 +111,9 @@ func (s *Search) addEvents() {
 		step := s.stepOf(e)
 		claimed := step
 		claimed.ID = cmp.Or(e.FormerID, e.ID)
-		s.AddClaim(claimed, e.Taken)
+		if s.AddClaim(claimed, e.Taken); e.FormerID != "" {
+			s.markClaimed(step) // the new id is not a new claim
+		}
 		if !s.has(func(o httpapi.Step) bool { return o.ID == step.ID && o.Spool == step.Spool && overrides(o, e) }) {
 			s.Add(step)
 		}

@@ -132,9 +132,10 @@ func TestSummaryFollowsAFileToAStandInAndThroughAMove(t *testing.T) {
 	for i := range events {
 		events[i].At, events[i].Taken, events[i].Name, events[i].Spool = taken, taken, "a", "out"
 	}
+	events[len(events)-1].Taken = taken.Add(time.Millisecond) // an estimate
 	tracer := newTracer(t, events, locatorFunc(func(context.Context, *Search) error { return nil }))
 	got := tracer.Trace(t.Context(), "a", time.Time{}).Summary
-	if got == nil || got.Delivered != 2 || got.Processed != 1 || len(got.Unprocessed) != 1 || got.Unprocessed[0].Queue != "d@new" {
+	if got == nil || got.Earlier || got.Delivered != 2 || got.Processed != 1 || len(got.Unprocessed) != 1 || got.Unprocessed[0].Queue != "d@new" {
 		t.Errorf("got %+v", got)
 	}
 	var steps []string
