@@ -90,7 +90,8 @@ func (s Status) retainedSpace() spool.Condition {
 		share = float64(used) / float64(used+s.Space.FreeBytes)
 	}
 	resource := "space"
-	if inodes := float64(s.Retained.Files) / float64(int64(s.Retained.Files)+s.Space.FreeInodes); s.Space.Inodes > 0 && inodes > share {
+	usedInodes := 2 * int64(s.Retained.Files) // each file has a stored receipt
+	if inodes := float64(usedInodes) / float64(usedInodes+s.Space.FreeInodes); s.Space.Inodes > 0 && inodes > share {
 		share, resource = inodes, "inodes"
 	}
 	if share < warnShare {

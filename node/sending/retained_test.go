@@ -66,7 +66,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
 		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "collector k1 has not finished them", "keeps up"},
 		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.Space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
-		"most of the inodes": {retaining(3000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
+		"most of the inodes": {retaining(2000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
 			spool.StatusStuck, "inodes", ""},
 
 		"half of the files":                {retaining(delivery.MaxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
