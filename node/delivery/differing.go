@@ -27,7 +27,8 @@ func (e *differingError) Error() string {
 	case spool.ProcessingPending, spool.ProcessingFailed:
 		fate = "the collector has received the file intact"
 	case spool.ProcessingUnknown:
-		fate = "the collector has no record of the file; unless it was processed, its producer must supply it again"
+		fate = "the collector does not have the delivered file; its producer must supply it again, " +
+			"unless `bucket-relay trace` shows that it was processed or that another collector has it"
 	}
 	return fmt.Sprintf("%v; %s", e.cause, fate)
 }

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -335,5 +336,47 @@ func TestMovedFileIsFlaggedAfterARestart(t *testing.T) {
 		b.start()
 		b.advance(time.Minute)
 		b.wantPublished("b", "f1?")
+	})
+}
+
+// A removal is retried every second, and a retry must not read all processed files again.
+func TestProcessedFileIsComparedOnceWhileTheArchiveFails(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.archive = t.TempDir()
+		b.start()
+		b.deliver("f1")
+		if err := errors.Join(os.RemoveAll(b.archive), os.WriteFile(b.archive, nil, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		b.consume("a", spool.ProcessingDone)
+		b.advance(5 * time.Second)
+		b.rewrite("f1", "CONTENT OF F1", 0) // only another read would notice this
+		b.advance(5 * time.Second)
+		b.wantDiffering("")
+		b.rewrite("f1", "content of f1", 0)
+		if err := errors.Join(os.Remove(b.archive), os.Mkdir(b.archive, 0o755)); err != nil {
+			t.Fatal(err)
+		}
+		b.advance(5 * time.Second)
+		b.wantArchived("content of f1")
+	})
+}
+
+func TestRestoredCopyIsRefilledAfterARetry(t *testing.T) {
+	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
+		b.start()
+		b.deliver("f1")
+		b.rewrite("f1", "", 0)
+		b.replace("a")
+		b.advance(time.Minute)
+		b.wantDiffering("must supply it again", "f1")
+		d := b.dead()[0]
+		if err := os.WriteFile(filepath.Join(b.dir, ".relay", "dead", d.Queue, d.ID.FileName(d.Name)), []byte("content of f1"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		b.retry()
+		b.advance(time.Minute)
+		b.wantPublished("a", "f1?")
+		b.wantRetained("a", 1, 0)
 	})
 }

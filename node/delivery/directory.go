@@ -67,7 +67,8 @@ func (d *directory) takeUrgent(ctx context.Context, n int) ([]outbox.Item, error
 // changed since they were sent, or because they differ from their receipts. If a removal fails for another reason,
 // the directory keeps the file for takeDueRemovals, so the file is never sent to another collector.
 func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed int, changed, differing []*file) {
-	errs, err := d.files.Finish(ctx, itemsOf(files))
+	items := itemsOf(files)
+	errs, err := d.files.Finish(ctx, items)
 	var failed []*file
 	for i, f := range files {
 		switch {
@@ -78,7 +79,7 @@ func (d *directory) removeDelivered(ctx context.Context, files []*file) (removed
 			f.setDiffering(&differingError{cause: errs[i], state: cmp.Or(f.outcome, spool.ProcessingPending)})
 			differing = append(differing, f)
 		case err != nil || errs[i] != nil:
-			failed = append(failed, f)
+			f.item, failed = items[i], append(failed, f)
 			if err == nil && !errors.Is(errs[i], outbox.ErrBusy) {
 				err = errs[i]
 			}

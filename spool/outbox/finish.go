@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -17,6 +16,7 @@ import (
 // longer matches what was delivered, ErrBusy if a process has the file open for writing, or a disk error.
 // Items with an error stay in the queue. The second result is an error of the whole batch, such as
 // a failed sync. No item is settled then, and the same call with the same items resumes the work.
+// Finish updates the items that it has compared with their receipts, so that such a call does not read them again.
 //
 // After a crash before the removal, the file is sent again and gets the same receipt. A crash
 // between the removal and the sync may or may not leave the file. No watermark passes an id
@@ -43,7 +43,6 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	disk.Crash(disk.PointBeforeRemove)
 	last := make([]bool, len(items)) // this queue removes the content
 	keep := make([]bool, len(items)) // the content belongs in the archive, if there is one
-	items = slices.Clone(items)      // their metadata may be refreshed
 	for i := range items {
 		if errs[i] = ctx.Err(); errs[i] == nil {
 			last[i], keep[i], errs[i] = q.prepareRemoval(ctx, &items[i], delivered)

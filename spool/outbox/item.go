@@ -55,7 +55,7 @@ type Item struct {
 	exclusive bool
 	retained  bool     // the file is retained, or has a stored receipt
 	preread   *preread // nil unless the file is small and exclusive is set
-	// rechecked is the digest that Recheck has accepted. The digest record is not rewritten, because the
+	// rechecked is the digest that Recheck or Finish has accepted. The digest record is not rewritten, because the
 	// other queues of a shared file need it for their own Recheck.
 	rechecked *spool.Digest
 }

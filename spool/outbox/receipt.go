@@ -60,7 +60,7 @@ func (q *Queue) SyncContent(items []Item) error {
 	defer q.o.calls.leave()
 	var jobs []sealJob
 	for _, it := range items {
-		if r, _ := q.recordOf(it); r == nil { // a file with an unreadable record is synced again
+		if r, _ := q.o.digests.lookup(it.digestID(), it.MTime); r == nil { // a file with an unreadable record is synced again
 			jobs = append(jobs, sealJob{it.unsealed(), q})
 		}
 	}
@@ -142,15 +142,25 @@ func (q *Queue) compareWithReceipt(ctx context.Context, it Item, r *digestRecord
 	if it.checkUnchanged(st) != nil { // an operator may have restored the content
 		err = sealJob{it.unsealed(), q}.sync(f)
 	}
-	it.retained = true
-	return it.withStat(st), err
+	if err != nil {
+		return it, err
+	}
+	it = it.withStat(st)
+	it.retained, it.rechecked = true, &sum
+	return it, nil
 }
 
-// checkReceipt is checkSent by content. It returns otherwise for a file without a stored receipt.
-func (q *Queue) checkReceipt(ctx context.Context, it Item, otherwise error) (Item, error) {
+// checkReceipt is checkSent by content. changed is the result of checkSent. It stands if the file has no stored
+// receipt for the content that this queue has delivered.
+func (q *Queue) checkReceipt(ctx context.Context, it Item, changed error) (Item, error) {
 	r, err := q.recordOf(it)
-	if r == nil || !r.isReceipt {
-		return it, cmp.Or(err, otherwise)
+	switch {
+	case r == nil || !r.isReceipt:
+		return it, cmp.Or(err, changed)
+	case changed == nil && it.rechecked != nil && *it.rechecked == r.sum:
+		return it, nil
+	case changed != nil && r.size != it.Size && r.size != unknownSize: // another queue has delivered a later version of a shared file
+		return it, changed
 	}
 	current, err := q.compareWithReceipt(ctx, it, r)
 	if err != nil {

@@ -58,3 +58,25 @@ func TestUnpackKeepsADifferingCopyOutOfTheOutbox(t *testing.T) {
 	want(t, "result", got, Unpacked{Files: 1, Dead: 1})
 	want(t, "outbox", d.names(), []string{"intact"})
 }
+
+// Queue a has delivered a shared file. The file has then grown, and queue b has stored the receipt of that version.
+func TestReceiptOfALaterVersionDoesNotSettleAnEarlierOne(t *testing.T) {
+	for _, wantErr := range []error{ErrChanged, ErrDiffers} {
+		d := newOutboxDir(t)
+		o := d.mustOpen(mode(intake.Rename))
+		d.moveIn("f", "short")
+		items := mustPickWith(t, o, 2, func(intake.File) intake.File { return routeTo("c@a", "c@b") })
+		a, b := items[0], items[1]
+		const later = "short, and more"
+		d.write(path.Join(relayName, sharedName, a.body), later)
+		if err := b.queue.RecordReceipts([]Receipt{{Item: b, Size: int64(len(later)), SHA256: sha256.Sum256([]byte(later))}}); err != nil {
+			t.Fatal(err)
+		}
+		if errors.Is(wantErr, ErrDiffers) {
+			a = a.queue.ItemOf(&a.queue.Retain([]Item{a})[0])
+		}
+		if errs, err := a.queue.Finish(t.Context(), []Item{a}); err != nil || !errors.Is(errs[0], wantErr) {
+			t.Errorf("Finish = %v, %v, want %v", errs, err, wantErr)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
@@ -97,4 +98,17 @@ func TestSealingErrorIsShownAndRetried(t *testing.T) {
 	sealAt(t, o, 2*retry.Work.Limit())
 	want(t, "error shown after the retry", shown(), false)
 	want(t, "records", d.digestRecords(), 1)
+}
+
+// Recheck accepts content that an operator has restored, but does not sync it.
+func TestSyncContentSyncsARecheckedFile(t *testing.T) {
+	d, sim, o, items := openWithUnsyncedFiles(t, 1)
+	items[0].rechecked = &spool.Digest{}
+	want(t, "SyncContent", items[0].queue.SyncContent(items), nil)
+	sim.CutPower()
+	mustClose(t, o)
+	sim.Restore(nil, d.path)
+
+	o = d.mustOpen()
+	want(t, "content", mustRead(t, o, mustTake(t, o)[0]), "content")
 }
