@@ -17,7 +17,8 @@
 //
 // If the collector acknowledges processed files, the queue retains a published file and asks for its
 // state. Step 7 follows when the file is processed. If the collector loses the file, the queue forgets
-// the receipt and sends the file again (retained.go, query.go).
+// the receipt and sends the file again (retained.go, query.go). A retained file is synced (durable.go),
+// and becomes a dead letter if it is no longer the delivered content (differing.go).
 //
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).

@@ -18,7 +18,7 @@
 //	      <cluster>@<collector>/long~<hash>~…  an entry above 255 bytes; see [disk.WithLongNames]
 //	    shared/<id>                       the body (content) of a shared file
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
-//	    digests/<id>, <id>-<queue hash>   the digest of a waiting file; see digest.go
+//	    digests/<id>, <id>-<queue hash>   the seal of a waiting file, or the receipt of a retained one; see digest.go
 //	    positions/                        the first ids of moved files of an ordered outbox; see position.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    links/                            reveals a copy that lost its hard links; see relink.go
@@ -44,8 +44,8 @@
 // A marker without a body is therefore stale after any crash: either the claim never completed,
 // or the file is settled. Stale markers are removed when they are found.
 //
-// A delivered file can stay in its queue until it is processed; see [Queue.Retain]. Only memory
-// distinguishes it from a waiting file.
+// A delivered file can stay in its queue until it is processed; see [Queue.Retain]. It is synced, and the
+// size and SHA-256 of its receipt are stored. Any other content then causes [ErrDiffers]; see receipt.go.
 //
 // A file that has to wait is sealed: [Outbox.SealLoop] syncs it and records its SHA-256.
 // [File.Verify] then detects corruption before the file is sent.

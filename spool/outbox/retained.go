@@ -11,7 +11,7 @@ import (
 )
 
 // A retained file has a receipt, and stays in its queue's directory until it is processed. Only memory
-// distinguishes it from a waiting file, so it is a waiting file again after a restart. It is not part of
+// says which collector holds it, so it is a waiting file again after a restart. It is not part of
 // the backlog, but no watermark passes it.
 
 // RetainedFile is the compact form of an [Item] that its owner has retained. It is immutable.
