@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -40,6 +41,7 @@ type machine struct {
 	in       *inbox   // nil for the origin
 	out      *outbox  // nil at the end of the chain
 	eachArgs []string // further flags of each; --to takes the place of the command
+	eachBin  string   // the binary of each; "" is the current version
 	each     *process // nil while the consumer is stopped
 	up       bool     // the node should be running
 
@@ -176,7 +178,7 @@ func (m *machine) startConsumer() {
 	if !slices.Contains(args, "--to") {
 		args = append(args, "--", "sh", "-c", chainCommand, "sh", m.chain.runLog, m.name, fmt.Sprint(m.generation))
 	}
-	m.each = startProcess(m.w.t, filepath.Join(m.w.dir, m.name+"-each.log"), relayBinary(m.w.t), nil, args...)
+	m.each = startProcess(m.w.t, filepath.Join(m.w.dir, m.name+"-each.log"), cmp.Or(m.eachBin, relayBinary(m.w.t)), nil, args...)
 }
 
 // stopConsumer lets each finish its command and exit. Later files stay unread.

@@ -60,6 +60,7 @@ var archivedBy = map[release]map[string]int{
 	},
 	secondRelease: archivedQueues,
 	thirdRelease:  archivedQueues,
+	fourthRelease: archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.

@@ -21,7 +21,7 @@ import (
 func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	t.Parallel()
 	// The remaining nodes run the current version.
-	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}} {
+	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}, {thirdRelease, fourthRelease}} {
 		t.Run(fmt.Sprint(released), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)

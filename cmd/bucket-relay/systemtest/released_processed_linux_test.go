@@ -7,9 +7,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// A released sender ignores the collector's request to retain files.
+// A sender before 0.5.0 ignores the collector's request to retain files.
 func TestReleasedSenderDeletesUnprocessedFiles(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, r release) {
+	forEachReleaseBefore(t, fourthRelease, func(t *testing.T, r release) {
 		c, origin, end := newPairChain(t, nil, []string{acknowledgeProcessed})
 		origin.bin = r.binary(t)
 		c.start()
@@ -69,4 +69,50 @@ func TestReleasedVersionTakesOverRetainedFiles(t *testing.T) {
 			checkReceiptsAreFinal(c, origin, end)
 		})
 	}
+}
+
+// Each machine of a chain is upgraded from 0.5.0 and then downgraded, while files are retained on both hops.
+func TestReleasedChainChangesVersionWithRetainedFiles(t *testing.T) {
+	t.Parallel()
+	old := fourthRelease.binary(t)
+	c := newChain(t)
+	origin := c.add(c.node("origin", c.outbox("origin", "middle")), nil)
+	middle := c.add(c.node("middle", c.inbox("middle", "middle", acknowledgeProcessed), c.outbox("middle", "end")), origin)
+	end := c.add(c.node("end", c.inbox("end", "end", acknowledgeProcessed)), middle)
+	for _, m := range c.machines {
+		m.bin, m.eachBin = old, old
+	}
+	c.start()
+	for _, bin := range []string{relayBinary(t), old} {
+		for _, m := range c.machines {
+			end.leaveUnread()
+			if m.each != nil {
+				m.stopConsumer()
+			}
+			m.stop()
+			m.bin, m.eachBin, m.up = bin, bin, false
+			c.boot(c.machines...)
+			c.awaitProcessed()
+			c.awaitIdle()
+		}
+	}
+	c.check()
+	if runs := c.runs(); len(runs) != 2*c.made {
+		t.Errorf("%d runs for %d files on two machines: %v", len(runs), c.made, runs)
+	}
+}
+
+// Version 0.5.0 stores no digest of a retained file. Such a file must still refill a lost inbox.
+func TestReleasedRetainedFilesRefillAnInboxAfterTheUpgrade(t *testing.T) {
+	t.Parallel()
+	c, origin, end := newPairChain(t, nil, []string{acknowledgeProcessed})
+	origin.bin = fourthRelease.binary(t)
+	c.start()
+	unread := end.leaveUnread()
+	origin.stop()
+	origin.bin, origin.up = relayBinary(t), false
+	end.destroy()
+	c.boot(origin, end)
+	end.awaitRuns(unread)
+	c.check()
 }

@@ -15,9 +15,10 @@ const (
 	firstRelease  release = "385ab2a" // 0.2.0: no network key or tokens; claims are in .relay/claimed
 	secondRelease release = "26495c1" // 0.3.0
 	thirdRelease  release = "c8da719" // 0.4.0
+	fourthRelease release = "b3ec349" // 0.5.0
 )
 
-var releases = []release{firstRelease, secondRelease, thirdRelease}
+var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease}
 
 // binary returns the path of the release's binary, and skips the test if there is none.
 // BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.

@@ -125,7 +125,7 @@ func checkSendWaitIsDeclined(t *testing.T, n *node, dir string) {
 }
 
 func TestReleasedCollectorDeclinesQueries(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, r release) {
+	forEachReleaseBefore(t, fourthRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		in := w.netInbox("c1", "c")
 		n := w.member("n1", in)
