@@ -3,8 +3,8 @@ package disk
 // Identity distinguishes a file or directory from its copies. It survives a rename and a reboot. It has no
 // device number, because a reboot may change that.
 type Identity struct {
-	Inode uint64
-	// Generation and Born distinguish files that have had the same inode number. Each is 0 if it is unknown.
+	// Each field is 0 if it is unknown. Generation and Born distinguish files that have had the same inode number.
+	Inode      uint64
 	Generation uint64
 	Born       int64 // the time of the inode's creation, in nanoseconds since 1970
 }
@@ -13,7 +13,7 @@ type Identity struct {
 // a generation, because btrfs can lose it in a power cut.
 func (a Identity) Matches(b Identity) bool {
 	switch {
-	case a.Inode != b.Inode:
+	case a.Inode != 0 && b.Inode != 0 && a.Inode != b.Inode:
 		return false
 	case a.Generation != 0 && b.Generation != 0:
 		return a.Generation == b.Generation

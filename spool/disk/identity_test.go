@@ -20,6 +20,8 @@ func TestIdentitiesMatchUnlessAKnownPartDiffers(t *testing.T) {
 		{Identity{1, 0, 3}, Identity{1, 0, 9}, false},
 		{Identity{1, 2, 3}, Identity{1, 0, 3}, true},
 		{Identity{1, 2, 3}, Identity{1, 0, 0}, true},
+		{Identity{1, 0, 3}, Identity{0, 0, 3}, true},
+		{Identity{0, 0, 3}, Identity{0, 0, 9}, false},
 	} {
 		if c.a.Matches(c.b) != c.want || c.b.Matches(c.a) != c.want {
 			t.Errorf("%v matches %v: want %t", c.a, c.b, c.want)

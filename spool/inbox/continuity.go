@@ -50,10 +50,9 @@ func (in *Inbox) checkContinuity(wasAway bool) error {
 		return nil
 	}
 	l := in.ledger.Load()
-	dir, dirErr := disk.IdentityOf(in.dirs.root, ".")
-	file, fileErr := disk.IdentityOf(in.dirs.relay, ledgerFile)
+	now, locationErr := in.currentLocation()
 	stored, err := l.continuityRecord(metaLocation)
-	if err := errors.Join(dirErr, fileErr, err); err != nil {
+	if err := errors.Join(locationErr, err); err != nil {
 		return err
 	}
 	var was location
@@ -63,13 +62,13 @@ func (in *Inbox) checkContinuity(wasAway bool) error {
 	switch {
 	case wasAway:
 		cause = causeAway
-	case hasLocation && !(was.Dir.Matches(dir) && was.Ledger.Matches(file)):
+	case hasLocation && !(was.Dir.Matches(now.Dir) && was.Ledger.Matches(now.Ledger)):
 		cause = causeCopied
 	case hasLocation:
 		return nil
 	}
 	var w ledgerWrite
-	if w.location, err = binary.Append(nil, binary.BigEndian, location{continuityVersion, dir, file}); err != nil {
+	if w.location, err = binary.Append(nil, binary.BigEndian, now); err != nil {
 		return err
 	}
 	if cause != "" {
@@ -86,6 +85,19 @@ func (in *Inbox) checkContinuity(wasAway bool) error {
 			"files", len(w.forget), "cause", cause)
 	}
 	return err
+}
+
+// currentLocation omits the directory's inode number if the next mount may change it. That is so in an overlay
+// of different file systems, which is recognized by a file that has another device than its directory.
+func (in *Inbox) currentLocation() (location, error) {
+	dir, dirErr := disk.IdentityOf(in.dirs.root, ".")
+	file, fileErr := disk.IdentityOf(in.dirs.relay, ledgerFile)
+	parent, parentErr := in.dirs.relay.Self()
+	child, childErr := in.dirs.relay.Stat(ledgerFile)
+	if parent.Dev != child.Dev {
+		dir.Inode = 0
+	}
+	return location{continuityVersion, dir, file}, errors.Join(dirErr, fileErr, parentErr, childErr)
 }
 
 // unaccountedFiles returns the files that look processed, but were not processed at the last Close.

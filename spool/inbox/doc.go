@@ -107,7 +107,7 @@
 //	     | the sender's proof (1) | length (2) its token | length (2) its name
 //	     | length (2) its node | length (2) hops
 //
-//	identity  inode number (8) | generation or 0 (8) | birth time in nanoseconds or 0 (8)
+//	identity  inode number or 0 (8) | generation or 0 (8) | birth time in nanoseconds or 0 (8)
 //
 // Only an inbox with [Config.AcknowledgeProcessed] writes location and processed. Version 0.5.0 ignores both.
 //
