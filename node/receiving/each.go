@@ -115,6 +115,7 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 	}
 	add("each-skips", 0, sidecar.ConditionByAge(s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
 		fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path)))
+	add("each-outputs-waiting", s.Chain.Waiting.Files, s.Chain.Waiting.Condition())
 	return all
 }
 
@@ -142,6 +143,9 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 	if s.Leftovers > 0 {
 		add("each-leftovers", s.Leftovers, "commands of `bucket-relay each` left files beside their input",
 			fmt.Sprintf("move or delete the directories in %s/.relay/each/leftovers, and make the command write elsewhere, for example to standard output with --out", path))
+	}
+	if a := s.Chain.Abandoned; a.Files > 0 {
+		add("each-outputs-abandoned", a.Files, a.Reason(), each.AbandonedRemedy)
 	}
 	if b := s.Order.Dead; b.Keys > 0 {
 		c := spool.Stuck(blockedReason(b, "is a dead letter"), remedyDeadFront).WithCode(spool.CodeDeadLetters)

@@ -91,6 +91,9 @@ func TestLinkCountShowsWhenAnOutputHasLeft(t *testing.T) {
 			o, err := outbox.Open(t.Context(), cfg)
 			mustPass(t, err)
 			defer func() { mustPass(t, o.Close()) }()
+			if isLocked, err := disk.IsLocked(filepath.Join(cfg.Dir, ".relay"), "lock"); !isLocked {
+				t.Errorf("`each` cannot see that the outbox is in use: %v", err)
+			}
 			links := passTrackedFile(t, in, cfg.Dir)
 			out := claimOutput(t, o, c.queues)
 			if c.stays != nil {

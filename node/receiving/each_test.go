@@ -1,6 +1,7 @@
 package receiving
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,4 +98,31 @@ func TestEachThatTakesTheOldestFilesIsHealthy(t *testing.T) {
 			<-time.After(sidecar.StuckAfter)
 		}
 	})
+}
+
+func TestChainThatWaitsIsNeverSilent(t *testing.T) {
+	now := time.Now()
+	ago := func(periods float64) int64 {
+		return now.Add(-time.Duration(periods * float64(sidecar.StuckAfter))).Unix()
+	}
+	waiting := func(since, heldAt int64, reason string) each.ChainStatus {
+		return each.ChainStatus{Waiting: each.WaitingOutputs{Files: 3, Since: since, HeldAt: heldAt, Reason: reason, Remedy: reason}}
+	}
+	for name, c := range map[string]struct {
+		chain  each.ChainStatus
+		want   spool.Status
+		reason string
+	}{
+		"a new output":       {waiting(ago(0), ago(9), ""), spool.StatusOK, ""},
+		"a slow consumer":    {waiting(ago(9), ago(0), ""), spool.StatusWaiting, "next collector"},
+		"no node":            {waiting(ago(1.1), ago(9), "no node"), spool.StatusWaiting, "no node"},
+		"no node for long":   {waiting(ago(9), ago(9), "no node"), spool.StatusStuck, "no node"},
+		"a frozen runner":    {waiting(ago(9), ago(2), ""), spool.StatusStuck, "stopped checking"},
+		"a foreign leftover": {each.ChainStatus{Abandoned: each.AbandonedOutputs{Files: 3, Dir: "dir"}}, spool.StatusStuck, "dir has outputs"},
+	} {
+		worst := health.Worst(EachStatus{Counts: each.Counts{Chain: c.chain}}.issues(health.Subject{}, "in"))
+		if worst.Status != c.want || !strings.Contains(worst.Reason, c.reason) || !worst.OK() && (worst.Files != 3 || worst.Remedy == "") {
+			t.Errorf("%s: got %+v", name, worst)
+		}
+	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -17,11 +19,22 @@ import (
 // the next follows at once while outputs are leaving.
 const chainBatchLinks = 256
 
-// ChainStatus describes the outputs of tracked inputs that are not protected. Every client of the node may read it.
+// parallelNoteWrites lets the notes of a moved outbox share their syncs. There can be 100,000 for each sender.
+const parallelNoteWrites = 32
+
+// ChainStatus describes the outputs that need attention. Every client of the node may read it.
 type ChainStatus struct {
 	// Unprotected says why inputs count as processed before their outputs have been delivered, or is "".
-	Unprotected string `json:"unprotected,omitempty"`
+	Unprotected string           `json:"unprotected,omitempty"`
+	Waiting     WaitingOutputs   `json:"waiting,omitzero"`
+	Abandoned   AbandonedOutputs `json:"abandoned,omitzero"`
 }
+
+// These limits keep a ChainStatus within sidecar.ReportBytes, even if JSON escapes every byte.
+const (
+	maxChainPathBytes = 220
+	maxChainTextBytes = 400
+)
 
 // UnprotectedRemedy is the remedy for [ChainStatus.Unprotected].
 const UnprotectedRemedy = "to protect the outputs too, set --out to an outbox on a local Linux file system"
@@ -34,12 +47,13 @@ type chain struct {
 	reportError func(error)
 	added       chan struct{} // capacity 1; wakes followLoop
 
-	mu     sync.Mutex
-	queue  []followed  // guarded by mu, like status; the next link to check is first
-	status ChainStatus // the content of the file chain
+	mu      sync.Mutex
+	queue   []followed  // guarded by mu, like status and written; the next link to check is first
+	status  ChainStatus // the current status
+	written ChainStatus // the content of the file chain
 
 	// The goroutine that checks links owns these fields.
-	isOverdue      bool // a long wait has been reported
+	diagnosis      diagnosis
 	isLossReported bool // a lost output has been reported, and no output has left since
 }
 
@@ -47,33 +61,93 @@ type chain struct {
 type followed struct {
 	id    spool.TrackingID
 	note  note
-	since time.Time // when this runner learned of the output
+	since time.Time // when its note was written
 }
 
-func (c *chain) add(id spool.TrackingID, n note) {
+func (c *chain) add(id spool.TrackingID, n note, since time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.queue = append(c.queue, followed{id, n, time.Now()})
+	c.queue = append(c.queue, followed{id, n, since})
 	select {
 	case c.added <- struct{}{}:
 	default:
 	}
 }
 
+// recover follows the outputs of earlier runners. It must precede the first attempt, which may remove links.
+func (c *chain) recover(notes map[string]note, outbox string) error {
+	if err := c.followMove(notes, outbox); err != nil {
+		return err
+	}
+	for name, n := range notes {
+		if !n.hasOutput() {
+			continue
+		}
+		since := time.Now()
+		if st, err := c.store.notes.Stat(name); err == nil && st.MTime.Before(since) { // a restart must not reset the age
+			since = st.MTime
+		}
+		c.add(spool.TrackingID(name), n, since)
+	}
+	return nil
+}
+
+// followMove durably points a note to the current outbox if that outbox has the note's link. The outbox
+// has then been moved or copied, and no node empties it at its former path.
+func (c *chain) followMove(notes map[string]note, outbox string) error {
+	if !c.store.hasStage(outbox, c.seams.open) {
+		return nil
+	}
+	path := c.store.stagePath(outbox)
+	stage, err := c.seams.open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = stage.Close() }() // only read
+	var writes errgroup.Group
+	writes.SetLimit(parallelNoteWrites)
+	for name, n := range notes {
+		if !n.hasOutput() || n.detail == path {
+			continue
+		}
+		_, err := stage.Stat(sentName(spool.TrackingID(name)))
+		if errors.Is(err, fs.ErrNotExist) { // --out names another outbox now
+			continue
+		}
+		if err != nil {
+			return errors.Join(err, writes.Wait())
+		}
+		n.detail = path
+		notes[name] = n
+		writes.Go(func() error { return writeNote(c.store.notes, name, n) })
+	}
+	return writes.Wait()
+}
+
 // follow records a published output of a tracked input. It reports to the operator and the node if the output is not protected.
 func (c *chain) follow(o *output) {
 	if o.id != "" {
-		c.add(o.id, o.note())
+		c.add(o.id, o.note(), time.Now())
 	}
+	c.update(func(s *ChainStatus) {
+		if s.Unprotected != o.unprotected && o.unprotected != "" {
+			c.reportError(fmt.Errorf("senders delete a file as soon as its output is written, because %s; %s", o.unprotected, UnprotectedRemedy))
+		}
+		s.Unprotected = o.unprotected
+	})
+}
+
+// update changes the status and reports it to the node. It calls change with c.mu held.
+func (c *chain) update(change func(*ChainStatus)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.status.Unprotected == o.unprotected {
+	hasFailed := c.status != c.written
+	if change(&c.status); c.status == c.written {
 		return
 	}
-	if c.status.Unprotected = o.unprotected; o.unprotected != "" {
-		c.reportError(fmt.Errorf("senders delete a file as soon as its output is written, because %s; %s", o.unprotected, UnprotectedRemedy))
-	}
-	if err := sidecar.WriteReport(c.store.each, chainFile, c.status); err != nil {
+	if err := sidecar.WriteReport(c.store.each, chainFile, c.status); err == nil {
+		c.written = c.status
+	} else if !hasFailed {
 		c.reportError(fmt.Errorf("cannot report the state of the outputs to the node: %w", err))
 	}
 }
@@ -81,6 +155,7 @@ func (c *chain) follow(o *output) {
 // followLoop checks the links until ctx ends. It sleeps while there are none.
 func (c *chain) followLoop(ctx context.Context) {
 	var lastError string
+	c.diagnosis.heldAt = time.Now() // the first search may take a while
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -90,11 +165,14 @@ func (c *chain) followLoop(ctx context.Context) {
 			if sidecar.Sleep(ctx, c.seams.second); ctx.Err() != nil {
 				return
 			}
+			c.reportWaiting() // first, because the disk of the outbox may hang
 			var err error
 			if hasMore, err = c.checkSome(ctx); err != nil && disk.RootCauseText(err) != lastError {
 				lastError = disk.RootCauseText(err)
 				c.reportError(fmt.Errorf("cannot check whether outputs have left the outbox, so senders retain their inputs: %w", err))
 			}
+			c.diagnoseIfDue(ctx, err)
+			c.reportWaiting()
 		}
 	}
 }
@@ -157,7 +235,6 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 // has retried or removed the placeholder, or if the note now belongs to a second publication of the input.
 func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err error) {
 	if state == outputWaiting && f.note.kind == noteOutput {
-		c.reportIfOverdue(*f)
 		return true, nil
 	}
 	n, err := readNote(c.store.notes, string(f.id))
@@ -202,14 +279,4 @@ func (c *chain) recordLoss(f *followed, n note) error {
 		c.reportError(fmt.Errorf("%q is a dead letter, and `bucket-relay dead ls` lists any others: %s", n.path, whyOutputLost.Reason))
 	}
 	return c.store.addPlaceholder(spool.TrackingTag+string(f.id), n.path, whyOutputLost)
-}
-
-func (c *chain) reportIfOverdue(f followed) {
-	if c.isOverdue || time.Since(f.since) < sidecar.StuckAfter {
-		return
-	}
-	c.isOverdue = true
-	c.reportError(fmt.Errorf("an output has been in the outbox for %s, so the sender still retains its input; `bucket-relay spools` shows why the outbox waits. "+
-		"If the outbox is empty, an archive or a backup has a hard link to %s/%s: delete that copy, and upgrade a node of version 0.4.0 or earlier",
-		sidecar.StuckAfter, f.note.detail, sentName(f.id)))
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -146,7 +147,7 @@ func TestCheckOfManyLinksIsBoundedUnlessOutputsLeave(t *testing.T) {
 	for i := range outputs {
 		id, n := spool.NewTrackingID(fmt.Append(nil, i)), note{noteOutput, w.out, "a"}
 		mustSucceed(t, os.Link(w.beside("output"), filepath.Join(w.out, sentName(id))), writeNote(s.notes, string(id), n))
-		c.add(id, n)
+		c.add(id, n, time.Now())
 	}
 	if hasMore, err := c.checkSome(t.Context()); !hasMore || err != nil || reads > chainBatchLinks+1 {
 		t.Errorf("%d reads, %t, %v", reads, hasMore, err)

@@ -18,6 +18,7 @@
 // A tracked file has a tracking id in its tag, because its sender may retain it until it is processed.
 // [States] returns the state of such a file to a node. notes.go stores the states, reconcile.go repairs them, and
 // tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
+// waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
 // lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
 // substitute.go tracks a file that has lost its tag.
 //
@@ -38,7 +39,8 @@
 //	  ordered                     exists if that process is ordered: a line with the version and [Config.BySender], then [Config.Key]
 //	  blocked                     its [OrderStatus] as JSON, padded with newlines
 //	  retries                     its [RetryStatus] in the same form
-//	  activity                    its [sidecar.Activity] in the same form
+//	  activity                    its [sidecar.Activity] in the same form: the running attempts and their last progress;
+//	                              written when the first attempt starts and then every minute, and removed at the end
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
@@ -56,7 +58,8 @@
 //	<outbox>/.each/<uuid>/
 //	  <n>.<name>.part             the output of the n-th attempt so far
 //	  <n>.<name>.whole            the complete, durable output; the input is done
-//	  <tracking id>.sent          a hard link to the output of a tracked input, until the output has left
+//	  <tracking id>.sent          a hard link to the output of a tracked input, until the output has left;
+//	                              the runner of another inbox may then replace it with an empty file
 //	  .witness-1, .witness-2      one symbolic link with two names, which proves that link counts are valid
 //
 // <path> is the file's path in the inbox, and <hash> is the first half of the path's SHA-256 in
@@ -98,7 +101,8 @@
 //	lost <directory>     the same, but failed for as long as that link is missing
 //	requested            pending; durable before the inbox forgets a lost file, and before a refill leaves the inbox
 //
-// A NUL byte and the name of the output follow <directory>.
+// A NUL byte and the name of the output follow <directory>. At start, Run changes <directory> to the staging
+// directory in [Config.Out] if the link is there. The age of an output is that of its note.
 //
 // Before step 5, the runner durably removes the input's note. If the output can be followed, step 4
 // also creates the link, and the note becomes "output" instead. After the output has left, the runner

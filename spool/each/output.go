@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -143,8 +144,23 @@ func (o *output) close() error {
 	return o.Close()
 }
 
+// stagePath returns the path of the journal's staging directory in an outbox.
+func (s *store) stagePath(outbox string) string {
+	return filepath.Join(outbox, stageDir, s.id.String())
+}
+
+// hasStage reports whether the journal has a staging directory in an outbox. The first attempt reports an
+// outbox that cannot be opened.
+func (s *store) hasStage(outbox string, open func(string) (disk.Dir, error)) bool {
+	if outbox == "" {
+		return false
+	}
+	stage, err := open(s.stagePath(outbox))
+	return err == nil && stage.Close() == nil
+}
+
 // recoverOut recovers the staged outputs in the previous process's outbox, and then records path as
-// the current outbox.
+// the current outbox. That outbox has staged outputs too if it is the previous one at a new path, or a copy of it.
 func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) error {
 	last, err := disk.ReadSmall(s.each, outFile, 1<<16)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -157,6 +173,11 @@ func (s *store) recoverOut(path string, open func(string) (disk.Dir, error)) err
 	}
 	if string(last) == path {
 		return nil
+	}
+	if s.hasStage(path, open) {
+		if err := s.recoverOutputs(path, open); err != nil {
+			return spool.ErrorAt("outbox", path, err)
+		}
 	}
 	return disk.ReplaceFile(s.each, outFile, []byte(path), 0o640)
 }

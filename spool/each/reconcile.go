@@ -38,10 +38,8 @@ func (r *runner) recoverNotes() error {
 	if err != nil {
 		return withPermissionRemedy(err)
 	}
-	for name, n := range notes {
-		if n.hasOutput() {
-			r.chain.add(spool.TrackingID(name), n)
-		}
+	if err := r.chain.recover(notes, r.cfg.Out); err != nil {
+		return err
 	}
 	if err := r.recoverRefills(notes); err != nil {
 		return err

@@ -193,6 +193,9 @@ func (r *runner) loop() error {
 	following, stop := context.WithCancel(r.ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { r.chain.followLoop(following) })
+	if r.cfg.Out != "" {
+		wg.Go(func() { r.chain.cleanLoop(following, r.cfg.Out) })
+	}
 	defer wg.Wait()
 	defer stop()
 	for {

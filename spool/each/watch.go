@@ -21,7 +21,7 @@ type Counts struct {
 	Blocker sidecar.Blocker // why the running process makes no progress
 	Order   OrderStatus     // the files that the running process holds back to keep their order
 	Retries RetryStatus     // the files that the running process will retry
-	Chain   ChainStatus     // the outputs of the running process that are not protected
+	Chain   ChainStatus     // the outputs that the running process follows, cannot protect or has found
 	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
 	// notes, so [States] reports no file as processed until a later version has started.
 	WithoutNotes bool
