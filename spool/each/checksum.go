@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -24,6 +25,8 @@ const (
 	maxSummedBytes = 8 << 20
 	// sampleBytes is how much is read at each end of a larger input.
 	sampleBytes = 1 << 20
+	// coarsestFileTime is the resolution of modification times on FAT.
+	coarsestFileTime = 2 * time.Second
 )
 
 func isSavedChecksum(e disk.Entry) bool { return strings.HasPrefix(e.Name, savedChecksumPrefix) }
@@ -38,7 +41,11 @@ type checksum string
 // time. Any later write then changes that time, however coarse the clock is.
 func takeChecksum(f disk.File) (checksum, error) {
 	st := f.Opened()
-	return checksumOf(f, st.Size > maxSummedBytes && st.CTime.After(st.MTime))
+	clock := st.CTime
+	if clock.IsZero() { // known only on Linux
+		clock = time.Now().Add(-coarsestFileTime)
+	}
+	return checksumOf(f, st.Size > maxSummedBytes && clock.After(st.MTime))
 }
 
 func checksumOf(f disk.File, isSample bool) (checksum, error) {

@@ -217,6 +217,7 @@ func TestLargeInputIsSampledOnlyAfterTheClockHasPassedItsTime(t *testing.T) {
 		"new time":  {then.Add(time.Second), then.Add(time.Second), size / 2, true},
 		"head":      {then.Add(time.Second), then, 0, true},
 		"tail":      {then.Add(time.Second), then, size - 1, true},
+		"no ctime":  {time.Time{}, then, size / 2, false},
 		"not read":  {then.Add(time.Second), then, size / 2, false},
 	} {
 		dir := t.TempDir()
