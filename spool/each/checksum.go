@@ -22,9 +22,9 @@ const (
 	// savedChecksumPrefix begins the name of a saved checksum: .sum.<work directory>.<file id>.<checksum>.
 	savedChecksumPrefix = ".sum."
 	// maxSummedBytes is the largest input that is read completely before its command starts.
-	maxSummedBytes = 8 << 20
+	maxSummedBytes = 256 << 10
 	// sampleBytes is how much is read at each end of a larger input.
-	sampleBytes = 1 << 20
+	sampleBytes = 64 << 10
 	// coarsestFileTime is the resolution of modification times on FAT.
 	coarsestFileTime = 2 * time.Second
 )
