@@ -125,8 +125,8 @@ func TestOverdueOutputIsReportedWithItsCause(t *testing.T) {
 	mustSucceed(t, os.Rename(queued, w.beside("backup")))
 	await("has a hard link")
 	mustSucceed(t, os.Remove(w.beside("backup")))
+	w.awaitState(f, "processed")
 	w.awaitCounts("the end of the wait", func(c Counts) bool { return c.Chain == ChainStatus{} })
-	w.wantState(f, "processed")
 	if n := strings.Count(w.errorLog(), "no running node"); n != 1 {
 		t.Errorf("reported %d times", n)
 	}
