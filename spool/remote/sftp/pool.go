@@ -22,7 +22,7 @@ type conn struct {
 	tcp      net.Conn
 	watchdog *watchdog
 	usedAt   time.Time
-	isBroken bool // a request got no valid response
+	isBroken bool // it must not be used again, usually because a request got no valid response
 }
 
 // abort closes the socket, which ends all requests and goroutines of the connection.
@@ -128,6 +128,7 @@ func (p *pool) open(ctx context.Context) (*conn, error) {
 		p.inUse++
 	case p.inUse+len(p.idle) > 0 && ctx.Err() == nil:
 		p.limitedUntil, err = time.Now().Add(limitTime), nil
+		p.forgetRejection() // a limit can look like wrong credentials, and must not block the login after a logout
 	}
 	return c, err
 }

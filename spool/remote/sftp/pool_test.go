@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
 
 type countedConn struct {
@@ -52,5 +54,32 @@ func TestPoolLogsOutWhenIdle(t *testing.T) {
 		p.put(busy, true)
 		time.Sleep(maxIdle)
 		want(3, 0)
+	})
+}
+
+// The server refuses a second login as if the credentials were wrong.
+func TestPoolLogsInAgainAfterALimitAndALogout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var open atomic.Int32
+		p := &pool{dial: func(context.Context) (*conn, error) {
+			if !open.CompareAndSwap(0, 1) {
+				return nil, &remote.Failure{Cause: remote.Credentials, CredentialsChanged: func() bool { return false }}
+			}
+			return &conn{tcp: countedConn{open: &open}}, nil
+		}}
+		for range 2 {
+			for range 3 {
+				go func() {
+					c, err := p.get(t.Context())
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					time.Sleep(time.Second)
+					p.put(c, true)
+				}()
+			}
+			time.Sleep(time.Hour)
+		}
 	})
 }
