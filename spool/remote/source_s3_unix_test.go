@@ -268,6 +268,33 @@ func TestS3SourceLeavesTheContentEncodingAlone(t *testing.T) {
 	}
 }
 
+// The store decompresses the copy, so its headers lack the size.
+func TestS3SourceCopiesAGzipObjectOnceInARepeatedMove(t *testing.T) {
+	t.Parallel()
+	var fingerprint atomic.Pointer[string]
+	var mayDelete atomic.Bool
+	p := store(t, func(w http.ResponseWriter, r *http.Request) bool {
+		const header = "X-Amz-Meta-Relay-Fingerprint"
+		switch isCopy := r.URL.Path == "/orders/in/done/a"; {
+		case isCopy && r.Method == http.MethodPut:
+			fingerprint.Store(new(r.Header.Get(header)))
+		case isCopy && fingerprint.Load() != nil:
+			w.Header().Set(header, *fingerprint.Load())
+			w.(http.Flusher).Flush() // omits Content-Length
+			return true
+		case r.Method == http.MethodDelete && !mayDelete.Load():
+			remotetest.S3Error(w, http.StatusForbidden, "AccessDenied")
+			return true
+		}
+		return false
+	})
+	v := p.put("a", "stored")
+	wantFailure(t, p.source.Move(t.Context(), v, "done"), remote.Denied, oneFile, "")
+	mayDelete.Store(true)
+	must(t, p.source.Move(t.Context(), v, "done"))
+	p.wantFiles(map[string]string{"done/a": "stored"})
+}
+
 func TestS3SourceKeepsARepeatedUpload(t *testing.T) {
 	runAll(t, map[string]startFunc{"FakeS3": remotetest.FakeS3, "versitygw": remotetest.Versity},
 		map[string]func(*testing.T, *partner){"with the same content": func(t *testing.T, p *partner) {

@@ -175,7 +175,8 @@ func (c *client) ownerOf(ctx context.Context, o object) (owner, error) {
 		return noOwner, nil
 	case err != nil:
 		return noOwner, err
-	case res.header.Get(fingerprintHeader) == o.fingerprint && res.header.Get("Content-Length") == strconv.FormatInt(o.size, 10):
+	case res.header.Get(fingerprintHeader) != o.fingerprint:
+	case res.isTranscoded(), res.header.Get("Content-Length") == strconv.FormatInt(o.size, 10):
 		return thisFile, nil
 	}
 	return anotherFile, nil
