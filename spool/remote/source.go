@@ -43,11 +43,12 @@ type Source interface {
 	//   - nil: the file was read to its end, and nothing contradicts that have and the written bytes are the
 	//     whole of it. They match the store's checksum if there is one. Their length may differ from v.Size,
 	//     because some servers list a wrong size.
-	//   - ErrGone or ErrChanged: the file was not consumed. Either nothing was opened, or the server still has
-	//     the data. The caller must discard the content.
+	//   - ErrGone or ErrChanged: this call has consumed nothing. Either it has not opened the file, or the partner
+	//     has changed the file meanwhile. The caller must discard the written bytes, and cannot resume from have.
 	//   - ErrDoubtful: the file was read to its end, but the content may be incomplete or another version, and
 	//     the server may no longer have it. The caller must keep the content.
-	//   - A Failure with the cause Damaged: the server still has the file. The caller must discard the content.
+	//   - A Failure with the cause Damaged, only from an S3 store: it still has the object. The caller must discard
+	//     the content.
 	//   - Any other error: the caller may resume. The error also matches ErrOpened if the server may have
 	//     consumed the file.
 	Read(ctx context.Context, v Version, have *io.SectionReader, w io.Writer) error

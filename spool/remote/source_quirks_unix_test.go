@@ -5,6 +5,7 @@ package remote_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -173,6 +175,62 @@ func TestSFTPSourceReadsAStream(t *testing.T) {
 	p.wantContent(v, content[:50_000], content)
 }
 
+// readOnce is content that ends at once if it is read again.
+type readOnce struct {
+	content string
+	isSpent atomic.Bool
+}
+
+func (r *readOnce) ReadAt(p []byte, offset int64) (int, error) {
+	if r.isSpent.Swap(true) {
+		return 0, io.EOF
+	}
+	return strings.NewReader(r.content).ReadAt(p, offset)
+}
+
+// The mailbox lists a message with the size 0, and keeps the name after the download with other attributes.
+func TestSFTPSourceKeepsContentThatCannotBeReadAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*described)
+		want   error
+	}{
+		"same attributes": {func(*described) {}, nil},
+		"later time":      {func(d *described) { d.modTime = d.modTime.Add(time.Second) }, remote.ErrDoubtful},
+		"real size":       {func(d *described) { d.size = 7 }, remote.ErrDoubtful},
+	} {
+		t.Run(name, func(t *testing.T) {
+			message := &readOnce{content: "message"}
+			p := quirky(t, remotetest.SFTPOptions{Content: message, Entries: func(_ *remotetest.SFTPRequest, entries []fs.FileInfo) []fs.FileInfo {
+				if !message.isSpent.Load() {
+					return entries
+				}
+				d := described{entries[0], 0, entries[0].ModTime()}
+				c.change(&d)
+				return []fs.FileInfo{d}
+			}})
+			if got, err := p.read(p.put("a", ""), ""); got != message.content || !errors.Is(err, c.want) {
+				t.Errorf("got %q and %v, want %v", got, err, c.want)
+			}
+		})
+	}
+}
+
+func TestSFTPSourceDoesNotCloseAFileThatItCouldNotStore(t *testing.T) {
+	p := quirky(t, remotetest.SFTPOptions{Packet: func(packet remotetest.SFTPPacket) bool {
+		if packet.Type == remotetest.SFTPClose {
+			t.Error("the server could count the file as collected")
+		}
+		return true
+	}})
+	p.Put(t, "a", "x")
+	st, err := os.Stat(filepath.Join(p.Dir, "a")) // a listing would close its directory
+	must(t, err)
+	v := remote.Version{Name: "a", Size: 1, ModTime: st.ModTime()}
+	err = p.source.Read(t.Context(), v, nil, writerFunc(func([]byte) error { return syscall.ENOSPC }))
+	wantIs(t, err, syscall.ENOSPC)
+	wantIs(t, err, remote.ErrOpened)
+}
+
 // onlyHandle is the content of a server that allows one open file.
 type onlyHandle struct {
 	isOpen  atomic.Bool
@@ -240,6 +298,17 @@ func TestSFTPSourceGetsEachMessageOfAQueue(t *testing.T) {
 	}
 }
 
+func TestSFTPSourceTellsQueuedMessagesOfDifferentTimesApart(t *testing.T) {
+	p := quirky(t, remotetest.SFTPOptions{Entries: func(_ *remotetest.SFTPRequest, entries []fs.FileInfo) []fs.FileInfo {
+		return slices.Repeat(entries, 2)
+	}})
+	first := p.put("a", "x")
+	must(t, os.Chtimes(filepath.Join(p.Dir, "a"), time.Time{}, time.Unix(1e9, 0)))
+	if second := p.mustList(nil)["a"].Version; first.ETag == "" || second.SameContent(first) {
+		t.Errorf("the messages are listed as %v and %v", first, second)
+	}
+}
+
 func TestSFTPSourceNamesAFileThatIsMissingAtTheOpen(t *testing.T) {
 	p := quirky(t, remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
 		if r.Method != "Get" {
@@ -292,13 +361,10 @@ func TestSFTPSourceReportsAnUnsearchableDirectory(t *testing.T) {
 					if r.Method == "Lstat" && strings.Contains(r.Filepath, "/locked") && lstats.Add(1)%3 != 0 {
 						return remotetest.SFTPDenied
 					}
-					return nil
-				},
-				Entries: func(r *remotetest.SFTPRequest, entries []fs.FileInfo) []fs.FileInfo {
-					if r.Method == "List" && strings.HasSuffix(r.Filepath, "/locked") {
-						return nil
+					if r.Method == "List" && strings.HasSuffix(r.Filepath, "/locked") { // only root can list the real directory
+						r.Filepath = filepath.Join(filepath.Dir(r.Filepath), "empty")
 					}
-					return entries
+					return nil
 				},
 			})
 		},
@@ -339,6 +405,7 @@ func TestSFTPTellsALoginLimitFromWrongCredentials(t *testing.T) {
 		isLimit           bool
 	}{
 		{"", "Sorry, the maximum number of clients (1) for this user are already connected.", true},
+		{"", "Maximum connections for host/user reached", true},
 		{"", "Too many concurrent sessions", true},
 		{"", "Too many authentication failures", false},
 		{"", "Too many failed logins", false},

@@ -72,7 +72,7 @@ func noticesAChangeDuringTheDownload(t *testing.T, p *partner) {
 	replace := func(content string) error { // as a mailbox shows its next message
 		return errors.Join(os.Remove(path), os.WriteFile(path, []byte(content), 0o644), touch())
 	}
-	for _, size := range []int{10, 200_000} {
+	for size, emptied := range map[int]error{10: nil, 200_000: remote.ErrChanged} { // the small file is whole before the change
 		other := strings.Repeat("x", size)
 		for name, c := range map[string]struct {
 			change func() error
@@ -80,7 +80,7 @@ func noticesAChangeDuringTheDownload(t *testing.T, p *partner) {
 		}{
 			"grown":                       {func() error { return os.Truncate(path, 300_000) }, remote.ErrChanged},
 			"shrunk":                      {func() error { return os.Truncate(path, 1) }, remote.ErrChanged},
-			"emptied":                     {func() error { return os.Truncate(path, 0) }, remote.ErrChanged},
+			"emptied":                     {func() error { return os.Truncate(path, 0) }, emptied},
 			"rewritten":                   {func() error { return errors.Join(os.WriteFile(path, []byte(other), 0o644), touch()) }, remote.ErrChanged},
 			"touched":                     {touch, nil},
 			"removed":                     {func() error { return os.Remove(path) }, nil},
@@ -196,7 +196,7 @@ func TestSFTPSourceAcceptsMoreBytesThanListedButNotFewer(t *testing.T) {
 				have = "\x00" // nothing shows that the server has continued the same content
 			}
 			_, err := p.read(v, have)
-			wantFailure(t, err, remote.Damaged, oneFile, "another number of bytes")
+			wantIs(t, err, remote.ErrDoubtful) // although the name is unchanged
 		})
 	}
 }

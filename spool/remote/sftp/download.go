@@ -65,8 +65,13 @@ func (dl *download) run(d directory) (err error) {
 	if dl.mayBeConsumed = true; err != nil {
 		return err
 	}
+	err = dl.receive(in)
+	if _, isLocal := errors.AsType[localError](err); isLocal {
+		d.conn.isBroken = true // a mailbox may take a close for a finished download, so the connection ends instead
+		return err
+	}
 	var handle handleState
-	if err = dl.receive(in); err == nil {
+	if err == nil {
 		handle = dl.checkHandle(in)
 	}
 	d.conn.checkResponse(in.Close())
@@ -134,12 +139,26 @@ func (dl *download) hasStatedLength() bool {
 	return dl.length == dl.version.Size || dl.length == dl.before.size
 }
 
-// handleState is what an open file shows after its last byte. At most one of the flags is set.
-type handleState struct {
-	size        int64 // 0 if unknown
-	isStable    bool  // it holds the downloaded content
-	isRewritten bool  // it holds other content
+// isShort reports whether the content has no stated size, and is shorter than one of them.
+func (dl *download) isShort() bool {
+	return !dl.hasStatedLength() && dl.length < max(dl.version.Size, dl.before.size)
 }
+
+// handleState is what an open file shows after its last byte.
+type handleState struct {
+	content handleContent
+	size    int64 // 0 if unknown
+}
+
+// handleContent says whether an open file still holds the downloaded content.
+type handleContent int
+
+const (
+	contentUnknown   handleContent = iota // the server has no usable fstat
+	contentStable                         // it does
+	contentRewritten                      // it holds other content
+	contentSpent                          // the file could be read only once, which suggests a mailbox
+)
 
 // checkHandle reads the file again if its size or time has changed. Many servers look up the name to respond to
 // fstat, and in a mailbox the name may already belong to the next message. Only the content tells the two apart.
@@ -149,58 +168,62 @@ func (dl *download) checkHandle(in *sftp.File) handleState {
 		return handleState{}
 	}
 	now := attributesOf(st)
-	if now == dl.before || now == (attributes{}) {
-		return handleState{size: now.size, isStable: now == dl.before}
+	switch now {
+	case dl.before:
+		return handleState{contentStable, now.size}
+	case attributes{}:
+		return handleState{}
 	}
 	sum := crc32.New(castagnoli)
 	again := dl.newReader(in, sum, 0)
 	err = again.readToEnd()
-	if dl.conn.checkResponse(err); err != nil || again.offset == 0 && dl.length > 0 && now.size > 0 { // it can be read only once
-		return handleState{size: now.size}
+	dl.conn.checkResponse(err)
+	wasEmptiedEarly := now.size == 0 && dl.isShort()
+	switch {
+	case err == nil && again.offset == dl.length && sum.Sum32() == dl.sum.Sum32():
+		return handleState{contentStable, now.size}
+	case err != nil, again.offset == 0 && !wasEmptiedEarly:
+		return handleState{contentSpent, now.size}
 	}
-	isSame := again.offset == dl.length && sum.Sum32() == dl.sum.Sum32()
-	return handleState{size: now.size, isStable: isSame, isRewritten: !isSame}
+	return handleState{contentRewritten, now.size}
 }
 
 // checkContent returns the result of a download that has reached the end of the file and closed it.
 func (dl *download) checkContent(handle handleState) error {
-	isStated := dl.hasStatedLength()
-	if isStated && handle.isStable {
+	isStated, isStable, isRewritten := dl.hasStatedLength(), handle.content == contentStable, handle.content == contentRewritten
+	if isStated && isStable {
 		return nil
 	}
-	after, err := dl.statFile(dl.version.Name)
-	if !errors.Is(err, remote.ErrGone) && remote.CauseOf(err) == "" {
-		dl.conn.checkResponse(err)
-	}
-	exists := err == nil && after.presence == present
-	var now attributes
-	if exists {
-		now = attributesOf(after)
-	}
-	// Some servers put the current time into every stat. It then differs from the listing too.
-	trustsTime := dl.before.modTime == dl.version.ModTime.Unix() || handle.isRewritten
-	hasChanged := exists && (now.size != dl.before.size || now.modTime != dl.before.modTime && trustsTime)
-	hasGrown := hasChanged && !isStated && now.size >= dl.length
-	isIncomplete := !isStated && (dl.isResumed || dl.length < max(dl.version.Size, dl.before.size))
-	lengths := fmt.Sprintf("%s lists the file with %d bytes, but has sent %d bytes", dl.address, dl.version.Size, dl.length)
+	size, hasChanged := dl.checkName(isRewritten)
+	hasGrown := hasChanged && !isStated && size >= dl.length
 	// A larger file may also be the next message of a mailbox. ProFTPD has no mailboxes, and stops early in a growing file.
-	isSameFile := now.size == dl.length || handle.size == dl.length || dl.conn.isProFTPD()
+	isSameFile := handle.content != contentSpent && (size == dl.length || handle.size == dl.length || dl.conn.isProFTPD())
+	mayBeGrowing := dl.before.size > 0 && (handle.size > dl.before.size || !isStable && dl.conn.isBroken)
 	switch {
-	case hasChanged && handle.isRewritten, hasGrown && isSameFile:
+	case hasChanged && isRewritten, hasGrown && isSameFile:
 		return remote.ErrChanged
-	case handle.isRewritten, isStated && hasChanged && now.size == dl.length:
+	case isRewritten, isStated && hasChanged && size == dl.length:
 		return remote.Doubtful("the file on " + dl.address + " has changed during its download")
 	case isStated:
 		return nil
-	case isIncomplete && exists && !hasChanged:
-		return &remote.Failure{
-			Cause: remote.Damaged, Reason: fmt.Sprintf("%s lists the file with %d bytes, but sends another number of bytes", dl.address, dl.version.Size),
-			Remedy: "if this persists, ask the server's operator to turn off any conversion during downloads",
-		}
-	case isIncomplete, hasGrown, hasChanged && !handle.isStable:
-		return remote.Doubtful(lengths)
-	case dl.before.size > 0 && (handle.size > dl.before.size || !handle.isStable && dl.conn.isBroken): // it may have been growing
-		return remote.Doubtful(lengths)
+	case dl.isShort(), dl.isResumed, hasGrown, hasChanged && !isStable, mayBeGrowing:
+		// An unchanged name is no second copy, because some mailboxes keep listing a file that they have handed out.
+		return remote.Doubtful(fmt.Sprintf("%s lists the file with %d bytes, but has sent %d bytes", dl.address, dl.version.Size, dl.length))
 	}
 	return nil // the server creates or converts the content on demand
+}
+
+// checkName reports whether the name has other attributes than before the open, and returns its size.
+func (dl *download) checkName(isRewritten bool) (size int64, hasChanged bool) {
+	e, err := dl.statFile(dl.version.Name)
+	if !errors.Is(err, remote.ErrGone) && remote.CauseOf(err) == "" {
+		dl.conn.checkResponse(err)
+	}
+	if err != nil || e.presence != present {
+		return 0, false
+	}
+	// Some servers put the current time into every stat. It then differs from the listing too.
+	trustsTime := dl.before.modTime == dl.version.ModTime.Unix() || isRewritten
+	now := attributesOf(e)
+	return now.size, now.size != dl.before.size || now.modTime != dl.before.modTime && trustsTime
 }

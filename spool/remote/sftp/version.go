@@ -24,7 +24,8 @@ func versionOf(name string, st fs.FileInfo) remote.Version {
 
 // nextVersion returns the version that an open would get. A mailbox may list several files under one name, and hands
 // out the file that stat describes, or else the oldest. Files with the same size and time get their number as an
-// ETag, so that the version changes when one of them has been collected.
+// ETag, so that the version changes when one of them has been collected. The ETag includes the time, because equal
+// ETags mean equal content.
 func nextVersion(name string, files []fs.FileInfo, stat entry) remote.Version {
 	next := slices.MinFunc(files, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
 	counts := map[attributes]int{}
@@ -35,7 +36,7 @@ func nextVersion(name string, files []fs.FileInfo, stat entry) remote.Version {
 	}
 	v := versionOf(name, next)
 	if count := counts[attributesOf(next)]; count > 1 {
-		v.ETag = fmt.Sprint("queued-", count)
+		v.ETag = fmt.Sprintf("queued-%d-%d", count, v.ModTime.Unix())
 	}
 	return v
 }
