@@ -169,8 +169,11 @@ func (s *Search) CheckLimit() error {
 // AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
 func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
 	remedy := "`bucket-relay dead retry %s` sends it again, and `dead rm --yes` with that id deletes it"
-	if queue == "" {
+	switch {
+	case queue == "":
 		remedy = "`bucket-relay dead retry %s` returns it to the inbox, and `dead rm --yes` with that id deletes it"
+	case d.Code == outbox.CodeDiffers:
+		remedy = "`bucket-relay dead rm %s --yes` deletes it; a retry fails again unless you restore the delivered content"
 	}
 	s.Add(httpapi.Step{
 		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,

@@ -1,10 +1,13 @@
 package trace
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 func TestReusedIdempotencyKeyHidesNoPublication(t *testing.T) {
@@ -24,6 +27,16 @@ func TestReusedIdempotencyKeyHidesNoPublication(t *testing.T) {
 		s := Search{Events: []history.Event{first, second}}
 		if s.addEvents(); len(s.steps) != c.steps {
 			t.Errorf("%s: got %d steps, want %d", name, len(s.steps), c.steps)
+		}
+	}
+}
+
+func TestRemedyOfADeadLetterSuggestsARetryOnlyIfItCanSucceed(t *testing.T) {
+	for code, command := range map[string]string{outbox.CodeDiffers: "`bucket-relay dead rm 7 --yes`", "too-large": "`bucket-relay dead retry 7`"} {
+		var s Search
+		s.AddDead(httpapi.DeadFile{ID: "7", Code: code}, "orders@c1")
+		if remedy := s.steps[0].Remedy; !strings.HasPrefix(remedy, command) {
+			t.Errorf("%s: got %q, want it to begin with %s", code, remedy, command)
 		}
 	}
 }
