@@ -64,9 +64,6 @@ type ID struct {
 	Seq   uint64
 }
 
-// FixedBit is set in the Seq of an item that no other collector may take over, as in a cluster of mode all.
-const FixedBit = 1
-
 // String returns the canonical text form.
 func (id ID) String() string {
 	b := append(id.Spool.appendTo(make([]byte, 0, 70)), '.')

@@ -26,8 +26,9 @@ import (
 // the two kinds can be distinguished.
 const firstSeq = 1 << 41
 
-// fixedBit is set in the seq of a file that no other collector may take over.
-const fixedBit = spool.FixedBit
+// fixedBit is set in the seq of a file that no other collector may take over, as in a cluster of
+// mode all.
+const fixedBit = 1
 
 // fileKey identifies a file within an outbox. It is the id without fixedBit.
 type fileKey struct{ epoch, seq uint64 }
