@@ -92,13 +92,19 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 	if c := sidecar.ConditionByAge(f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
 		add("hung", 0, c)
 	}
+	if c := sidecar.ConditionByAge(f.InterruptedSince(), "keeps ending before it has finished a round", remedyInterrupted+retire); !c.OK() {
+		add("interrupted", 0, c)
+	}
 	if c := notReadyCondition(f, retire); !c.OK() {
 		add("not-ready", f.NotReady.Count, c)
 	}
 	return all
 }
 
-const remedyHungRound = "check that the process is not suspended, and that the server and the outbox's disk respond; then restart `fetch`"
+const (
+	remedyHungRound   = "check that the process is not suspended, and that the server and the outbox's disk respond; then restart `fetch`"
+	remedyInterrupted = "read the output of `fetch`, and raise any limit on its run time or memory"
+)
 
 // notReadyCondition rates the files that a fetcher has seen and left on the server.
 func notReadyCondition(f fetch.Fetcher, moreRemedy string) spool.Condition {

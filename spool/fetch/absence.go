@@ -24,14 +24,15 @@ func (f *fetcher) updateRecords() error {
 	now := time.Now().Unix()
 	var missing []*record
 	var returned []string
+	mayBeMailbox := f.cfg.mayBeMailbox()
 	for name, r := range f.ledger.records {
 		_, isReplaced := f.listing.fresh[name]
-		switch isUnconfirmed := r.confirmedAt == 0 && r.ETag == "" && r.versionListed == f.listing.number; {
+		switch isUnconfirmed := mayBeMailbox && r.confirmedAt == 0 && r.versionListed == f.listing.number; {
 		case r.nameListed != f.listing.number:
 			if r.absentAt == 0 && !f.listing.isPartial && f.selector.reaches(name) {
 				missing = append(missing, r)
 			}
-		case r.absentAt != 0 && isReplaced:
+		case isReplaced && (r.absentAt != 0 || r.shift != 0): // recovery would publish a partial download with the record's stagedID
 			f.ledger.forget(name)
 		case r.missed || isUnconfirmed:
 			if r.absentAt != 0 {
@@ -76,7 +77,7 @@ func (f *fetcher) recordMissing(missing []*record, now int64) {
 		case !r.missed:
 			r.missed = true
 			f.ledger.set(r)
-		case r.state == skipped, r.state == published && hasShrunk && r.outlivesDownload():
+		case r.state == skipped, r.state == published && hasShrunk && (r.outlivesDownload() || !f.cfg.mayBeMailbox()):
 			r.absentAt = now
 			f.ledger.set(r)
 		default:
@@ -85,10 +86,10 @@ func (f *fetcher) recordMissing(missing []*record, now int64) {
 	}
 }
 
-// outlivesDownload reports whether a published version is certainly no message of a mailbox, whose next message may
+// outlivesDownload reports whether a fetched version is certainly no message of a mailbox, whose next message may
 // have the same name, size and time. Some mailboxes keep listing a message for a while, so the time must be a real one.
 func (r *record) outlivesDownload() bool {
-	return r.ETag != "" || r.confirmedAt != 0 && r.ModTime.Unix() > 0
+	return r.state != skipped && r.ETag == "" && r.confirmedAt != 0 && r.ModTime.Unix() > 0
 }
 
 // expireAbsent forgets the records whose files have been absent for maxAbsence, and the oldest ones beyond a limit. The
@@ -123,12 +124,15 @@ func (l *ledger) expireAbsent(now int64, limit int) {
 	}
 }
 
-// confirmFetched lists the directories from which the round has fetched files. A file that is still there has outlived
+// confirmFetched lists the directories from which the round has fetched files. A version that is still there has outlived
 // its download. A mailbox has handed out any other, which is forgotten at once, so that an equal successor is fetched.
 func (f *fetcher) confirmFetched(ctx context.Context) error {
+	if !f.cfg.mayBeMailbox() {
+		return nil
+	}
 	fetched, dirs := map[string]*record{}, map[string]bool{}
 	for name, c := range f.listing.fresh {
-		if r := f.ledger.records[name]; r != nil && r.state == published && r.ETag == "" && r.confirmedAt == 0 && r.covers(c.Version, true) {
+		if r := f.ledger.records[name]; r != nil && r.state == published && r.confirmedAt == 0 && r.covers(c.Version, true) {
 			fetched[name] = r
 			anyParent(name, func(dir string) bool { dirs[dir] = true; return false })
 		}
@@ -145,8 +149,8 @@ func (f *fetcher) confirmFetched(ctx context.Context) error {
 			if r := fetched[e.Name]; r != nil && r.covers(e.Version, true) {
 				r.confirmedAt = time.Now().Unix()
 				f.ledger.set(r)
+				delete(fetched, e.Name)
 			}
-			delete(fetched, e.Name)
 		}
 		return nil
 	})

@@ -138,7 +138,16 @@ func (c Config) resolve() (_ Config, err error) {
 func (c Config) removes() bool { return c.Delete || c.MoveTo != "" }
 
 // isS3 reports whether the source is a bucket. It has no directories, and its names never ignore case.
-func (c Config) isS3() bool { return strings.HasPrefix(c.Source.Location(), "s3://") }
+func (c Config) isS3() bool {
+	if c.Source != nil {
+		c.location = c.Source.Location()
+	}
+	return strings.HasPrefix(c.location, "s3://")
+}
+
+// mayBeMailbox reports whether reading a file may remove it from the server. An ETag does not rule that out, because
+// the queued messages of an SFTP server have one too.
+func (c Config) mayBeMailbox() bool { return !c.isS3() }
 
 // moveTarget is the directory of Config.MoveTo as a listing of the source would show it. Listings must leave it out, or
 // each moved file would be fetched again. SFTP does not show whether a server ignores case, so any server may.

@@ -89,9 +89,9 @@ func (f deadFile) describe(dir disk.Dir, e manifestEntry, size int64) DeadLetter
 	_, _ = hex.Decode(d.ID.Spool[:], []byte(shortHash(filepath.Base(dir.Path())))) // it is hexadecimal
 	d.ID.Epoch, _ = strconv.ParseUint(shortHash(f.name())[:16], 16, 64)
 	d.ID.Seq = uint64(f.at)
-	d.Reason = fmt.Sprintf("%s (%d of %d listed bytes from %s)", deadReasons[f.cause], size, e.Size, e.source)
+	d.Reason = fmt.Sprintf("%s; it has %d of the %d bytes that %s has listed", deadReasons[f.cause], size, e.Size, e.source)
 	if spool.CheckPath(e.Name) != nil {
-		d.Name, d.Reason = "unknown-"+f.id, deadReasons[f.cause]+" (its name was not recorded)"
+		d.Name, d.Reason = "unknown-"+f.id, deadReasons[f.cause]+"; its name was not recorded"
 	}
 	d.Remedy = fmt.Sprintf("check %s, and ask the partner to send the file again if it is incomplete; `bucket-relay dead retry %s` publishes it as it is", d.Path, d.ID)
 	if d.isLost {
@@ -105,7 +105,7 @@ func (f deadFile) describe(dir disk.Dir, e manifestEntry, size int64) DeadLetter
 func (f *fetcher) reportDead(file deadFile, e manifestEntry, size int64, detail error) {
 	d := file.describe(f.store.Stage, e, size)
 	if detail != nil {
-		d.Reason += ": " + detail.Error()
+		d.Reason += " (" + detail.Error() + ")"
 	}
 	result := resultOf(e.Version, Dead)
 	result.Name, result.Size, result.ID, result.Why = d.Name, size, d.ID.String(), "kept as a dead letter: "+d.Reason+"; "+d.Remedy

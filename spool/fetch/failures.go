@@ -28,6 +28,8 @@ type failures struct {
 	blocking remote.Version
 	blocks   int
 	blamed   int // the files that have taken the blame since the last successful download
+
+	holdingBack remote.Version // the last file that has failed by itself with Config.Ordered
 }
 
 type failedFile struct {

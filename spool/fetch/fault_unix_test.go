@@ -315,3 +315,32 @@ func TestLedgerDoesNotGrowWithForgottenFiles(t *testing.T) {
 		}
 	})
 }
+
+// Release 0.5.0 has written the fixture, and was killed before it moved the recorded file "due" into the outbox. It had
+// also downloaded all of "listed", 100 bytes of "partial", and nothing of a fourth file.
+func TestReleasedStageOpensWhole(t *testing.T) {
+	const size = 1 << 20
+	partial := large(size)
+	for _, isListed := range []bool{true, false} {
+		inWorld(t, func(w *world) {
+			w.must(os.CopyFS(w.statePath(""), os.DirFS("testdata/stage-0.5.0")))
+			w.cfg.OpenDir, w.cfg.checkpointBytes = nil, 0
+			w.putOld("due", "1", 0)
+			w.put("partial", partial)
+			if isListed {
+				w.files["listed"] = remoteFile{"2", w.clock.Add(time.Second)}
+			}
+			w.mustOnce()
+			want := map[string]string{"due": "1", "partial": partial}
+			if isListed {
+				want["listed"] = "2"
+				w.wantEmptyStage()
+			} else {
+				w.wantDead("unknown-543e58a9621ba0ff71fecd2a3c766426 fetch-interrupted 2")
+			}
+			if got := w.outbox(); !maps.Equal(got, want) || w.sent != int64(size-100+len(want["listed"])) {
+				t.Errorf("got %.20q after downloading %d bytes", got, w.sent)
+			}
+		})
+	}
+}

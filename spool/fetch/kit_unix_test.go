@@ -31,6 +31,7 @@ type partner struct {
 	files    map[string]remoteFile
 	clock    time.Time
 	etags    bool // behave like S3
+	queued   int  // list each file as the first of this many equal messages
 	listings int
 	requests int   // other than listings
 	sent     int64 // bytes of content
@@ -49,8 +50,14 @@ type remoteFile struct {
 
 const chunkBytes = 32
 
-func (p *partner) Location() string { return "sftp://acme@partner.test:22/out" }
-func (p *partner) Close() error     { return nil }
+func (p *partner) Location() string {
+	if p.etags {
+		return "s3://orders/out/"
+	}
+	return "sftp://acme@partner.test:22/out"
+}
+
+func (p *partner) Close() error { return nil }
 
 func (p *partner) put(name, content string) {
 	p.mu.Lock()
@@ -76,6 +83,8 @@ func (p *partner) versionLocked(name string) remote.Version {
 	v := remote.Version{Name: name, Size: int64(len(f.content)), ModTime: f.modified}
 	if p.etags {
 		v.ETag = shortHash(f.content)
+	} else if p.queued > 1 {
+		v.ETag = fmt.Sprint("queued-", p.queued)
 	}
 	return v
 }

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -26,6 +28,7 @@ func (f *fetcher) sweepStaged() error {
 			fresh[id] = c.Version
 		}
 	}
+	ordinaryDirs := sync.OnceValue(f.ordinaryDirs)
 	for _, file := range f.stage.sorted() {
 		var err error
 		switch v, isFresh := fresh[file.id]; {
@@ -38,10 +41,10 @@ func (f *fetcher) sweepStaged() error {
 		case file.isWhole, f.stage.isUnlisted(file.Name, f.listing.number):
 		case f.stage.listed[file.Name] != f.listing.number:
 			err = f.abandon(file, vanished)
-		case file.mayBeComplete(): // a mailbox server may have consumed it, and now offers its next message
-			err = f.abandon(file, interrupted)
-		default:
+		case f.stage.unchanged[file.id] == f.listing.number, !f.cfg.mayBeMailbox(), !file.mayBeComplete() && ordinaryDirs()[path.Dir(file.Name)]:
 			err = f.discard(file)
+		default: // a mailbox server may have consumed it, and now offers its next message
+			err = f.abandon(file, interrupted)
 		}
 		if err != nil {
 			return err
@@ -52,11 +55,19 @@ func (f *fetcher) sweepStaged() error {
 
 // mayBeComplete reports whether a partial file may lack only its verification.
 func (l leftover) mayBeComplete() bool {
-	return mayBeConsumed(l.Version) && l.length > 0 && (l.length == l.Size || l.Size == 0)
+	return l.length > 0 && (l.length == l.Size || l.Size == 0)
 }
 
-// mayBeConsumed reports whether reading a version may remove it from the server. S3 stores do not do that.
-func mayBeConsumed(v remote.Version) bool { return v.ETag == "" }
+// ordinaryDirs returns the remote directories that are known to be no mailbox.
+func (f *fetcher) ordinaryDirs() map[string]bool {
+	dirs := map[string]bool{}
+	for name, r := range f.ledger.records {
+		if r.outlivesDownload() {
+			dirs[path.Dir(name)] = true
+		}
+	}
+	return dirs
+}
 
 // releaseSpace empties a partial file that cannot be resumed if the next attempt needs its space. The server still lists it.
 func (f *fetcher) releaseSpace(file leftover) error {
@@ -78,7 +89,7 @@ func (f *fetcher) releaseSpace(file leftover) error {
 // it shows that a mailbox server may have consumed a file.
 func (f *fetcher) abandon(file leftover, cause deadCause) error {
 	delete(f.stage.files, file.id)
-	if file.length == 0 && !(file.isKnown() && mayBeConsumed(file.Version)) {
+	if file.length == 0 && (!file.isKnown() || !f.cfg.mayBeMailbox()) {
 		return f.store.Stage.Remove(file.name())
 	}
 	dead, err := makeDead(f.store.Stage, file.stagedFile, cause)
@@ -190,7 +201,7 @@ func (f *fetcher) emptyStage() error {
 		err = cmp.Or(err, f.store.Stage.Remove(name))
 	}
 	for _, file := range s.sorted() {
-		if mayBeConsumed(file.Version) {
+		if f.cfg.mayBeMailbox() {
 			err = cmp.Or(err, f.abandon(file, interrupted))
 		} else {
 			err = cmp.Or(err, f.discard(file))

@@ -24,6 +24,7 @@ type listing struct {
 	left       map[string]leftFile       // the other selected files whose version is not recorded
 	unselected string                    // an example of a file that --match or --exclude leaves out
 	isPartial  bool                      // a subdirectory could not be listed
+	isStrict   bool                      // see record.covers
 }
 
 // leftVersions returns the left files, oldest first.
@@ -54,6 +55,7 @@ func (f *fetcher) list(ctx context.Context) error {
 	f.listings++
 	l := &listing{
 		number: f.listings, began: time.Now(), fresh: map[string]candidate{}, doneFiles: map[string]remote.Version{}, left: map[string]leftFile{},
+		isStrict: f.cfg.removes() || f.cfg.mayBeMailbox(),
 	}
 	var enter func(string) bool
 	if f.cfg.Subdirectories {
@@ -113,7 +115,7 @@ func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 		if why == nil {
 			f.fail(e.Version, e.Problem)
 		}
-	case r != nil && r.covers(e.Version, f.cfg.removes()):
+	case r != nil && r.covers(e.Version, l.isStrict):
 		if why == nil { // a file with an obstacle may be unfinished, so it must not be removed
 			r.versionListed = l.number
 		}

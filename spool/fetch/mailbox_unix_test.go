@@ -294,6 +294,59 @@ func TestSuccessiveMessagesUnderOneName(t *testing.T) {
 	})
 }
 
+func TestInterruptedMessageIsADeadLetterDespiteItsSuccessor(t *testing.T) {
+	for _, queued := range []int{0, 2} {
+		for _, read := range []int{0, chunkBytes} {
+			inMailbox(t, func(w *world, m *mailbox) {
+				w.put("a", large(500))
+				w.queued, m.onChunk = queued, failAt("a", int64(read), errDenied)
+				w.mustOnce()
+				w.put("a", "next")
+				w.queued, m.onChunk = 0, nil
+				w.mustOnce()
+				w.wantOutbox("a", "next")
+				w.wantDead("a fetch-interrupted " + large(read))
+			})
+		}
+	}
+}
+
+// The ETag of a queued message only counts its equal successors.
+func TestQueuedMessageIsNoObject(t *testing.T) {
+	t.Run("its download continues after a stop", func(t *testing.T) {
+		inMailbox(t, func(w *world, m *mailbox) {
+			w.put("a", "1")
+			w.queued, w.cfg.Settle = 2, 0
+			m.onChunk = func(ctx context.Context, _ string, _ int64) error { sidecar.Sleep(ctx, stopGrace/3); return nil }
+			stop := w.start()
+			w.pass(time.Millisecond)
+			stop()
+			w.wantOutbox("a", "1")
+		})
+	})
+	t.Run("a successor with another time is new", func(t *testing.T) {
+		inWorld(t, func(w *world) {
+			w.queued = 2
+			w.put("a", "1")
+			w.mustOnce()
+			w.put("a", "2")
+			w.mustOnce()
+			w.wantOutbox("a", "1", "a~2", "2")
+		})
+	})
+	t.Run("a queue that regains its length has a new message", func(t *testing.T) {
+		inMailbox(t, func(w *world, m *mailbox) {
+			m.keeps = func(string) bool { w.queued--; return true }
+			for _, content := range []string{"1", "2"} {
+				w.queued = 2
+				w.putOld("a", content, 0)
+				w.mustOnce()
+			}
+			w.wantOutbox("a", "1", "a~2", "2")
+		})
+	})
+}
+
 func TestDoubtfulDownloadIsADeadLetter(t *testing.T) {
 	inMailbox(t, func(w *world, m *mailbox) {
 		w.cfg.Subdirectories = true
@@ -355,6 +408,9 @@ func TestOrdinaryServerCausesNoDeadLetter(t *testing.T) {
 			inMailbox(t, func(w *world, m *mailbox) {
 				w.cfg.Subdirectories = true
 				w.put("sub/a", large(500))
+				if name != "excluded" {
+					w.put("sub/outlives its download", "1")
+				}
 				m.keeps, m.onChunk = func(string) bool { return true }, failAt("sub/a", chunkBytes, errDenied)
 				w.mustOnce()
 				change(w)
@@ -513,9 +569,16 @@ func TestPublishedFileDoesNotReturnToTheStage(t *testing.T) {
 			dir, err := w.disk.Open(path)
 			return splitDir{dir, unsynced}, err
 		}
+		isPublished, report := make(chan struct{}), w.cfg.Report
+		w.cfg.Report = func(r Result) {
+			if r.Name == "a" {
+				close(isPublished)
+			}
+		}
 		w.onRead = func(name string, _ int64) error {
 			if name == "slow" {
-				sidecar.Sleep(w.t.Context(), time.Second)
+				<-isPublished
+				sidecar.Sleep(w.t.Context(), nameSyncDelay/2) // only step F5 syncs the stage in this time
 				w.disk.CutPower()
 			}
 			return nil
@@ -525,7 +588,7 @@ func TestPublishedFileDoesNotReturnToTheStage(t *testing.T) {
 		for old, moved := range unsynced {
 			w.must(os.Link(moved, old))
 		}
-		w.onRead, w.cfg.OpenDir = nil, nil
+		w.onRead, w.cfg.OpenDir, w.cfg.Report = nil, nil, report
 		w.mustOnce()
 		w.wantOutbox("a", "1", "slow", "2")
 	})

@@ -114,7 +114,8 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 	}
 	err = cmp.Or(err, f.store.Root.Sync())
 	for _, r := range moved { // even after an error, because recovery will not see these files
-		f.summary.Fetched, f.summary.Bytes, f.advanced = f.summary.Fetched+1, f.summary.Bytes+r.length, true
+		f.summary.Fetched, f.summary.Bytes = f.summary.Fetched+1, f.summary.Bytes+r.length
+		f.advance()
 		result := resultOf(r.Version, Fetched)
 		result.Size, result.PublishedAs = r.length, r.as
 		f.cfg.Report(result)

@@ -128,14 +128,9 @@ func TestMatchThatSelectsNothingIsPointedOut(t *testing.T) {
 	})
 }
 
-// bucket is a partner with the location of a bucket.
-type bucket struct{ *partner }
-
-func (bucket) Location() string { return "s3://orders/out/" }
-
 func TestEmptyPrefixIsPointedOutOnce(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.cfg.Source = bucket{w.partner}
+		w.etags = true
 		w.mustOnce()
 		if w.mustOnce(); len(w.errors) != 1 || !strings.Contains(w.errors[0].Error(), "has no files") {
 			t.Errorf("got %v, want one warning", w.errors)
@@ -145,7 +140,7 @@ func TestEmptyPrefixIsPointedOutOnce(t *testing.T) {
 
 func TestBucketNeverIgnoresCase(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.cfg.Source, w.cfg.MoveTo, w.cfg.Subdirectories = bucket{w.partner}, "archive", true
+		w.etags, w.cfg.MoveTo, w.cfg.Subdirectories = true, "archive", true
 		w.put("Archive/a", "1")
 		w.put("archive/b", "2")
 		w.mustOnce()

@@ -47,8 +47,8 @@ type record struct {
 func (r *record) listedTime() time.Time { return r.ModTime.Add(r.shift) }
 
 // covers reports whether a listed version of the record's name needs no download. An object that is uploaded again with
-// the same content keeps its ETag. It is a new file if it would otherwise be removed unfetched, which isStrict says,
-// or if the earlier object has been removed or absent.
+// the same content keeps its ETag. It is a new file if the earlier object has been removed or absent, or if isStrict is set.
+// That is necessary if the file would otherwise be removed unfetched, or if its ETag is no checksum.
 func (r *record) covers(v remote.Version, isStrict bool) bool {
 	if v.ModTime = v.ModTime.Add(-r.shift); isStrict || r.state == removed || r.absentAt != 0 {
 		return r.Same(v)

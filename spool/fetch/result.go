@@ -14,7 +14,7 @@ const (
 	Fetched     Outcome = "fetched"  // it is published in the outbox
 	Failed      Outcome = "failed"   // it could not be fetched or removed, and will be retried
 	Dead        Outcome = "dead"     // its download is a dead letter
-	Replaced    Outcome = "replaced" // its interrupted download is discarded, because the server has another version
+	Replaced    Outcome = "replaced" // its interrupted download is discarded, because an ordinary server has another version
 	Deleted     Outcome = "deleted"  // on the server
 	Moved       Outcome = "moved"    // on the server
 	Skipped     Outcome = "skipped"  // it is recorded without being fetched

@@ -77,3 +77,20 @@ func TestShiftedFilesAreNeverRemoved(t *testing.T) {
 		w.wantRemote("a", "b", "c")
 	})
 }
+
+func TestRecordOfAShiftedFileDoesNotPublishAPartialDownload(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", large(100))
+		w.put("b", "1")
+		w.mustOnce()
+		w.deliver()
+		w.shift("ab", -time.Hour)
+		w.mustOnce()
+		w.shift("a", time.Hour)
+		w.onRead = func(_ string, offset int64) error { return map[bool]error{true: errDenied}[offset > 0] }
+		w.mustOnce()
+		w.onRead = nil
+		w.mustOnce()
+		w.wantOutbox("a", large(100))
+	})
+}

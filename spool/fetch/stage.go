@@ -59,14 +59,15 @@ type stage struct {
 	manifests    manifests
 	replacements []string // see stagedFile.replacementName
 
-	// The values are the number of the last listing that had the name.
-	listed   map[string]uint32 // the remote names of the files
-	unlisted map[string]uint32 // the remote directories that could not be read
+	// The values are the number of the last listing that had the entry.
+	listed    map[string]uint32 // the remote names of the files
+	unchanged map[string]uint32 // the IDs of the files
+	unlisted  map[string]uint32 // the remote directories that could not be read
 }
 
 // readStage reads a source's directory, and changes nothing.
 func readStage(dir disk.Dir) (*stage, error) {
-	s := &stage{files: map[string]leftover{}, listed: map[string]uint32{}, unlisted: map[string]uint32{}}
+	s := &stage{files: map[string]leftover{}, listed: map[string]uint32{}, unchanged: map[string]uint32{}, unlisted: map[string]uint32{}}
 	err := disk.Each(dir, func(e disk.Entry) error {
 		if file, ok := parseStagedName(e.Name); ok {
 			s.files[file.id] = leftover{stagedFile: file}
@@ -112,7 +113,7 @@ func (s *stage) ids() map[string]bool {
 // observe records an entry of the listing with the given number. It includes the names that are not selected.
 func (s *stage) observe(e remote.Entry, listing uint32) {
 	if _, ok := s.listed[e.Name]; ok {
-		s.listed[e.Name] = listing
+		s.listed[e.Name], s.unchanged[stagedID(e.Version)] = listing, listing
 	}
 	if e.Kind == remote.Unlisted && len(s.files) > 0 {
 		s.unlisted[e.Name] = listing

@@ -55,7 +55,7 @@ func (s *starter) run(ctx, reading context.Context, versions []remote.Version) {
 		case err != nil:
 			release()
 			close(d.done)
-		case mayBeConsumed(v):
+		case s.cfg.mayBeMailbox():
 			go s.read(reading, d, release) // the receiver of s.started waits for it
 		default:
 			go s.read(ctx, d, release)

@@ -29,7 +29,11 @@ type Status struct {
 	LastRound time.Time `json:"last_round,omitzero"`
 	Blocked   Problem   `json:"blocked,omitzero"`   // what has blocked the last round
 	Failed    Files     `json:"failed,omitzero"`    // the files that could not be fetched or removed
-	NotReady  Files     `json:"not_ready,omitzero"` // the files that keep changing or lack their done file
+	NotReady  Files     `json:"not_ready,omitzero"` // the files that keep changing, lack their done file or have a temporary name
+	// Starts counts the processes that have started since a round last ended or made progress, and FirstStart is the
+	// start of the first. They reveal a fetcher that is killed in every round, for example by a time limit.
+	Starts     int       `json:"starts,omitempty"`
+	FirstStart time.Time `json:"first_start,omitzero"`
 }
 
 // Problem is a cause with its remedy. The zero value means none.
@@ -76,6 +80,7 @@ func (f *fetcher) openStatus(isService bool) {
 	if f.status.Source = f.cfg.location; f.cfg.Next != nil {
 		f.status.IsService, f.status.Due = isService, time.Time{}
 	}
+	f.status.Starts, f.status.FirstStart = f.status.Starts+1, cmp.Or(f.status.FirstStart, time.Now())
 	f.writeStatus()
 	f.store.share(statusName)
 	f.trackProgress()
@@ -102,6 +107,7 @@ func (f *fetcher) trackProgress() {
 // updateStatus records the result of a round. It reports whether this process is blocked for a new reason.
 func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 	now, s := time.Now(), &f.status
+	s.resetStarts()
 	if blocked == nil {
 		f.endBlocker()
 		s.LastRound, s.NotReady = now, f.describeNotReady(now)
@@ -118,12 +124,23 @@ func (f *fetcher) updateStatus(blocked error) (isNew bool) {
 
 // updateStatusDuringRound ends the report of an earlier blocker. The round that follows an outage can take hours.
 func (f *fetcher) updateStatusDuringRound() {
+	f.status.resetStarts()
 	f.endBlocker()
 	if len(f.failures.files) > 0 {
 		f.updateFailed()
 	}
 	f.writeStatus()
 }
+
+// advance records that the round has published a file or continued a large one.
+func (f *fetcher) advance() {
+	if f.advanced = true; f.status.Starts > 0 {
+		f.status.resetStarts()
+		f.writeStatus()
+	}
+}
+
+func (s *Status) resetStarts() { s.Starts, s.FirstStart = 0, time.Time{} }
 
 func (f *fetcher) endBlocker() {
 	if f.lastBlocked != "" && f.cfg.OnResume != nil {
@@ -206,6 +223,15 @@ type Fetcher struct {
 // IsMissing reports whether the fetcher should be running, or should have run by now.
 func (f Fetcher) IsMissing() bool {
 	return !f.IsRunning && (f.IsService || !f.Due.IsZero() && time.Now().After(f.Due))
+}
+
+// InterruptedSince returns when the first of several consecutive processes started that have all ended without
+// finishing a round or making progress. It is zero after fewer than two, because one interruption is an ordinary stop.
+func (f Fetcher) InterruptedSince() time.Time {
+	if f.Starts < 2 || f.Starts == 2 && f.IsRunning {
+		return time.Time{}
+	}
+	return f.FirstStart
 }
 
 // Fetchers returns the fetchers of an outbox that are not retired, sorted by source. It changes nothing and

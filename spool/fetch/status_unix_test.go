@@ -75,3 +75,52 @@ func TestNotReadyNamesTheFileThatHasWaitedLongest(t *testing.T) {
 		}
 	})
 }
+
+func TestRunsThatNeverEndTheirRoundAge(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.mustOnce()
+		w.put("b", "1")
+		w.onRead = func(name string, _ int64) error {
+			if name == "b" {
+				sidecar.Sleep(w.t.Context(), time.Minute)
+			}
+			return nil
+		}
+		wantAfterTimeout := func(want time.Time) {
+			w.t.Helper()
+			ctx, cancel := context.WithTimeout(w.t.Context(), 30*time.Second)
+			defer cancel()
+			if _, err := Once(ctx, w.cfg); err == nil || !w.mustFetcher().InterruptedSince().Equal(want) {
+				w.t.Errorf("got %+v after %v, want interruptions since %v", w.mustFetcher(), err, want)
+			}
+		}
+		began := time.Now()
+		wantAfterTimeout(time.Time{})
+		wantAfterTimeout(began)
+		w.putOld("a", "2", time.Hour) // its publication is progress
+		wantAfterTimeout(time.Time{})
+		began = time.Now()
+		wantAfterTimeout(time.Time{})
+		wantAfterTimeout(began)
+		clear(w.files)
+		if w.mustOnce(); w.mustFetcher().Starts != 0 {
+			w.t.Errorf("got %+v after a complete round", w.mustFetcher())
+		}
+	})
+}
+
+func TestSlowFileThatHoldsBackAllOthersAges(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.cfg.Ordered = true
+		w.put("a", large(3*chunkBytes))
+		w.onRead = func(_ string, offset int64) error {
+			sidecar.Sleep(w.t.Context(), statusInterval)
+			return map[bool]error{true: &remote.Failure{Cause: remote.Damaged, Reason: "too short"}}[offset > chunkBytes]
+		}
+		w.start()
+		w.pass(2 * sidecar.StuckAfter)
+		if got := w.mustFetcher(); !sidecar.IsOverdue(got.Blocked.Since) {
+			w.t.Errorf("got %+v, want the blocker of the first round", got)
+		}
+	})
+}

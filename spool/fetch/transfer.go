@@ -85,7 +85,9 @@ func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*downloa
 			}
 		}
 		await(d)
-		f.advanced = f.advanced || d.advanced
+		if d.advanced {
+			f.advance()
+		}
 		switch failure := f.failures.blame(d.Version, d.err, d.advanced); {
 		case d.err == nil:
 			batch = append(batch, newDueFile(d.Version, d.staged, d.written))
@@ -95,6 +97,7 @@ func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*downloa
 				return flush() // a listing may have shown a file that is still being written
 			}
 		case failure != nil && f.cfg.Ordered:
+			f.failures.holdingBack = d.Version
 			return cmp.Or[error](flush(), &remote.Failure{
 				Cause: failure.Cause, Reason: fmt.Sprintf("%q holds back the later files: %s", d.Name, failure.Reason), Remedy: failure.Remedy + excludeRemedy,
 			})
@@ -112,21 +115,30 @@ func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*downloa
 	return flush()
 }
 
-// statusInterval is the interval at which a long round updates the status.
-const statusInterval = time.Minute
+const (
+	// statusInterval is the interval at which a long round updates the status.
+	statusInterval = time.Minute
+	// nameSyncDelay is how long the name of a whole file may wait for step F2 before it gets a sync of its own. A
+	// power cut in that time can make the file a dead letter with its whole content.
+	nameSyncDelay = 100 * time.Millisecond
+)
 
 // await waits for a download, and reports its dead letter. It updates the status at each tick, and makes the names
 // of the later downloads durable when they finish.
 func (f *fetcher) await(d *download, finished <-chan struct{}, tick <-chan time.Time) {
+	var syncDue <-chan time.Time
 	for !isClosed(d.done) {
 		select {
 		case <-d.done:
 		case <-finished:
-			if !isClosed(d.done) {
-				_ = f.store.Stage.Sync() // step F2 repeats it
+			if syncDue == nil {
+				syncDue = time.After(nameSyncDelay)
 			}
+		case <-syncDue:
+			syncDue = nil
+			_ = f.store.Stage.Sync() // step F2 repeats it
 		case <-tick:
-			if d.hasReceived.Load() { // a download that hangs does not end an earlier blocker
+			if d.hasReceived.Load() && !f.failures.holdingBack.Same(d.Version) { // such a download does not end an earlier blocker
 				f.updateStatusDuringRound()
 			}
 		}
