@@ -130,8 +130,8 @@ func newDeadRetry() *cobra.Command {
 		Short: "Retry dead letters",
 		Long: `Return dead letters to the queues that they came from. Collectors that already
 have a file do not receive it again. Dead letters of 'bucket-relay each' return
-to their inbox. Those of 'bucket-relay fetch' are sent as they are, although
-they may be incomplete; their codes begin with fetch-.
+to their inbox. Those of 'bucket-relay fetch' may be incomplete and are sent as
+they are, so they are retried only by id or with --code.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,
 		Example: `  bucket-relay dead retry 6f1c….1

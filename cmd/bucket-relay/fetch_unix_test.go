@@ -4,9 +4,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -118,18 +120,86 @@ func TestNodeReportsItsFetchers(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitOutput(t, "`bucket-relay fetch` of "+s.SFTP.URL+" is blocked: ", "status", "--check", "--addr", address)
-	response, err := http.Get("http://" + address + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	metrics, err := io.ReadAll(response.Body)
-	if want := `relay_outbox_fetch_blocked{cause="missing",outbox="acme",source="` + s.SFTP.URL + `"} 1`; errors.Join(err, response.Body.Close()) != nil || !strings.Contains(string(metrics), want) {
-		t.Errorf("the metrics lack %s: %v\n%s", want, err, metrics)
-	}
+	wantMetric(t, address, `relay_outbox_fetch_blocked{cause="missing",outbox="acme",source="`+s.SFTP.URL+`"} 1`)
 
 	stop()
 	wg.Wait()
 	awaitOutput(t, "run `bucket-relay fetch "+s.SFTP.URL+" --out ", "spools", "--addr", address)
 	awaitOutput(t, "retired", "fetch", s.SFTP.URL, "--out", out, "--retire")
 	awaitOutput(t, "BUCKET-RELAY OK", "status", "--check", "--addr", address)
+}
+
+// A mailbox sends fewer bytes than it lists, and then no longer has the files.
+func TestDeadLettersOfFetch(t *testing.T) {
+	t.Parallel()
+	s := remotetest.FakeSFTPWith(t, t.TempDir(), remotetest.SFTPOptions{
+		ReadOnce: remotetest.WithdrawAtOpen,
+		Entries: func(_ *remotetest.SFTPRequest, entries []fs.FileInfo) []fs.FileInfo {
+			for i, st := range entries {
+				entries[i] = oversized{st}
+			}
+			return entries
+		},
+	})
+	out := t.TempDir()
+	s.Put(t, "a.csv", "start of a")
+	s.Put(t, "b.csv", "start of b")
+	step := func(code int, want string, args ...string) string {
+		t.Helper()
+		var stdout, stderr strings.Builder
+		got := run(t.Context(), args, streams{nil, &stdout, &stderr})
+		if got != code || !regexp.MustCompile(want).MatchString(stdout.String()+stderr.String()) {
+			t.Fatalf("%q: got exit code %d, want %d and %s\n%s%s", args, got, code, want, &stdout, &stderr)
+		}
+		return stdout.String()
+	}
+	records := step(exitFilesFailed, `(?s)a.csv: kept as a dead letter: .*, 2 dead letters in`, fetchFromSFTP(s, out, "--once", "--json")...)
+	ids := map[string]string{}
+	for line := range strings.Lines(records) {
+		var r fetch.Result
+		if err := json.Unmarshal([]byte(line), &r); err != nil || r.Outcome != fetch.Dead {
+			t.Fatalf("got %s, %v; want a dead letter", line, err)
+		}
+		ids[r.Name] = r.ID
+	}
+	step(0, `^0 files fetched \(0 B\), 2 dead letters in`, fetchFromSFTP(s, out, "--once")...)
+
+	address, inbox := startOrdersNode(t, fmt.Sprintf("uploaders: [ { name: acme, spool: %s, ready: rename, nexthop: [ { match: '', cluster: orders } ] } ]", out))
+	awaitOutput(t, "`bucket-relay fetch` has dead letters", "spools", "--addr", address)
+	step(2, `CRITICAL.* dead=2;`, "status", "--check", "--addr", address)
+	wantMetric(t, address, `relay_outbox_dead_files{outbox="acme"} 2`)
+	step(0, ids["a.csv"]+` +a.csv .*fetch-doubtful`, "dead", "ls", "--addr", address)
+	for _, wanted := range []string{"a.csv", ids["a.csv"]} {
+		awaitOutput(t, "check "+filepath.Join(out, ".fetch"), "trace", wanted, "--addr", address)
+	}
+
+	step(0, `0 files retried`, "dead", "retry", "--all", "--addr", address)
+	step(0, `1 file retried`, "dead", "retry", ids["a.csv"], "--addr", address)
+	nodetest.Eventually(t, "the delivery", func() (bool, string) {
+		content, err := os.ReadFile(filepath.Join(inbox, "a.csv"))
+		return string(content) == "start of a", fmt.Sprint(err)
+	})
+	step(0, `1 file removed`, "dead", "rm", "--all", "--code", "fetch-doubtful", "--yes", "--addr", address)
+	awaitOutput(t, "BUCKET-RELAY OK", "status", "--check", "--addr", address)
+	step(0, `^0 files fetched \(0 B\) in`, fetchFromSFTP(s, out, "--once")...)
+	if left, err := filepath.Glob(filepath.Join(out, ".fetch", "*", "*.*")); err != nil || len(left) > 0 {
+		t.Errorf("%q remain: %v", left, err)
+	}
+}
+
+// oversized is a directory entry with a wrong size.
+type oversized struct{ fs.FileInfo }
+
+func (oversized) Size() int64 { return 100 }
+
+func wantMetric(t *testing.T, address, want string) {
+	t.Helper()
+	response, err := http.Get("http://" + address + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	metrics, err := io.ReadAll(response.Body)
+	if err = errors.Join(err, response.Body.Close()); err != nil || !strings.Contains(string(metrics), want) {
+		t.Errorf("the metrics lack %s: %v\n%s", want, err, metrics)
+	}
 }

@@ -24,6 +24,9 @@ type Store struct {
 	// Retry and Remove call the given function for each dead letter, and retry or remove those for
 	// which it returns true.
 	Retry, Remove func(context.Context, func(httpapi.DeadFile) bool) error
+	// MayBeIncomplete is set if a retry could deliver part of a file. Such dead letters are retried
+	// only if the filter has their ids or their code.
+	MayBeIncomplete bool
 }
 
 // Source is a set of outboxes or inboxes.
@@ -49,7 +52,12 @@ func New(cfg Config) *Letters { return &Letters{cfg} }
 
 // retry retries the dead letters that match a filter.
 func (l *Letters) retry(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
-	return l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error { return store.Retry(ctx, match) })
+	return l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error {
+		if store.MayBeIncomplete && f.IDs == nil && f.Code == "" {
+			return nil
+		}
+		return store.Retry(ctx, match)
+	})
 }
 
 // remove removes the dead letters that match a filter.

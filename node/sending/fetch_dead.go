@@ -52,7 +52,7 @@ func (r *role) fetchDeadLetters(selects outbox.DeadSelector) deadletter.Store {
 				return visit(d.ID, r.fetchDeadFile(d))
 			})
 		},
-		Retry: change(letters.Retry), Remove: change(letters.Remove),
+		Retry: change(letters.Retry), Remove: change(letters.Remove), MayBeIncomplete: true,
 	}
 }
 
@@ -72,7 +72,9 @@ func (r *role) fetchDeadFile(d fetch.DeadLetter) httpapi.DeadFile {
 	return httpapi.DeadFile{ID: d.ID.String(), Spool: r.name, Name: d.Name, Size: d.Size, Code: d.Code, Reason: fetchDeadReason(d), At: d.At}
 }
 
-func fetchDeadReason(d fetch.DeadLetter) string { return "`bucket-relay fetch`: " + d.Reason }
+func fetchDeadReason(d fetch.DeadLetter) string {
+	return "`bucket-relay fetch`: " + d.Reason + " (" + d.Code + ")"
+}
 
 // locateFetchDead adds a step for each matching dead letter of the outbox's fetchers.
 func (r *role) locateFetchDead(ctx context.Context, search *trace.Search) error {
