@@ -42,6 +42,10 @@ The server is changed only with --delete or --move-to, and only after the file
 has left the outbox: not while it is queued or a dead letter. With --once, a
 later run removes the files that leave too late for this one.
 
+A mailbox server hands out each file once, so a finished download is kept through
+stops and crashes. A doubtful or interrupted download that cannot be repeated
+becomes a dead letter of the outbox; see 'bucket-relay dead ls'.
+
 While the server or the local disk fails, fetching pauses. A file that cannot be
 fetched is retried in each round and holds up no other, unless --ordered is set.
 'bucket-relay spools' shows both, and a fetcher that has stopped. If it has
