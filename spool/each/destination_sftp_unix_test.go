@@ -125,7 +125,9 @@ func TestSFTPServerThatForbidsRenames(t *testing.T) {
 		stop := d.start()
 		d.awaitBlocker(remote.Unsupported, "--in-place")
 		stop()
-		d.clearServer() // each may have been stopped during another upload
+		// The server may still carry out a request of the stopped run, so the next run gets another directory.
+		s.Dir, d.target.SFTP.URL = s.Dir+"2", d.target.SFTP.URL+"2"
+		must(t, os.Mkdir(s.Dir, 0o755))
 		must(t, os.RemoveAll(filepath.Join(d.cfg.Inbox, ".relay", "each", "sent")))
 		d.target.SFTP.InPlace = true
 		d.finish()
