@@ -24,12 +24,13 @@ type EachStatus struct {
 	Activity sidecar.Activity
 	Err      error // why the node cannot read the journal of `bucket-relay each`
 
-	// Backlog counts the files that wait because `bucket-relay each` is blocked, must retry them, or makes
-	// no progress. BacklogSince is when the oldest began to wait, and is zero without such files.
+	// Backlog counts the files that wait because `bucket-relay each` is blocked, must retry them, makes no progress,
+	// or has stopped before their outputs left. BacklogSince is when the oldest began to wait, and is zero without such files.
 	Backlog      int
 	BacklogSince time.Time
 
-	blockedSince time.Time // since when the node has seen a Blocker; zero without one
+	blockedSince   time.Time // since when the node has seen a Blocker; zero without one
+	uncheckedSince time.Time // since when the node has seen Outputs; zero without them
 
 	// leftSince is since when the node has seen the running process leave the oldest unread file, which arrived at leftFile.
 	leftSince, leftFile time.Time
@@ -45,6 +46,7 @@ func (s EachStatus) withBacklog(unread inbox.Unread) EachStatus {
 	if s.Retries.Files > 0 {
 		include(s.Retries.Files, time.Unix(s.Retries.Since, 0))
 	}
+	include(s.Outputs, s.uncheckedSince)
 	switch {
 	case !s.Blocker.OK():
 		include(s.Taken-s.Retries.Files, s.blockedSince)
@@ -76,6 +78,9 @@ func (l *eachWatcher) refresh(unread inbox.Unread) {
 func (s EachStatus) following(last EachStatus, unread inbox.Unread) EachStatus {
 	if !s.Blocker.OK() {
 		s.blockedSince = cmp.Or(last.blockedSince, time.Now())
+	}
+	if s.Outputs > 0 {
+		s.uncheckedSince = cmp.Or(last.uncheckedSince, time.Now())
 	}
 	if s.leavesOldest(unread) {
 		if s.leftSince, s.leftFile = time.Now(), unread.Oldest; last.leftFile.Equal(unread.Oldest) {

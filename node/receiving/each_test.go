@@ -70,13 +70,14 @@ func TestUnfinishedFilesOfEachAge(t *testing.T) {
 		"a long backlog":             {EachStatus{Activity: busy}, left, healthy},
 		"an empty inbox":             {EachStatus{Activity: sidecar.Activity{Started: start}}, inbox.Unread{}, healthy},
 		"another consumer":           {EachStatus{}, left, healthy},
+		"a stopped runner's outputs": {EachStatus{Counts: each.Counts{Outputs: 2}}, inbox.Unread{}, [3]spool.Status{waiting, waiting, stuck}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var s EachStatus
 			for i, want := range c.want {
 				s = c.status.following(s, c.unread)
 				got := s.withBacklog(c.unread)
-				worst := health.Worst(got.issues(health.Subject{}, "in"))
+				worst := health.Worst(append(got.issues(health.Subject{}, "in"), got.trackingIssues(health.Subject{}, "in")...))
 				if worst.Status != want || worst.OK() != got.BacklogSince.IsZero() || worst.OK() != (worst.Remedy == "") {
 					t.Errorf("%s, after %d periods: got %+v and a backlog since %s, want %s", name, i, worst, got.BacklogSince, want)
 				}

@@ -3,7 +3,6 @@ package receiving
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -13,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
 func (r *role) acknowledgesProcessed() bool { return r.cfg.Acknowledge == config.AcknowledgeProcessed }
@@ -45,9 +45,12 @@ func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []h
 		all = append(all, subject.Issue("each-without-notes", c))
 	}
 	if s.Outputs > 0 {
-		c := spool.Waiting("senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
+		c := sidecar.ConditionByAge(s.uncheckedSince, "senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
 			fmt.Sprintf("start `bucket-relay each` for %s", path))
-		all = append(all, subject.Issue("each-outputs-unchecked", c).Affecting(s.Outputs, time.Time{}))
+		if c.OK() { // the cause is known already
+			c.Status = spool.StatusWaiting
+		}
+		all = append(all, subject.Issue("each-outputs-unchecked", c).Affecting(s.Outputs, s.uncheckedSince))
 	}
 	return all
 }
