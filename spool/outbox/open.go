@@ -163,7 +163,7 @@ func (o *Outbox) openRelay() error {
 
 func (o *Outbox) takeLock() error {
 	var err error
-	o.dirs.lock, err = disk.LockFile(o.dirs.relay.Path(), lockName)
+	o.dirs.lock, err = disk.AwaitLock(o.dirs.relay.Path(), lockName) // `each --out` probes this lock
 	return err
 }
 
