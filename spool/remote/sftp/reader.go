@@ -1,6 +1,7 @@
 package sftp
 
 import (
+	"errors"
 	"io"
 	"sync"
 
@@ -13,6 +14,9 @@ const (
 	// maxInFlight is the number of read requests that fill the window of an SSH channel.
 	maxInFlight = 64
 )
+
+// errEndOfFile is the server's report of the end of a file. The error of a broken connection wraps io.EOF too.
+var errEndOfFile = errors.New("end of file")
 
 var packetBuffers = sync.Pool{New: func() any { return new([packetBytes]byte) }}
 
@@ -41,7 +45,7 @@ func (r *reader) readToEnd() error {
 	for err == nil {
 		err = r.readPacket()
 	}
-	if err == io.EOF { // not errors.Is, because the error of a broken connection wraps io.EOF
+	if errors.Is(err, errEndOfFile) {
 		return nil
 	}
 	return err
@@ -113,4 +117,7 @@ func (c *chunk) read(in io.ReaderAt) {
 	defer close(c.done)
 	n, err := in.ReadAt(c.data, c.offset) // repeats a short read
 	c.data, c.err = c.data[:n], err
+	if err == io.EOF {
+		c.err = errEndOfFile
+	}
 }
