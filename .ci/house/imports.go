@@ -36,7 +36,7 @@ var allowedImports = map[string][]string{
 	"node/datadir":           {},
 	"node/sendwindow":        {},
 	"node/health":            {"=spool"},
-	"node/history":           {"=spool", "=spool/disk"},
+	"node/history":           {"=spool", "=spool/disk", "=spool/outbox"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
 	"node/httplink":          {"link", "node/linktest", "httpapi", "spool"},

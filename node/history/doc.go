@@ -4,7 +4,8 @@
 // of the process, and [Log.Add] does not wait. [Log.Find] returns the events of one file, and
 // [Log.Deliveries] lists a period with its gaps. [Log.Outcomes] finds what became of the files that a
 // sender has retained. [Log.Reconcile] compares the history with an inbox's ledger after a restart. The
-// history does not track which files are currently waiting; the queues do.
+// history does not track which files are currently waiting; the queues do. The package imports outbox only to
+// decode ids, so that it can follow a file to a stand-in.
 //
 // The history is stored in the data directory:
 //
