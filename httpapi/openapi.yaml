@@ -1395,7 +1395,7 @@ components:
         cause: { type: string, description: 'Classifies `blocked` if the destination of ''each --to'' has failed, for example as credentials, missing, full or unreachable.' }
         held_back: { type: integer, description: 'Counts the files that ''each --ordered'' leaves in the inbox behind a failed file.' }
         retrying: { type: integer, description: 'Counts the files whose upload or command has failed and will be retried.' }
-        backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked, must retry them or makes no progress, including those that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
+        backlog: { type: integer, description: 'Counts the files that wait because ''each'' is blocked, must retry them or makes no progress, including the files that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.' }
         backlog_s: { type: number }
         unreadable: { type: string, description: 'Explains why the node cannot count or list these files. It is usually empty.' }
     Expectation:

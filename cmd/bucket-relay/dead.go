@@ -130,7 +130,7 @@ func newDeadRetry() *cobra.Command {
 		Short: "Retry dead letters",
 		Long: `Return dead letters to the queues that they came from. Collectors that already
 have a file do not receive it again. Dead letters of 'bucket-relay each' return
-to their inbox. Those of 'bucket-relay fetch' may be incomplete and are sent as
+to their inbox. Downloads of 'bucket-relay fetch' may be incomplete and are sent as
 they are, so they are retried only by id or with --code.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags.`,

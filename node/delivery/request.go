@@ -131,7 +131,7 @@ func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 }
 
 // reopen opens a file that was repaired or touched. The file keeps its id. A new id would put it behind all other
-// files of an ordered queue, and would make a second file of one that has had a receipt.
+// files of an ordered queue, and would duplicate a file that has had a receipt.
 func (r *request) reopen(f *file) (o link.Offer, release func(), err error) {
 	u, files := r.from.u, r.from.dir.files
 	if f.item, err = files.Recheck(u.ctx, f.item, f.damage); err != nil {

@@ -112,7 +112,7 @@ func (c *candidate) awaitsWitness(known evidence, now time.Time) bool {
 // prospect says what the candidates of an unsatisfied sender could change.
 type prospect struct {
 	needsSearch bool  // candidates that have not been searched would satisfy the sender
-	doubt       doubt // why the member cannot tell whether the candidates that would satisfy it are repeats
+	doubt       doubt // why the member cannot determine whether the candidates that would satisfy it are repeats
 	hasRepeats  bool  // only repeats would satisfy it
 }
 

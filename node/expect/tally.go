@@ -133,7 +133,7 @@ type verdict struct {
 	missing, unknown []string  // in the order of the senders
 	doubt            doubt     // why the first of unknown is unknown
 	deadline         time.Time // the latest deadline that one of missing has passed
-	repeating        []string  // those of missing that have delivered only repeats
+	repeating        []string  // the missing senders that have delivered only repeats
 	needsSearch      bool      // the verdict is not final, because it depends on candidates that have not been searched
 }
 

@@ -49,7 +49,7 @@ func (in *Inboxes) OwnerAt(path string) fsm.CollectorID {
 	return owner
 }
 
-// wasAway reports whether a collector last used another ledger than the one that is in its directory now.
+// wasAway reports whether a collector last used a ledger that is not in its directory now.
 // If the record of that ledger is gone, a change of the path counts.
 func (in *Inboxes) wasAway(c config.Collector) bool {
 	lastPath := cmp.Or(in.paths.Get(string(c.ID)), c.Spool)

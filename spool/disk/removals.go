@@ -11,7 +11,7 @@ import (
 // or renamed them or their parents. It syncs each of their parent directories once, up to root.
 //
 // It syncs children first. If a directory is removed during the call, the sync of its parent covers that.
-// It opens every directory anew, because the kernel reports a write error once for each descriptor, and
+// It opens every directory again, because the kernel reports a write error once for each descriptor, and
 // another user of root must not miss it.
 func SyncRemovals(root Dir, paths []string) error {
 	parents := map[string]bool{}

@@ -102,7 +102,7 @@
 //	requested            pending; durable before the inbox forgets a lost file, and before a refill leaves the inbox
 //
 // A NUL byte and the name of the output follow <directory>. At start, Run changes <directory> to the staging
-// directory in [Config.Out] if the link is there. The age of an output is that of its note.
+// directory in [Config.Out] if the link is there. The age of an output is the age of its note.
 //
 // Before step 5, the runner durably removes the input's note. If the output can be followed, step 4
 // also creates the link, and the note becomes "output" instead. After the output has left, the runner

@@ -177,7 +177,7 @@ func (c Config) moveToInSource() (moveTarget, error) {
 	if !path.IsAbs(target) {
 		target = path.Join(source, target)
 	} else if c.Subdirectories && strings.HasPrefix(source+"/", "/~/") {
-		return moveTarget{}, errors.New("cannot tell whether --move-to is inside the source, which is relative to the home directory: give --move-to as a relative path")
+		return moveTarget{}, errors.New("cannot determine whether --move-to is inside the source, which is relative to the home directory: give --move-to as a relative path")
 	}
 	start := moveTarget{dir: source, isCertain: true, mayIgnoreCase: !c.isS3()}
 	if start.is(target) {

@@ -133,7 +133,7 @@ func (l DeadLetters) Count() (n int, err error) {
 	return n, err
 }
 
-// Each visits the dead letters. Those of one source are in the order in which they arose.
+// Each visits the dead letters. The letters of one source are in the order in which they arose.
 func (l DeadLetters) Each(ctx context.Context, visit func(DeadLetter) error) error {
 	return eachSource(l.Outbox, func(dir disk.Dir) error {
 		letters, err := readDeadLetters(dir)

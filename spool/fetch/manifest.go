@@ -41,7 +41,7 @@ func (e manifestEntry) isKnown() bool { return e.manifest > 0 }
 // manifests is the content of the manifests in a source's directory.
 type manifests struct {
 	numbers []int                    // of all manifests, in ascending order after read
-	unused  []int                    // of those that describe no existing file
+	unused  []int                    // the manifests that describe no existing file
 	entries map[string]manifestEntry // by ID, only for existing files
 }
 

@@ -54,5 +54,5 @@ type Summary struct {
 	Failed      int // files that could not be fetched or removed
 	NotReady    int // files that are still changing, lack their done file, or have a temporary name
 	Kept        int // files that stay on the server until they have left the outbox
-	DeadLetters int // including those of earlier calls
+	DeadLetters int // including the dead letters of earlier calls
 }

@@ -15,7 +15,7 @@ import (
 
 // A file's absence proves that it was processed only while the inbox is continuous: the ledger and the
 // directory are the originals, and the collector has used no other ledger meanwhile. After a break in
-// continuity, the inbox forgets the absent files, except those that were already processed at its last Close.
+// continuity, the inbox forgets the absent files, unless they were already processed at its last Close.
 
 // The ledger's meta keys for continuity. The package comment describes their values.
 var (

@@ -65,7 +65,7 @@ type Tracker struct {
 	written    Activity // the content of the file
 }
 
-// Track starts to report the Activity in a directory that the caller has locked. The error is that of the first write.
+// Track starts to report the Activity in a directory that the caller has locked. An error means that the first write failed.
 // The Tracker works even then, and repeats the write every minute. The caller must close it before it unlocks the directory.
 func Track(dir disk.Dir) (*Tracker, error) {
 	ctx, stop := context.WithCancel(context.Background())

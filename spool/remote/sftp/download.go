@@ -161,7 +161,7 @@ const (
 )
 
 // checkHandle reads the file again if its size or time has changed. Many servers look up the name to respond to
-// fstat, and in a mailbox the name may already belong to the next message. Only the content tells the two apart.
+// fstat, and in a mailbox the name may already belong to the next message. Only the content distinguishes the two.
 func (dl *download) checkHandle(in *sftp.File) handleState {
 	st, err := in.Stat()
 	if dl.conn.checkResponse(err); err != nil {
