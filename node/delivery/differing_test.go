@@ -122,9 +122,12 @@ func TestDifferingCopyIsNeitherSentNorArchived(t *testing.T) {
 					b.advance(time.Minute)
 					b.wantDiffering(c.reason, "f1")
 
-					b.retry()
+					n, err := b.up.Retry(t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
+					if n != 0 || !errors.Is(err, outbox.ErrDiffers) {
+						t.Errorf("Retry = %d, %v, want 0 and ErrDiffers", n, err)
+					}
 					b.advance(fsm.DefaultFailoverAfter + time.Minute)
-					b.wantDiffering("", "f1")
+					b.wantDiffering(c.reason, "f1")
 					b.wantPublished("a", c.atA...)
 					b.wantPublished("b", c.atB...)
 					b.wantArchived("content of f2")

@@ -129,8 +129,22 @@ const deadBatch = 512
 
 // Retry returns the selected dead letters that match to their queues under new ids, and returns their
 // number. admit chooses the recipients for dead letters of version 1.
+//
+// A copy that still differs from its receipt stays, and the error then wraps ErrDiffers. Under a new id it would
+// block an ordered queue, and its collector could no longer say what has happened to the delivered file.
 func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
-	return dl.eachBatch(ctx, selects, match, func(queue string, ds []Dead) (int, error) {
+	var differs error
+	isRetried := func(d Dead) bool {
+		if !match(d) {
+			return false
+		}
+		if d.stillDiffers(ctx) {
+			differs = fmt.Errorf("%w; restore the delivered content before a retry, or remove the dead letter", ErrDiffers)
+			return false
+		}
+		return true
+	}
+	n, err := dl.eachBatch(ctx, selects, isRetried, func(queue string, ds []Dead) (int, error) {
 		if queue == "" {
 			return dl.retryV1(ctx, ds, admit)
 		}
@@ -155,6 +169,20 @@ func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match fu
 		to.Return(moved...)
 		return len(moved), err
 	})
+	return n, errors.Join(err, differs)
+}
+
+// stillDiffers reports whether d is a differing copy whose delivered content has not been restored.
+// The queue reports a file or a receipt that cannot be read.
+func (d Dead) stillDiffers(ctx context.Context) bool {
+	if d.Queue == "" || d.Reason.Code != CodeDiffers {
+		return false
+	}
+	r, err := d.item.queue.recordOf(d.item)
+	if r != nil && r.isReceipt {
+		_, err = d.item.queue.compareWithReceipt(ctx, d.item, r)
+	}
+	return errors.Is(err, ErrDiffers)
 }
 
 // Remove permanently deletes the selected dead letters that match, and returns their number.
