@@ -203,6 +203,9 @@ func (a DeadLetters) walk(ctx context.Context, visit func(asideDirs, Dead) error
 			return ctx.Err()
 		}
 		one.Size, one.Why = st.Size, readWhy(d.dead, one.ID, name)
+		if one.At.IsZero() { // the reason file cannot be read
+			one.At = st.MTime.UTC()
+		}
 		if st.Mode.Type() == fs.ModeSymlink {
 			target, _ := d.dead.Readlink(e.Name) // format version 1 allows other links
 			one.Size, one.lost = 0, spool.TrackingIDOf(target)

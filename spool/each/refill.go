@@ -20,7 +20,7 @@ const codeInputChanged = "input-changed"
 
 const (
 	changedReason   = "the command changed its input and did not succeed"
-	repairRemedy    = "send the file again, or repair it in .relay/each/dead and move it to the inbox"
+	repairRemedy    = "send the file again and remove this dead letter, or repair it in .relay/each/dead and move it to the inbox"
 	requestedReason = changedReason + "; the file is retried as soon as its sender has delivered it again; if no sender retains it, " + repairRemedy
 )
 

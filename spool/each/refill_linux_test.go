@@ -266,3 +266,23 @@ func TestEveryInputHasAFileIDThatItsAttemptsShare(t *testing.T) {
 		t.Errorf("ids: %q", seen)
 	}
 }
+
+// An operator who repairs a changed input may move its reason file too.
+func TestDeadLetterWithoutItsReasonFileHasATime(t *testing.T) {
+	t.Parallel()
+	w := newTrackingFixture(t, `echo x >>"$1"; exit 65`)
+	w.put("a")
+	w.runUntil("a set-aside")
+	reasons := glob(w.inJournal(deadDir, "*"+reasonInfix+"a"))
+	if len(reasons) != 1 {
+		t.Fatalf("reason files %v, want one", reasons)
+	}
+	var got []Dead
+	mustSucceed(t, os.Remove(reasons[0]), DeadLetters{Inbox: w.in}.Each(t.Context(), func(d Dead) error {
+		got = append(got, d)
+		return nil
+	}))
+	if len(got) != 1 || got[0].At.IsZero() {
+		t.Errorf("dead letters %+v, want one with a time", got)
+	}
+}
