@@ -130,6 +130,7 @@ func (f *fetcher) confirmFetched(ctx context.Context) error {
 	if !f.cfg.mayBeMailbox() {
 		return nil
 	}
+	f.forgetConsumed()
 	fetched, dirs := map[string]*record{}, map[string]bool{}
 	for name, c := range f.listing.fresh {
 		if r := f.ledger.records[name]; r != nil && r.state == published && r.confirmedAt == 0 && r.covers(c.Version, true) {
@@ -138,7 +139,7 @@ func (f *fetcher) confirmFetched(ctx context.Context) error {
 		}
 	}
 	if len(fetched) == 0 {
-		return nil
+		return f.ledger.commit()
 	}
 	var enter func(string) bool
 	if f.cfg.Subdirectories {
@@ -162,4 +163,18 @@ func (f *fetcher) confirmFetched(ctx context.Context) error {
 		return err
 	}
 	return f.ledger.commit()
+}
+
+// forgetConsumed forgets the versions that an interrupted round has downloaded, and that no listing has shown since.
+// No staged file is due.
+func (f *fetcher) forgetConsumed() {
+	if f.listing.isPartial {
+		return
+	}
+	for name, r := range f.ledger.records {
+		isListed := r.nameListed == f.listing.number || f.stage.listed[name] == f.listing.number // the record may be newer than the listing
+		if r.state == published && r.mayBeMessage && r.confirmedAt == 0 && !isListed && f.selector.reaches(name) {
+			f.ledger.forget(name)
+		}
+	}
 }

@@ -129,3 +129,59 @@ func TestReleasedLedgerOpensWhole(t *testing.T) {
 		w.wantRemote("skipped")
 	})
 }
+
+func TestReleasedLedgerSurvivesAnEmptyFirstListing(t *testing.T) {
+	text, err := os.ReadFile("testdata/versions-0.5.0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inWorld(t, func(w *world) {
+		w.mustOnce()
+		w.must(os.WriteFile(w.statePath(ledgerName), text, 0o640))
+		w.mustOnce()
+		w.putOld("fetched", "1", 0)
+		w.mustOnce()
+		w.wantOutbox()
+	})
+}
+
+// The round that has downloaded the first message ends before it can see that the message is gone.
+func TestEqualMessageAfterAnInterruptedRoundIsFetched(t *testing.T) {
+	for name, publishEarlier := range map[string]func(w *world){
+		"published by the next round": func(*world) {},
+		"published without a listing": func(w *world) {
+			w.onList = func() error { return errCut }
+			_, _ = Once(w.t.Context(), w.cfg)
+			w.onList = nil
+		},
+	} {
+		for _, deletes := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", delete ", deletes), func(t *testing.T) {
+				inMailbox(t, func(w *world, m *mailbox) {
+					var modified time.Time
+					stopBehindSlowFile(w, m, func() { modified = w.clock.Add(-time.Second) })
+					w.cfg.Delete, w.cfg.Settle = deletes, 0 // one listing for each round
+					publishEarlier(w)
+					w.mustOnce()
+					w.wantOutbox("a", "1", "b", "2", "c", large(100))
+					w.deliver()
+					w.files["b"] = remoteFile{"3", modified}
+					w.mustOnce()
+					w.wantOutbox("b", "3")
+				})
+			})
+		}
+	}
+}
+
+func TestWholeDownloadThatIsListedButNoLongerSelectedIsRemembered(t *testing.T) {
+	inMailbox(t, func(w *world, m *mailbox) {
+		stopBehindSlowFile(w, m, func() {})
+		w.putOld("b", "2", time.Second) // as on an ordinary server
+		w.cfg.Exclude = patterns("b")
+		w.mustOnce()
+		w.cfg.Exclude = nil
+		w.mustOnce()
+		w.wantReported(Fetched)
+	})
+}

@@ -50,6 +50,7 @@ func (f *fetcher) publishBatch(files []dueFile) error {
 		if f.isListed(file.Version) {
 			file.nameListed, file.versionListed = f.listing.number, f.listing.number
 		}
+		file.mayBeMessage = f.cfg.mayBeMailbox()
 		f.ledger.set(file.record)
 	}
 	if err := f.ledger.commit(); err != nil {

@@ -39,6 +39,10 @@ type record struct {
 	confirmedAt, absentAt int64
 	shift                 time.Duration // by which the server's time for the version has moved; see absorbShifts
 
+	// mayBeMessage is set if the version may come from a mailbox. It matters only while confirmedAt is 0. The records
+	// of release 0.5.0 lack it, because their confirmedAt is 0 even if listings have shown the file for years.
+	mayBeMessage bool
+
 	// The numbers of the last listings that had the name, and this version of it. They are not stored.
 	nameListed, versionListed uint32
 }
@@ -79,7 +83,7 @@ func (r *record) appendTo(b []byte) []byte {
 		as = ""
 	}
 	text := fmt.Sprintf("%s %t %d %d %q %q %q", r.state, r.missed, r.Size, r.ModTime.Unix(), r.Name, r.ETag, as)
-	if r.confirmedAt != 0 || r.absentAt != 0 || r.shift != 0 {
+	if r.mayBeMessage || r.confirmedAt != 0 || r.absentAt != 0 || r.shift != 0 {
 		text += fmt.Sprintf(" 2 %d %d %d", r.confirmedAt, r.absentAt, r.shift/time.Second)
 	}
 	return appendLine(b, text)
@@ -96,6 +100,7 @@ func parseRecord(text string) (*record, error) {
 	r.Name, r.ETag = p.quoted(), p.quoted()
 	if r.as = cmp.Or(p.quoted(), r.Name); p.word() == "2" {
 		r.confirmedAt, r.absentAt, r.shift = p.number(), p.number(), time.Duration(p.number())*time.Second
+		r.mayBeMessage = r.confirmedAt == 0 && r.absentAt == 0 && r.shift == 0
 	}
 	if p.failed || r.state == "" {
 		return nil, fmt.Errorf("unknown record %.60q", text)
