@@ -231,6 +231,6 @@ func (o *fetchFlags) retireSource(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	_ = reportDeadLetters(ctx, c, o.cfg.Out) // the node reports them too
+	_ = reportDeadLetters(ctx, c, o.cfg.Out, location) // the node reports them too
 	return c.done("retired", location, "retired the fetcher of %s; its record of versions remains")
 }

@@ -119,10 +119,12 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 	fmt.Fprintf(t.stderr, "%s in %s\n", strings.Join(parts, ", "), console.Took(time.Since(t.started)))
 }
 
-// reportDeadLetters prints the dead letters that the fetchers of an outbox have left.
-func reportDeadLetters(ctx context.Context, c *call, outbox string) error {
+// reportDeadLetters prints the dead letters that the fetcher of a source has left in an outbox, and those of an unknown source.
+func reportDeadLetters(ctx context.Context, c *call, outbox, source string) error {
 	return fetch.DeadLetters{Outbox: outbox}.Each(ctx, func(d fetch.DeadLetter) error {
-		fmt.Fprintln(c.stderr, console.Printable(d.Name+" is a dead letter: "+d.Reason+"; "+d.Remedy))
+		if d.Source == source || d.Source == "" {
+			fmt.Fprintln(c.stderr, console.Printable(d.Name+" is a dead letter: "+d.Reason+"; "+d.Remedy))
+		}
 		return nil
 	})
 }

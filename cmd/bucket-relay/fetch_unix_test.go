@@ -163,6 +163,10 @@ func TestDeadLettersOfFetch(t *testing.T) {
 		ids[r.Name] = r.ID
 	}
 	step(0, `^0 files fetched \(0 B\), 2 dead letters in`, fetchFromSFTP(s, out, "--once")...)
+	step(0, `a.csv is a dead letter`, "fetch", s.SFTP.URL, "--out", out, "--retire")
+	other := remotetest.FakeSFTP(t, t.TempDir())
+	step(0, `^0 files fetched`, fetchFromSFTP(other, out, "--once")...)
+	step(0, `^retired [^\n]*\n$`, "fetch", other.SFTP.URL, "--out", out, "--retire") // without the dead letters of s
 
 	address, inbox := startOrdersNode(t, fmt.Sprintf("uploaders: [ { name: acme, spool: %s, ready: rename, nexthop: [ { match: '', cluster: orders } ] } ]", out))
 	awaitOutput(t, "`bucket-relay fetch` has dead letters", "spools", "--addr", address)
