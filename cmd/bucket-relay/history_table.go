@@ -102,7 +102,7 @@ func describeOutcome(d httpapi.Delivery) string {
 	case httpapi.OutcomeDiscarded:
 		return "discarded at " + where + "," + at
 	case httpapi.OutcomeRedelivered:
-		return "inbox lost, delivered again" + at
+		return "lost at the inbox, delivered again" + at
 	case httpapi.OutcomeUnknown:
 		return "outcome unknown"
 	}

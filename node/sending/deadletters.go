@@ -2,6 +2,7 @@ package sending
 
 import (
 	"context"
+	"errors"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/deadletter"
@@ -29,6 +30,9 @@ func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
 		},
 		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
 			_, err := r.uploader.Retry(ctx, selects, matching(match))
+			if errors.Is(err, outbox.ErrDiffers) { // another request would fail too
+				return httpapi.Problemf(httpapi.ErrConflict, "%v", err)
+			}
 			return err
 		},
 		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
