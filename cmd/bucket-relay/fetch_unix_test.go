@@ -177,7 +177,7 @@ func TestDeadLettersOfFetch(t *testing.T) {
 		awaitOutput(t, "check "+filepath.Join(out, ".fetch"), "trace", wanted, "--addr", address)
 	}
 
-	step(0, `0 files retried`, "dead", "retry", "--all", "--addr", address)
+	step(1, `may be incomplete; check it`, "dead", "retry", "--all", "--addr", address)
 	step(0, `1 file retried`, "dead", "retry", ids["a.csv"], "--addr", address)
 	nodetest.Eventually(t, "the delivery", func() (bool, string) {
 		content, err := os.ReadFile(filepath.Join(inbox, "a.csv"))

@@ -14,7 +14,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-var errUnknownID = fmt.Errorf("%w: no dead letter has this id; `bucket-relay dead ls` lists the ids", httpapi.ErrNotFound)
+var (
+	errUnknownID       = fmt.Errorf("%w: no dead letter has this id; `bucket-relay dead ls` lists the ids", httpapi.ErrNotFound)
+	errMayBeIncomplete = httpapi.Problemf(httpapi.ErrConflict, "the download may be incomplete; check it, and retry it by its id or with --code")
+)
 
 // Store gives access to selected dead letters of one outbox or inbox.
 type Store struct {
@@ -25,7 +28,7 @@ type Store struct {
 	// which it returns true.
 	Retry, Remove func(context.Context, func(httpapi.DeadFile) bool) error
 	// MayBeIncomplete is set if a retry could deliver part of a file. Such dead letters are retried
-	// only if the filter has their ids or their code.
+	// only if the filter has their ids or their code. Otherwise their retry fails.
 	MayBeIncomplete bool
 }
 
@@ -52,12 +55,24 @@ func New(cfg Config) *Letters { return &Letters{cfg} }
 
 // retry retries the dead letters that match a filter.
 func (l *Letters) retry(ctx context.Context, f httpapi.DeadFilter) (httpapi.DeadChanged, error) {
-	return l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error {
+	var skipped []Store
+	done, err := l.change(ctx, f, history.Retried, func(store Store, match func(httpapi.DeadFile) bool) error {
 		if store.MayBeIncomplete && f.IDs == nil && f.Code == "" {
+			skipped = append(skipped, store)
 			return nil
 		}
 		return store.Retry(ctx, match)
 	})
+	matches := f.Matcher()
+	for _, store := range skipped {
+		err = errors.Join(err, store.Each(ctx, func(_ spool.ID, file httpapi.DeadFile) error {
+			if matches(file) {
+				done.Fail(file.ID, errMayBeIncomplete)
+			}
+			return nil
+		}))
+	}
+	return done, err
 }
 
 // remove removes the dead letters that match a filter.
