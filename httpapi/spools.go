@@ -204,7 +204,7 @@ type EachCounts struct {
 	HeldBack int `json:"held_back,omitempty"`
 	// Retrying counts the files whose upload or command has failed and will be retried.
 	Retrying int `json:"retrying,omitempty"`
-	// Backlog counts the files that wait because 'each' is blocked, must retry them or makes no progress, including those
+	// Backlog counts the files that wait because 'each' is blocked, must retry them or makes no progress, including the files
 	// that are still in the inbox. BacklogS is how long the oldest has waited, in seconds.
 	Backlog  int     `json:"backlog,omitempty"`
 	BacklogS float64 `json:"backlog_s,omitempty"`
