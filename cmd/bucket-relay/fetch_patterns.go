@@ -51,6 +51,6 @@ func rejectWildcards(url string) error {
 	if strings.Contains(pattern, "/") {
 		flags = "--subdirectories --match"
 	}
-	return fmt.Errorf("the URL must name a directory, without wildcards: use %s %s %s",
+	return fmt.Errorf("the URL must name a directory, without wildcards: use %s %s %s; if the directory has a * in its name, write it as %%2A",
 		config.ShellWord(scheme+"://"+host+"/"+dir[:at]), flags, config.ShellWord(strings.TrimPrefix(pattern, "**/")))
 }
