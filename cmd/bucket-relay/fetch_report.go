@@ -119,7 +119,7 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 	fmt.Fprintf(t.stderr, "%s in %s\n", strings.Join(parts, ", "), console.Took(time.Since(t.started)))
 }
 
-// reportDeadLetters prints the dead letters that the fetcher of a source has left in an outbox, and those of an unknown source.
+// reportDeadLetters prints the dead letters that the fetcher of a source has left in an outbox, and the dead letters of an unknown source.
 func reportDeadLetters(ctx context.Context, c *call, outbox, source string) error {
 	return fetch.DeadLetters{Outbox: outbox}.Each(ctx, func(d fetch.DeadLetter) error {
 		if d.Source == source || d.Source == "" {

@@ -6,8 +6,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// expectations returns one result for each expectation. All members evaluate it, and the leader's result is the
-// one that webhooks receive. A result is pending only if no member has evaluated it.
+// expectations returns one result for each expectation. All members evaluate it, and webhooks receive
+// the leader's result. A result is pending only if no member has evaluated it.
 func (s *survey) expectations() (all []httpapi.Expectation) {
 	var results []httpapi.Expectation
 	for _, n := range s.nodes {

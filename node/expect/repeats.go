@@ -34,7 +34,7 @@ func (a arrival) key() recordKey { return recordKey{a.claim, a.at.UnixMicro()} }
 type candidate struct {
 	arrival
 	searched bool   // the first arrival of its file is counted, unless doubt is set
-	doubt    *doubt // why the search could not tell
+	doubt    *doubt // why the search was inconclusive
 }
 
 // add records a delivery that matches the rule.

@@ -15,7 +15,7 @@ import (
 )
 
 // A foreign staging directory belongs to another journal. Its inbox may be lost, but it may also be unmounted,
-// or share the outbox. The runner cannot tell, so it frees space only in ways that the other journal tolerates.
+// or share the outbox. The runner cannot distinguish these cases, so it frees space only in ways that the other journal tolerates.
 
 const (
 	// ownerGrace is how long a running owner has to remove a link itself.

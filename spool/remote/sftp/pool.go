@@ -52,8 +52,8 @@ func (c *conn) farewell() (d disconnect, ok bool) {
 }
 
 const (
-	// maxIdle is how long an unused connection stays open. Its login may be the only one that the account is
-	// allowed. A caller that returns sooner keeps the connection, so there are at most six logins a minute.
+	// maxIdle is how long an unused connection stays open. The account may allow only one login at a
+	// time. A caller that returns sooner keeps the connection, so there are at most six logins a minute.
 	maxIdle = 10 * time.Second
 	// limitTime is how long a pool assumes that the server accepts no further connection.
 	limitTime = 10 * time.Minute
