@@ -35,8 +35,8 @@ var bans = []ban{
 
 func isTest(file string) bool { return strings.HasSuffix(file, "_test.go") }
 
-// testHelpers is the package that all test code may import.
-const testHelpers = module + "/node/nodetest"
+// testHelpers lists the packages that all test code may import.
+var testHelpers = []string{module + "/node/nodetest", module + "/node/nodetest/tier"}
 
 // supportsTests reports whether file is a test or belongs to a helper package, such as disktest.
 func supportsTests(file string) bool {
@@ -92,7 +92,7 @@ func checkFile(file string, src []byte) ([]string, error) {
 			return nil, err
 		}
 		locals[localName(spec, imported)] = imported
-		if imported == testHelpers && supportsTests(file) {
+		if slices.Contains(testHelpers, imported) && supportsTests(file) {
 			continue
 		}
 		if why := badImport(area, imported); why != "" {

@@ -1,0 +1,100 @@
+// Package tier lets a test declare when it runs. A test that declares nothing is quick.
+//
+//	quick     runs in plain go test and in make test, as any user and on a busy machine
+//	full      is slow, or needs a program other than Go; see [Full]
+//	measured  enforces a limit on time or cost, and needs an idle machine; see [Measured]
+//	root      needs root; see [Root], or give the file the build tag root
+//
+// BUCKET_RELAY_FULL=1 selects a full run, which enables all tiers and replaces each [Sample] by its full form.
+//
+// The declarations appear as attributes in the output of go test -json. The program .ci/tests reads them to
+// decide which tests a later pass must run, so no script lists test names.
+package tier
+
+import (
+	"os"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// FullVar is the environment variable that selects a full run if it is 1.
+const FullVar = "BUCKET_RELAY_FULL"
+
+// The keys of the attributes that this package records.
+const (
+	TierKey    = "tier"    // the value is a [Name]
+	SampledKey = "sampled" // the test ran in its reduced form
+)
+
+// Name is the name of a tier.
+type Name string
+
+// The tiers.
+const (
+	QuickTier    Name = "quick"
+	FullTier     Name = "full"
+	MeasuredTier Name = "measured"
+	RootTier     Name = "root"
+)
+
+func isFullRun() bool { return os.Getenv(FullVar) == "1" }
+
+// Full skips t except in a full run. The race detector also runs t, unless it calls [NoRace].
+func Full(t testing.TB) {
+	t.Helper()
+	declare(t, FullTier, isFullRun() || UnderRace(), "set "+FullVar+"=1")
+}
+
+// Measured skips t except in a full run without the race detector. No other package is tested at the same
+// time. The test must not call t.Parallel unless it leaves the machine idle.
+func Measured(t testing.TB) {
+	t.Helper()
+	declare(t, MeasuredTier, isFullRun() && !UnderRace(), "set "+FullVar+"=1 on an idle machine")
+}
+
+// Root skips t except in a full run by root.
+func Root(t testing.TB) {
+	t.Helper()
+	declare(t, RootTier, isFullRun() && os.Geteuid() == 0, "set "+FullVar+"=1 and run it as root")
+}
+
+func declare(t testing.TB, tier Name, runs bool, remedy string) {
+	t.Helper()
+	if _, isBenchmark := t.(*testing.B); isBenchmark {
+		return // a benchmark runs only on request
+	}
+	t.Attr(TierKey, string(tier))
+	if !runs {
+		t.Skipf("in the %s tier: %s", tier, remedy)
+	}
+}
+
+// Sample returns full in a full run. Otherwise it returns quick, and records that t ran only a sample.
+// The values are typically a number of seeds, or the distance between the steps of a fault sweep.
+func Sample[T any](t testing.TB, quick, full T) T {
+	t.Helper()
+	if isFullRun() {
+		return full
+	}
+	t.Attr(SampledKey, "true")
+	return quick
+}
+
+// NoRace skips t under the race detector. It is for a slow test whose code runs on one goroutine, or
+// runs under the detector in other tests.
+func NoRace(t testing.TB) {
+	t.Helper()
+	if UnderRace() {
+		t.Skip("does not run under the race detector")
+	}
+}
+
+// UnderRace reports whether the test binary was built with the race detector.
+func UnderRace() bool { return underRace() }
+
+var underRace = sync.OnceValue(func() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+})
