@@ -3,9 +3,10 @@
 //	quick     runs in plain go test and in make test, as any user and on a busy machine
 //	full      is slow, or needs a program other than Go; see [Full]
 //	measured  enforces a limit on time or cost, and needs an idle machine; see [Measured]
-//	root      needs root; see [Root], or give the file the build tag root
+//	root      mounts file systems or creates network namespaces; its file has the build tag root
 //
-// BUCKET_RELAY_FULL=1 selects a full run, which enables all tiers and replaces each [Sample] by its full form.
+// BUCKET_RELAY_FULL=1 selects a full run, which enables the full and measured tiers and replaces each [Sample]
+// by its full form.
 //
 // The declarations appear as attributes in the output of go test -json. The program .ci/tests reads them to
 // decide which tests a later pass must run, so no script lists test names.
@@ -52,12 +53,6 @@ func Full(t testing.TB) {
 func Measured(t testing.TB) {
 	t.Helper()
 	declare(t, MeasuredTier, isFullRun() && !UnderRace(), "set "+FullVar+"=1 on an idle machine")
-}
-
-// Root skips t except in a full run by root.
-func Root(t testing.TB) {
-	t.Helper()
-	declare(t, RootTier, isFullRun() && os.Geteuid() == 0, "set "+FullVar+"=1 and run it as root")
 }
 
 func declare(t testing.TB, tier Name, runs bool, remedy string) {
