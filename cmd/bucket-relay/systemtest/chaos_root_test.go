@@ -8,8 +8,7 @@ import (
 )
 
 // TestChaosWithPartitions is TestChaos with each node in its own network namespace, where
-// a partition drops packets while the nodes keep running. The short form has only
-// partitions and kills. BUCKET_RELAY_FULL=1 runs every kind of fault.
+// a partition drops packets while the nodes keep running.
 func TestChaosWithPartitions(t *testing.T) {
 	c := newChaos(t)
 	h := newHosts(t, len(c.nodes))
@@ -21,11 +20,7 @@ func TestChaosWithPartitions(t *testing.T) {
 		}
 	}
 	c.partition = func() { c.dropPackets(h) }
-	if isFull() {
-		c.run(c.allFaults())
-		return
-	}
-	c.run([]func(){c.partition, c.killNodes, c.partition})
+	c.run(c.allFaults())
 }
 
 // dropPackets separates one or two nodes from the others, in one direction or in both, and

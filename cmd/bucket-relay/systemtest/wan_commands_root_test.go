@@ -31,7 +31,7 @@ func mustOutput(t *testing.T, cmd *exec.Cmd) string {
 // A check needs five round trips, so it takes longer on this link than it may take on a LAN.
 func TestJoinAndCheckCrossTheWorstLink(t *testing.T) {
 	t.Parallel()
-	w := newWANWorld(t, worstLink())
+	w := newWANWorld(t, wan.Worst())
 	_, in := w.upstream()
 	w.centre.startReady()
 	w.centre.awaitCollector(in.id)

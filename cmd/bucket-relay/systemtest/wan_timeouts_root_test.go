@@ -20,16 +20,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// worstLink returns the worst supported link. A cold start on it takes over a minute, so only a
-// full-length run uses its rate and loss. Other runs keep its round trip.
-func worstLink() wan.Profile {
-	p := wan.Worst()
-	if !isFull() {
-		p.BitsPerSecond, p.Loss = 256e3, 0
-	}
-	return p
-}
-
 // awaitUpBytes waits until the link has carried n bytes from the site since the last reset.
 func (w *wanWorld) awaitUpBytes(n int64) {
 	w.t.Helper()
@@ -52,7 +42,7 @@ func (w *wanWorld) checkUpBytes(factor float64, files ...wan.File) {
 
 func TestFilesCrossTheWorstLinkBothWays(t *testing.T) {
 	t.Parallel()
-	w := newWANWorld(t, worstLink())
+	w := newWANWorld(t, wan.Worst())
 	upOut, upIn := w.upstream()
 	downOut, downIn := w.downstream()
 	files := append(wan.Readings(0, 3), wan.Incompressible(1, 20<<10))
@@ -69,7 +59,7 @@ func TestFilesCrossTheWorstLinkBothWays(t *testing.T) {
 
 func TestSendCrossesTheWorstLink(t *testing.T) {
 	t.Parallel()
-	w := newWANWorld(t, worstLink())
+	w := newWANWorld(t, wan.Worst())
 	_, in := w.upstream()
 	w.centre.startReady()
 	w.centre.awaitCollector(in.id)
@@ -175,15 +165,11 @@ func TestRebindingRetiresAllIdleConnections(t *testing.T) {
 	}
 }
 
-// A full-length run is silent for 20 s of every 60. Other runs shorten both phases. In either case
-// the backlog needs more than one period, and the silence outlasts the stall timeout.
+// The backlog needs more than one period, and the silence outlasts the stall timeout.
 func TestFlappingLinkDrainsItsBacklog(t *testing.T) {
 	t.Parallel()
-	p, up, down := wan.Profile{BitsPerSecond: 1e6, RoundTrip: 100 * time.Millisecond, Buffer: 200 * time.Millisecond}, 5*time.Second, 6*time.Second
-	if isFull() {
-		p.BitsPerSecond, p.RoundTrip, p.Buffer, up, down = 128e3, 500*time.Millisecond, time.Second, 40*time.Second, 20*time.Second
-	}
-	w := newWANWorld(t, p)
+	const up, down = 40 * time.Second, 20 * time.Second
+	w := newWANWorld(t, wan.Profile{BitsPerSecond: 128e3, RoundTrip: 500 * time.Millisecond, Buffer: time.Second})
 	out, in := w.upstream()
 	w.start()
 	files := append(wan.Readings(0, 100), wan.Incompressible(1, 900<<10))

@@ -9,9 +9,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
-// The tests in this file wait for about two minutes, so the file's name keeps them out of `make root`. CI
-// runs them in the background, together with the full-length form of the other tests of the worst link.
-
 // TCP alone overflows this link's buffer with dozens of packets, which delays every other connection.
 func TestAlarmsOvertakeAnUploadOnTheWorstLink(t *testing.T) {
 	t.Parallel()

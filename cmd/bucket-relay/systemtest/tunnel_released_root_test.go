@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// The test in this file needs root and the released binaries, so the file's name keeps it out of
-// `make root`. CI runs it with the other tests of released versions.
-
 // The members and the client node "truck" run 0.3.0, and are upgraded one by one while files flow. The
 // new site "shop" has a tunnel from the start, and explains what is missing at each step. Both sites are
 // behind masquerading.
