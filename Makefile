@@ -1,6 +1,6 @@
 # `make` without a target lists the targets.
 # Only Go is needed, except for `race` (a C compiler), `root` (root),
-# `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks),
+# `arm` (root, qemu-user and faketime), `benchmarks` (see .ci/benchmarks), `release-check` (the same),
 # and `demo-compose` and `containers` (docker and docker-compose).
 
 SHELL   := /bin/bash
@@ -13,29 +13,33 @@ LDFLAGS  := -s -w
 # GOARM applies only to 32-bit ARM. ARMv6 binaries also run on ARMv7 and on the Raspberry Pi Zero.
 GOBUILD  := CGO_ENABLED=0 GOARM=6 go build -trimpath -ldflags '$(LDFLAGS)'
 FUZZRUNS ?= 100000x
-TESTFLAGS ?=
+export TESTFLAGS ?=
+# The tests are built like the program, so that both share the build cache.
+TESTENV  := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
+TESTS    := go run ./.ci/tests -flags "$$TESTFLAGS"
 BIN      := bin/
 export BENCHFLAGS ?=
 TARGETS  := linux/amd64 linux/arm64 linux/arm darwin/arm64 windows/amd64
 
 .PHONY: help
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build the static binaries bin/bucket-relay and bin/bucket-demo
 	$(GOBUILD) -o $(BIN) ./cmd/bucket-relay ./cmd/bucket-demo
 
 .PHONY: test
-test: ## vet and test everything; an ordinary user and Go are enough
-	go vet ./...
-	go test -timeout 10m $(TESTFLAGS) ./...
+test: ## run the quick tier of the tests; an ordinary user and Go are enough
+	@$(TESTENV) $(TESTS) quick summary
+
+.PHONY: test-all
+test-all: ## run every test that an ordinary user can, in its full form; needs an idle machine
+	@$(TESTENV) .ci/with-programs $(TESTS) quick measured full $(if $(shell type -P $${CC:-gcc}),race) summary
 
 .PHONY: race
-race: ## test everything under the race detector, in random order (needs a C compiler)
-	@# One processor for each package: timers of testing/synctest crash the detector on two (golang/go#78156).
-	@# By default, every process under the detector sleeps for a second before it exits.
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -cpu 1 -shuffle on -timeout 15m $(TESTFLAGS) ./...
+race: ## run the quick and full tiers under the race detector, in random order (needs a C compiler)
+	@$(TESTENV) $(TESTS) race
 
 .PHONY: lint
 lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
@@ -58,8 +62,13 @@ microbench: ## time publishing and claiming on this disk, beside a plain durable
 	go test -run '^$$' -bench . -benchtime 2000x ./spool/inbox ./spool/outbox
 
 .PHONY: root
-root: ## run the suites that need root: power cuts, full disks, hostile names
-	.ci/root
+root: ## run the root tier: power cuts, full disks and emulated links (needs root)
+	@$(TESTENV) .ci/with-programs $(TESTS) root
+
+.PHONY: release-check
+release-check: cross arm ## test what CI leaves to a release: 32-bit ARM, and the comparisons with other tools (needs root)
+	$(MAKE) benchmarks BENCHPARTS=local BENCHMARKS= BENCHFLAGS="--scale 0.01 --runs 1"
+	$(MAKE) benchmarks BENCHPARTS=links BENCHMARKS= LINKFLAGS="--scale 0.01 --profiles lte --workloads readings,large,second,idle"
 
 .PHONY: cross
 cross: ## build for every platform into dist/
@@ -109,7 +118,7 @@ demo-down: ## remove the demo's containers and volumes
 
 .PHONY: containers
 containers: ## test the demo in containers: kills, partitions, address changes and authentication
-	BUCKET_DEMO_CONTAINERS=1 go test -count=1 -timeout 15m -v -run '^TestContainers' ./cmd/bucket-demo
+	BUCKET_RELAY_FULL=1 BUCKET_DEMO_CONTAINERS=1 go test -count=1 -timeout 15m -v -run '^TestContainers' ./cmd/bucket-demo
 
 .PHONY: tidy
 tidy: ## format the code and tidy go.mod

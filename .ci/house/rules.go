@@ -23,6 +23,7 @@ type ban struct {
 var bans = []ban{
 	{"time", []string{"Sleep"}, isTest,
 		"tests wait for a condition with a deadline, or run under testing/synctest"},
+	{"testing", []string{"Short"}, func(string) bool { return true }, useTier},
 	{"os", []string{"Rename", "WriteFile", "Create", "CreateTemp", "Symlink", "Link"}, mustUseDisk,
 		"write files through spool/disk, which makes them durable"},
 	{"golang.org/x/sys/unix", []string{"Rename*", "Link*", "Symlink*"}, mustUseDisk,
@@ -32,6 +33,8 @@ var bans = []ban{
 	{"time", []string{"Now", "Since", "Until", "NewTimer", "NewTicker", "After*"}, isPure,
 		"this package has no clock; the caller passes the time"},
 }
+
+const useTier = "declare the test's tier with package node/nodetest/tier, so that CI runs its full form"
 
 func isTest(file string) bool { return strings.HasSuffix(file, "_test.go") }
 
@@ -102,6 +105,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 	ast.Inspect(parsed, func(n ast.Node) bool {
 		if delay := doubledDelay(n); delay != nil && mustUseRetry(file) {
 			report(delay.Pos(), "%s grows by hand: take the delay from package retry", types.ExprString(delay))
+		}
+		if text, ok := n.(*ast.BasicLit); ok && text.Value == `"BUCKET_RELAY_FULL"` && !within(file, "node/nodetest/tier") {
+			report(text.Pos(), "BUCKET_RELAY_FULL: %s", useTier)
 		}
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {

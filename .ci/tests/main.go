@@ -1,0 +1,77 @@
+// Command tests runs the project's tests tier by tier, and checks that none was left out. Run it in the
+// root of the repository, or use make.
+//
+//	go run ./.ci/tests [-results DIR] [-flags 'GO TEST FLAGS'] STEP…
+//
+// These steps are passes. Each saves the output of go test -json in DIR/STEP.json.
+//
+//	quick     runs all tests in the quick tier, and deletes earlier results
+//	full      runs each test that the quick pass skipped or sampled, in its full form
+//	measured  runs the measured tier, one package at a time
+//	root      runs the tests in files with the build tag root
+//	race      runs the quick and full tiers under the race detector, sampled and in random order
+//
+// These steps read the saved results.
+//
+//	summary   says which tests have not run in their full form
+//	slowest   lists the slowest packages and tests
+//	check     fails if a test ran in no pass, ran only sampled, or was skipped for a reason not in skips.txt
+//
+// Package node/nodetest/tier explains how a test declares its tier.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+)
+
+func main() {
+	dir := flag.String("results", "dist/tests", "the `directory` for the results")
+	flags := flag.String("flags", "", "additional `flags` for go test")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, &runner{root: ".", dir: *dir, flags: strings.Fields(*flags), out: os.Stdout}, flag.Args())
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "tests:", err)
+		os.Exit(1)
+	}
+}
+
+const usage = "the steps are quick, full, measured, root, race, summary, slowest and check"
+
+func run(ctx context.Context, r *runner, steps []string) (err error) {
+	if len(steps) == 0 {
+		return errors.New("no step given; " + usage)
+	}
+	if r.tests, err = findTests(r.root); err != nil {
+		return err
+	}
+	for _, step := range steps {
+		if err := runStep(ctx, r, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runStep(ctx context.Context, r *runner, step string) error {
+	switch p := pass(step); p {
+	case quickPass, fullPass, measuredPass, rootPass, racePass:
+		return r.runPass(ctx, p)
+	}
+	report, ok := map[string]func(*record) error{"summary": r.summary, "slowest": r.slowest, "check": r.check}[step]
+	if !ok {
+		return fmt.Errorf("unknown step %q; %s", step, usage)
+	}
+	rec, err := loadRecord(r.dir)
+	if err != nil {
+		return err
+	}
+	return report(rec)
+}

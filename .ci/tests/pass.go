@@ -1,0 +1,133 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+// pass is one run of go test over a part of the tests. The package comment describes each.
+type pass string
+
+const (
+	quickPass    pass = "quick"
+	fullPass     pass = "full"
+	measuredPass pass = "measured"
+	rootPass     pass = "root"
+	racePass     pass = "race"
+)
+
+var allPasses = []pass{quickPass, fullPass, measuredPass, rootPass, racePass}
+
+// runner performs the steps.
+type runner struct {
+	root  string   // of the module
+	dir   string   // for the results
+	flags []string // the user's flags for go test
+	out   io.Writer
+	tests []sourceTest
+}
+
+// plan holds the go test commands of a pass.
+type plan struct {
+	env      []string
+	flags    []string
+	commands [][]string // the further arguments of each command
+	workers  int        // how many commands run at the same time
+}
+
+// packagesAtOnce exceeds the number of processors, because tests spend much of their time waiting.
+func packagesAtOnce() int { return runtime.GOMAXPROCS(0) + 2 }
+
+func (r *runner) runPass(ctx context.Context, p pass) error {
+	if p == rootPass && os.Geteuid() != 0 {
+		return errors.New("the root tier mounts file systems and creates network namespaces; run it as root")
+	}
+	if p == quickPass { // the results of the other passes describe older sources
+		for _, other := range allPasses {
+			if err := os.RemoveAll(resultsFile(r.dir, other)); err != nil {
+				return fmt.Errorf("delete the earlier results: %w", err)
+			}
+		}
+	}
+	pl, err := r.plan(p)
+	if err != nil {
+		return err
+	}
+	if p != racePass { // its tests build their own binaries, with the detector
+		env, err := r.buildBinaries(ctx)
+		if err != nil {
+			return err
+		}
+		pl.env = append(pl.env, env...)
+	}
+	return r.execute(ctx, p, pl)
+}
+
+func (r *runner) plan(p pass) (plan, error) {
+	everything := plan{env: []string{tier.FullVar + "="}, flags: []string{"-p", strconv.Itoa(packagesAtOnce())}, commands: [][]string{r.packages()}, workers: 1}
+	selected := plan{env: []string{tier.FullVar + "=1"}, flags: []string{"-count=1"}, workers: 1}
+	switch p {
+	case quickPass:
+		return everything, nil
+	case racePass:
+		// By default, every process under the detector sleeps for a second before it exits.
+		everything.env = append(everything.env, "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
+		// Timers of testing/synctest crash the detector on two processors (golang/go#78156).
+		everything.flags = append(everything.flags, "-race", "-cpu", "1", "-shuffle", "on")
+		return everything, nil
+	case rootPass:
+		// The packages share the loop devices. Their parallel tests mostly wait for emulated links.
+		selected.flags = append(selected.flags, "-tags", "root", "-parallel", "8")
+		selected.commands = selectTests(r.tests, func(t sourceTest) bool { return t.constraint == rootBuild })
+		return selected, nil
+	}
+	rec, err := loadRecord(r.dir)
+	if err != nil {
+		return plan{}, err
+	}
+	rec.passes = map[pass]*passResults{quickPass: rec.passes[quickPass]} // a repeated pass runs the same tests
+	selected.commands = selectTests(r.tests, func(t sourceTest) bool {
+		return t.constraint == everyBuild && len(rec.gapsOf(t)) > 0 && (rec.tierOf(t) == tier.MeasuredTier) == (p == measuredPass)
+	})
+	if p == fullPass {
+		selected.workers = packagesAtOnce() - 1
+	}
+	return selected, nil
+}
+
+// packages returns the directories that have tests without a build tag.
+func (r *runner) packages() (dirs []string) {
+	for _, t := range r.tests {
+		if t.constraint == everyBuild && !slices.Contains(dirs, t.dir) {
+			dirs = append(dirs, t.dir)
+		}
+	}
+	return dirs
+}
+
+// selectTests returns the arguments of one command for each package with selected tests. The packages
+// with the most tests come first, because they tend to take the longest.
+func selectTests(tests []sourceTest, selected func(sourceTest) bool) (commands [][]string) {
+	names := map[string][]string{}
+	for _, t := range tests {
+		if selected(t) {
+			names[t.dir] = append(names[t.dir], t.name)
+		}
+	}
+	byCount := func(a, b string) int { return cmp.Or(len(names[b])-len(names[a]), cmp.Compare(a, b)) }
+	for _, dir := range slices.SortedFunc(maps.Keys(names), byCount) {
+		commands = append(commands, []string{"-run", "^(" + strings.Join(names[dir], "|") + ")$", dir})
+	}
+	return commands
+}

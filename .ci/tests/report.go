@@ -1,0 +1,88 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"text/tabwriter"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+// summary says how many tests have not run in their full form, and how to run them.
+func (r *runner) summary(rec *record) error {
+	complete, leftOut := 0, map[string]int{} // by the rest of the line
+	for _, t := range r.tests {
+		if gaps := rec.gapsOf(t); len(gaps) > 0 {
+			leftOut[rec.describeGap(t, gaps[0])]++
+		} else if t.constraint != otherSystem {
+			complete++
+		}
+	}
+	fmt.Fprintf(r.out, "\n%s passed in full. Left out:\n", count(complete, "test"))
+	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
+	for _, line := range slices.Sorted(maps.Keys(leftOut)) {
+		fmt.Fprintf(w, "%6d\t%s\n", leftOut[line], line)
+	}
+	if rec.passes[racePass] == nil {
+		fmt.Fprint(w, "\tthe race detector\tmake race\n")
+	}
+	fmt.Fprint(w, "\tlint, fuzzing, containers and packages\tsudo .ci/run\n")
+	return w.Flush()
+}
+
+// describeGap returns what was left out and how to run it, separated by a tab.
+func (rec *record) describeGap(t sourceTest, g gap) string {
+	switch declared := rec.tierOf(t); {
+	case g.kind == failed:
+		return "failed\tsee above"
+	case declared == tier.RootTier && g.kind == notRun:
+		return "in the root tier\tsudo make root"
+	case g.kind == notRun:
+		return "ran in no pass\tcheck TESTFLAGS and the build constraints"
+	case declared == tier.MeasuredTier && rec.passes[measuredPass] == nil, declared == tier.FullTier && rec.passes[fullPass] == nil:
+		return fmt.Sprintf("in the %s tier\tmake test-all", declared)
+	case g.kind == sampled:
+		return "ran only a sample\tmake test-all"
+	}
+	return "skipped\t" + g.reason
+}
+
+// slowestCount is the number of packages, and of tests, that slowest lists.
+const slowestCount = 15
+
+// slowest lists the slowest packages and tests of all passes.
+func (r *runner) slowest(rec *record) error {
+	type row struct {
+		seconds float64
+		pass    pass
+		name    string
+	}
+	var packages, tests []row
+	for p, results := range rec.passes {
+		for pkg, seconds := range results.packages {
+			packages = append(packages, row{seconds, p, shortName(pkg)})
+		}
+		for id, res := range results.tests {
+			tests = append(tests, row{res.seconds, p, id.String()})
+		}
+	}
+	list := func(title string, rows []row) {
+		slices.SortFunc(rows, func(a, b row) int { return cmp.Or(cmp.Compare(b.seconds, a.seconds), cmp.Compare(a.name, b.name)) })
+		fmt.Fprintf(r.out, "\nThe slowest %s:\n", title)
+		for _, row := range rows[:min(len(rows), slowestCount)] {
+			fmt.Fprintf(r.out, "%5.0fs  %-8s  %s\n", row.seconds, row.pass, row.name)
+		}
+	}
+	list("packages", packages)
+	list("tests", tests)
+	return nil
+}
+
+func count(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

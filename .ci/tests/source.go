@@ -1,0 +1,112 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/build"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// testID identifies a top-level test.
+type testID struct {
+	pkg  string // import path
+	name string
+}
+
+// String returns the directory and the name.
+func (id testID) String() string { return shortName(id.pkg) + " " + id.name }
+
+func shortName(pkg string) string {
+	return strings.TrimPrefix(pkg, "github.com/bucket-relay/bucket-relay/")
+}
+
+// constraint says which builds contain a test's file.
+type constraint int
+
+const (
+	everyBuild  constraint = iota
+	rootBuild              // needs the build tag root
+	otherSystem            // is for another operating system
+	noBuild                // has a build constraint that no pass satisfies
+)
+
+// sourceTest is a test function in the source.
+type sourceTest struct {
+	testID
+	dir        string // relative to the root, as an argument for go test
+	constraint constraint
+}
+
+var (
+	moduleLine = regexp.MustCompile(`(?m)^module (\S+)`)
+	testName   = regexp.MustCompile(`^(Test|Fuzz)($|\P{Ll})`)
+)
+
+// findTests lists the tests below root. It reads the files instead of asking go list, so it also finds the
+// tests that the go command would ignore.
+func findTests(root string) ([]sourceTest, error) {
+	goMod, err := os.ReadFile(filepath.Join(root, "go.mod"))
+	module := moduleLine.FindSubmatch(goMod)
+	if err != nil || module == nil {
+		return nil, fmt.Errorf("%s has no readable go.mod; run this in the root of the repository", root)
+	}
+	var tests []sourceTest
+	err = fs.WalkDir(os.DirFS(root), ".", func(file string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && (entry.Name() == "testdata" || slices.Contains([]string{".git", "bin", "dist"}, file)):
+			return fs.SkipDir
+		case entry.IsDir() || !strings.HasSuffix(file, "_test.go"):
+			return nil
+		}
+		names, err := testsInFile(filepath.Join(root, file))
+		dir, c := path.Dir(file), constraintOf(filepath.Join(root, file))
+		for _, name := range names {
+			tests = append(tests, sourceTest{testID{path.Join(string(module[1]), dir), name}, "./" + dir, c})
+		}
+		return err
+	})
+	return tests, err
+}
+
+func testsInFile(file string) ([]string, error) {
+	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, decl := range parsed.Decls {
+		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name) {
+			names = append(names, f.Name.Name)
+		}
+	}
+	return names, nil
+}
+
+func constraintOf(file string) constraint {
+	matches := func(system string, tags ...string) bool {
+		ctx := build.Default
+		ctx.GOOS, ctx.BuildTags = system, tags
+		ok, err := ctx.MatchFile(filepath.Split(file))
+		return ok && err == nil
+	}
+	switch {
+	case matches(runtime.GOOS):
+		return everyBuild
+	case matches(runtime.GOOS, "root"):
+		return rootBuild
+	case matches("linux", "root") || matches("darwin", "root") || matches("windows", "root"):
+		return otherSystem
+	}
+	return noBuild
+}
