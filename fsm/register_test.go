@@ -197,7 +197,7 @@ func TestAddresses(t *testing.T) {
 		if err := CheckAddress(good); err != nil {
 			t.Errorf("%q: %v", good, err)
 		}
-		if !addressForm.MatchString(good) {
+		if !addressForm().MatchString(good) {
 			t.Errorf("a snapshot with address %q would be rejected", good)
 		}
 	}

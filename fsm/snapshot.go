@@ -233,7 +233,7 @@ func (c Collector) check() error {
 			return fmt.Errorf("token %w", err)
 		}
 	}
-	if !addressForm.MatchString(c.Address) {
+	if !addressForm().MatchString(c.Address) {
 		return fmt.Errorf("collector %s has the invalid address %.100q", c.ID, c.Address)
 	}
 	if c.Port < 1 || c.Port > maxPort || c.State != StateActive && c.State != StateDraining {

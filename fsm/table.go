@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -154,8 +155,10 @@ var (
 	errNoHost = errors.New("neither an IP address nor a host name")
 	hostForm  = regexp.MustCompile(`^([A-Za-z0-9_-]+\.)*[A-Za-z0-9_-]+\.?$`)
 	// addressForm matches a superset of the addresses that CheckAddress accepts.
-	addressForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
-	zoneForm    = regexp.MustCompile(`^[A-Za-z0-9_.-]*$`)
+	addressForm = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+		return regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
+	})
+	zoneForm = regexp.MustCompile(`^[A-Za-z0-9_.-]*$`)
 	// Resolvers interpret 127.1, 0x7f000001 and 127.0.0.010 as addresses, but inconsistently. As in
 	// the URL standard, a name that ends in a number is rejected, so that each address has one
 	// form.

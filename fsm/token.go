@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -86,7 +87,9 @@ const (
 	maxCreatorBytes = 200 // bytes
 )
 
-var scopeForm = regexp.MustCompile(`^[a-z]{1,20}(:(\*|[A-Za-z0-9][A-Za-z0-9._:-]{0,99}))?$`)
+var scopeForm = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+	return regexp.MustCompile(`^[a-z]{1,20}(:(\*|[A-Za-z0-9][A-Za-z0-9._:-]{0,99}))?$`)
+})
 
 // Check validates a token as TokenPut would at the given time.
 func (t Token) Check(at time.Time) error {
@@ -105,7 +108,7 @@ func (t Token) check() error {
 		return fail(ErrInvalid, "%d scopes, want 1 to %d", len(t.Scopes), maxScopes)
 	}
 	for _, scope := range t.Scopes {
-		if !scopeForm.MatchString(scope) {
+		if !scopeForm().MatchString(scope) {
 			return fail(ErrInvalid, "scope %.100q", scope)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -261,11 +262,13 @@ func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, err
 	return out, nil
 }
 
-var hostForm = regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
+var hostForm = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+	return regexp.MustCompile(`^[A-Za-z0-9_:.%-]{1,253}$`)
+})
 
 // isHost reports whether s could be an IP address or a host name. It is less strict than CheckHost,
 // because one address that an older node accepted would otherwise invalidate the whole table.
-func isHost(s string) bool { return hostForm.MatchString(s) }
+func isHost(s string) bool { return hostForm().MatchString(s) }
 
 // FindCollector returns the collector with the given id, and the name of its cluster.
 func (c Clusters) FindCollector(id string) (cluster string, found ClusterCollector, listed bool) {

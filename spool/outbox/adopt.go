@@ -42,7 +42,7 @@ func (a *adopter) load(dead disk.Dir, newQueue queueMaker, log *slog.Logger) err
 	a.remaining.Store(true)
 	a.queues = append(a.queues, newQueue("", old, v1Claims))
 	return disk.Each(old, func(e disk.Entry) error {
-		if !e.Type.IsDir() || e.Name[0] != '@' || !validName.MatchString(e.Name[1:]) {
+		if !e.Type.IsDir() || e.Name[0] != '@' || !validName().MatchString(e.Name[1:]) {
 			return nil
 		}
 		d, err := old.Sub(e.Name, false)

@@ -127,7 +127,9 @@ func (l *diskBacklog) before(k fileKey, now bool) bool {
 }
 
 // validName matches valid collector ids and cluster names, which become part of directory names.
-var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
+var validName = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+	return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$`)
+})
 
 // QueueName returns the name of the queue for a collector of a cluster. With an empty collector, it
 // names the queue that any collector of the cluster may serve.
@@ -136,7 +138,7 @@ func QueueName(cluster, collector string) string { return cluster + "@" + collec
 // CutQueueName splits a queue name into its parts and reports whether it is valid.
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
-	return cluster, collector, ok && validName.MatchString(cluster) && (collector == "" || validName.MatchString(collector))
+	return cluster, collector, ok && validName().MatchString(cluster) && (collector == "" || validName().MatchString(collector))
 }
 
 // queueMaker is newQueue for one outbox.

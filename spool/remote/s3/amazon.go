@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -14,15 +15,17 @@ import (
 // knownSetting matches the settings of a profile that this package reads, and the settings of the AWS CLI and
 // of common login tools that cannot select a store. It lacks endpoint_url, which gets here only if it
 // is empty.
-var knownSetting = regexp.MustCompile(`^(region|services|ca_bundle|output|credential_process|credential_source|source_profile|role_arn|role_session_name|` +
-	`external_id|duration_seconds|mfa_serial|web_identity_token_file|login_session|max_attempts|retry_mode|defaults_mode|parameter_validation|tcp_keepalive|` +
-	`aws_(access_key_id|secret_access_key|session_token|security_token|account_id)|use_(dualstack|fips)_endpoint|ignore_configured_endpoint_urls|` +
-	`request_checksum_calculation|response_checksum_validation|disable_request_compression|request_min_compression_size_bytes|disable_host_prefix_injection|` +
-	`account_id_endpoint_mode|endpoint_discovery_enabled|sts_regional_endpoints|auth_scheme_preference|sigv4a_signing_region_set|sdk_ua_app_id|` +
-	`toolkit_artifact_guid|\w*(expiration|expires|expiry)|(cli|csm|sso|granted|x|metadata_service|ec2_metadata)_\w+|` +
-	`s3[._](addressing_style|signature_version|use_(accelerate|dualstack)_endpoint|use_arn_region|us_east_1_regional_endpoint|payload_signing_enabled|` +
-	`(s3_)?disable_\w+|max_(concurrent_requests|queue_size|bandwidth)|multipart_(threshold|chunksize)|preferred_transfer_client|target_bandwidth|io_chunksize|` +
-	`should_stream|disk_throughput|direct_io))$`)
+var knownSetting = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+	return regexp.MustCompile(`^(region|services|ca_bundle|output|credential_process|credential_source|source_profile|role_arn|role_session_name|` +
+		`external_id|duration_seconds|mfa_serial|web_identity_token_file|login_session|max_attempts|retry_mode|defaults_mode|parameter_validation|tcp_keepalive|` +
+		`aws_(access_key_id|secret_access_key|session_token|security_token|account_id)|use_(dualstack|fips)_endpoint|ignore_configured_endpoint_urls|` +
+		`request_checksum_calculation|response_checksum_validation|disable_request_compression|request_min_compression_size_bytes|disable_host_prefix_injection|` +
+		`account_id_endpoint_mode|endpoint_discovery_enabled|sts_regional_endpoints|auth_scheme_preference|sigv4a_signing_region_set|sdk_ua_app_id|` +
+		`toolkit_artifact_guid|\w*(expiration|expires|expiry)|(cli|csm|sso|granted|x|metadata_service|ec2_metadata)_\w+|` +
+		`s3[._](addressing_style|signature_version|use_(accelerate|dualstack)_endpoint|use_arn_region|us_east_1_regional_endpoint|payload_signing_enabled|` +
+		`(s3_)?disable_\w+|max_(concurrent_requests|queue_size|bandwidth)|multipart_(threshold|chunksize)|preferred_transfer_client|target_bandwidth|io_chunksize|` +
+		`should_stream|disk_throughput|direct_io))$`)
+})
 
 // checkAmazonIsMeant returns an error if anything suggests that the operator has tried to select
 // another store. It applies when no endpoint is configured.
@@ -33,7 +36,7 @@ func (p profile) checkAmazonIsMeant(region string) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.settings)) {
-		if !knownSetting.MatchString(name) && !isForAnotherService(name) && name+p.settings[name] != "s3" {
+		if !knownSetting().MatchString(name) && !isForAnotherService(name) && name+p.settings[name] != "s3" {
 			return fmt.Errorf("the setting %.60q in the AWS profile %s is unknown or empty", name, p.name)
 		}
 	}
@@ -113,5 +116,5 @@ func (p profile) notFound() error {
 // isForAnotherService reports whether a setting is nested under a service other than S3.
 func isForAnotherService(name string) bool {
 	service, _, isNested := strings.Cut(name, ".")
-	return isNested && !strings.HasPrefix(service, "s3") && service != "endpoint_url" && !knownSetting.MatchString(service) || service == "s3_control"
+	return isNested && !strings.HasPrefix(service, "s3") && service != "endpoint_url" && !knownSetting().MatchString(service) || service == "s3_control"
 }

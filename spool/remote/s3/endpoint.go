@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 	"github.com/minio/minio-go/v7/pkg/signer"
@@ -29,7 +30,9 @@ type endpoint struct {
 type route struct{ host, region string }
 
 var (
-	regionName = regexp.MustCompile(`^[\w-]{1,63}$`)
+	regionName = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+		return regexp.MustCompile(`^[\w-]{1,63}$`)
+	})
 	// amazonRegion has the patterns of all partitions of AWS.
 	amazonRegion = regexp.MustCompile(`^(?:[a-z]{2}|us-gov|eusc-[a-z]+|[a-z]{2}-iso[a-z]?)-(?:central|(?:north|south)?(?:east|west)?)-[1-9]\d?$`)
 	// regionalHost matches the ordinary endpoints of Amazon S3, which have a dual-stack equivalent.
@@ -40,7 +43,7 @@ var (
 
 // validRegion returns "" for a name that is not safe to use in a host name.
 func validRegion(name string) string {
-	if name = strings.TrimSpace(name); regionName.MatchString(name) {
+	if name = strings.TrimSpace(name); regionName().MatchString(name) {
 		return name
 	}
 	return ""

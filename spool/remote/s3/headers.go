@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 const (
@@ -23,9 +24,11 @@ var (
 	headerValue = regexp.MustCompile(`^[ -~]+$`)
 	// reservedHeader matches the headers that this package sets, and the headers that would make the store
 	// keep something other than the file.
-	reservedHeader = regexp.MustCompile(`^(Authorization|Host|Connection|Expect|Transfer-Encoding|Trailer|Upgrade|Range|If-.*|Content-(Length|Md5|Range)|` +
-		`X-Amz-(Date|Content-Sha256|Decoded-Content-Length|Security-Token|Trailer|(Sdk-)?Checksum-.*|Copy-Source.*|Rename-Source.*|Write-Offset-Bytes|` +
-		`Meta-Relay-Fingerprint|Meta-Snowball-Auto-Extract)|X-Goog-Copy-Source.*)$`)
+	reservedHeader = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, to keep the start of a command short
+		return regexp.MustCompile(`^(Authorization|Host|Connection|Expect|Transfer-Encoding|Trailer|Upgrade|Range|If-.*|Content-(Length|Md5|Range)|` +
+			`X-Amz-(Date|Content-Sha256|Decoded-Content-Length|Security-Token|Trailer|(Sdk-)?Checksum-.*|Copy-Source.*|Rename-Source.*|Write-Offset-Bytes|` +
+			`Meta-Relay-Fingerprint|Meta-Snowball-Auto-Extract)|X-Goog-Copy-Source.*)$`)
+	})
 	// objectHeader matches the headers that describe an object. S3 accepts them only when it creates one.
 	objectHeader = regexp.MustCompile(`^(X-Amz-.*|X-Goog-.*|Content-.*|Cache-Control|Expires)$`)
 )
@@ -56,7 +59,7 @@ func parseHeaders(cfg Config) (headers, error) {
 			return nil, errors.New("--header must have the form 'Name: value'")
 		case !headerValue.MatchString(value):
 			return nil, fmt.Errorf("the header %s needs a value of printable ASCII characters", name)
-		case reservedHeader.MatchString(name):
+		case reservedHeader().MatchString(name):
 			return nil, fmt.Errorf("--header cannot set %s, because a correct transfer depends on that header", name)
 		case h[name] != "":
 			return nil, fmt.Errorf("the header %s is set twice", name)
