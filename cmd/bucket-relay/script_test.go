@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // scriptTimeout limits how long a script waits for a condition.
@@ -34,20 +36,35 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", strconv.Itoa(4*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)
 	}
-	testscript.Main(m, map[string]func(){"bucket-relay": main})
+	testscript.Main(m, map[string]func(){"bucket-relay": main, repeaterName: repeaterMain})
 }
 
 // TestScripts runs testdata/script/*.txtar. The scripts can use scriptCommands in addition to the
 // built-in commands of testscript.
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { runScripts(t, "script") }
+
+// TestSlowScripts runs the scripts that are slow or need Node.js.
+func TestSlowScripts(t *testing.T) {
+	tier.Full(t)
+	runScripts(t, "slowscript")
+}
+
+func runScripts(t *testing.T, dir string) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
-		Dir: filepath.Join("testdata", "script"),
+		Dir: filepath.Join("testdata", dir),
 		Setup: func(env *testscript.Env) error {
 			for _, name := range []string{addrVar, "BUCKET_RELAY_CONFIG", "STATE_DIRECTORY"} {
 				env.Setenv(name, "")
 			}
 			env.Setenv("HOME", env.WorkDir)
+			r := &repeater{}
+			env.Values[repeaterName] = r
+			env.Defer(func() {
+				if err := r.stop(); err != nil {
+					env.T().Fatal(err)
+				}
+			})
 			return nil
 		},
 		Cmds:                scriptCommands,
@@ -121,20 +138,42 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern := regexp.MustCompile("(?m)" + strings.Join(args[:dash], " "))
 	program := args[dash+1:]
-	var stdout, stderr bytes.Buffer
+	var env []string
+	for _, name := range []string{"PATH", "HOME", addrVar} {
+		env = append(env, name+"="+ts.Getenv(name))
+	}
+	try := func() attempt { return runOnce(ts.MkAbs("."), env, program) }
+	if variables, args, ok := parseRelayCommand(program); ok {
+		r := ts.Value(repeaterName).(*repeater)
+		try = func() attempt { return r.run(ts, invocation{ts.MkAbs("."), slices.Concat(env, variables), args}) }
+	}
+	var last attempt
 	poll(ts, strings.Join(program, " "), func() (string, bool) {
-		stdout.Reset()
-		stderr.Reset()
-		cmd := exec.Command(program[0], program[1:]...)
-		cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), &stdout, &stderr
-		for _, name := range []string{"PATH", "HOME", addrVar} {
-			cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
-		}
-		err := cmd.Run()
-		return stdout.String() + stderr.String(), (err != nil) == neg && pattern.MatchString(stdout.String())
+		last = try()
+		return last.Stdout + last.Stderr, last.Failed == neg && pattern.MatchString(last.Stdout)
 	})
-	fmt.Fprint(ts.Stdout(), stdout.String())
-	fmt.Fprint(ts.Stderr(), stderr.String())
+	fmt.Fprint(ts.Stdout(), last.Stdout)
+	fmt.Fprint(ts.Stderr(), last.Stderr)
+}
+
+// parseRelayCommand splits a command line of the form [env NAME=VALUE…] bucket-relay ARG….
+func parseRelayCommand(program []string) (variables, args []string, ok bool) {
+	i := slices.Index(program, "bucket-relay")
+	switch {
+	case i == 0:
+		return nil, program[1:], true
+	case i > 0 && program[0] == "env":
+		return program[1:i], program[i+1:], true
+	}
+	return nil, nil, false
+}
+
+func runOnce(dir string, env, program []string) attempt {
+	var stdout, stderr strings.Builder
+	cmd := exec.Command(program[0], program[1:]...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, env, &stdout, &stderr
+	err := cmd.Run()
+	return attempt{stdout.String(), stderr.String(), err != nil}
 }
 
 // arrives FILE SAME waits until FILE exists and has the content of SAME.
@@ -159,9 +198,7 @@ func leaves(ts *testscript.TestScript, neg bool, args []string) {
 func poll(ts *testscript.TestScript, what string, check func() (string, bool)) {
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
-	ticker := time.NewTicker(30 * time.Millisecond)
-	defer ticker.Stop()
-	for {
+	for interval := 20 * time.Millisecond; ; interval = min(interval*3/2, 200*time.Millisecond) {
 		last, ok := check()
 		if ok {
 			return
@@ -169,7 +206,7 @@ func poll(ts *testscript.TestScript, what string, check func() (string, bool)) {
 		select {
 		case <-ctx.Done():
 			ts.Fatalf("timed out waiting for %s; last state:\n%s", what, last)
-		case <-ticker.C:
+		case <-time.After(interval):
 		}
 	}
 }
