@@ -1,16 +1,15 @@
 // Package pagetest drives a headless browser for tests of web pages.
 //
-// [Open] starts a [Browser], or skips the test if Chromium is not installed. If the environment
-// variable BUCKET_DEMO_SHOTS names a directory, screenshots are saved there.
+// [Open] returns a [Browser], or skips the test if Chromium is not installed. Such tests are in the full
+// tier. They run side by side in one Chromium, each with its own window, storage and connections. If the
+// environment variable BUCKET_DEMO_SHOTS names a directory, screenshots are saved there.
 package pagetest
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -26,10 +25,14 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// testTimeout limits the lifetime of a browser.
-const testTimeout = 90 * time.Second
+// These limits only end a test that hangs, so they are generous enough for a busy machine.
+const (
+	testTimeout = 5 * time.Minute // the lifetime of a Browser
+	waitTimeout = time.Minute     // one call of Want
+)
 
 // shotsEnv is the environment variable that names the directory for screenshots.
 const shotsEnv = "BUCKET_DEMO_SHOTS"
@@ -45,70 +48,40 @@ type Browser struct {
 	requests []string // URLs
 }
 
-// Open starts a browser, which ends with the test. It skips the test with -short or if no browser is
-// installed.
+// Open puts the test in the full tier, calls t.Parallel, and opens a window that closes with the test. It
+// skips the test if no browser is installed, and under the race detector.
 func Open(t *testing.T) *Browser {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("browser tests do not run with -short")
-	}
-	path := findBrowser()
-	if path == "" {
-		t.Skip("no browser: none of chromium, chromium-browser, google-chrome is in PATH")
-	}
-	profile := filepath.Join(t.TempDir(), "profile")
-	t.Cleanup(func() { removeProfile(t, profile) })
-	options := append([]chromedp.ExecAllocatorOption{}, chromedp.DefaultExecAllocatorOptions[:]...)
-	options = append(options, chromedp.ExecPath(path), chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(40*time.Second))
-	if os.Getuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // Chromium does not run as root with a sandbox
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	tier.Full(t)
+	tier.NoRace(t)
+	browser := shared.acquire(t) // before the test pauses, so that the browser lasts for all parallel tests
+	t.Parallel()
+	return openWindow(browser, t)
+}
+
+// OpenMeasured is like [Open] for a test in the measured tier. It does not call t.Parallel.
+func OpenMeasured(t *testing.T) *Browser {
+	t.Helper()
+	tier.Measured(t)
+	return openWindow(shared.acquire(t), t)
+}
+
+func openWindow(browser context.Context, t *testing.T) *Browser {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(browser, testTimeout)
 	t.Cleanup(cancel)
-	alloc, end := chromedp.NewExecAllocator(ctx, options...)
-	t.Cleanup(end)
 	b := &Browser{t: t}
-	var closePage context.CancelFunc
-	b.ctx, closePage = chromedp.NewContext(alloc, chromedp.WithListener(b.recordEvent))
-	t.Cleanup(closePage) // waits for the browser
+	var closeWindow context.CancelFunc
+	b.ctx, closeWindow = chromedp.NewContext(ctx, chromedp.WithNewBrowserContext(), chromedp.WithListener(b.recordEvent))
+	t.Cleanup(closeWindow)
 	if _, err := chromedp.Call(b.ctx, network.Enable, network.EnableParams{}); err != nil {
-		t.Fatalf("start %s: %v", path, err)
+		t.Fatalf("open a window: %v", err)
+	}
+	// The page must keep the focus when another test opens a window.
+	if _, err := chromedp.Call(b.ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}); err != nil {
+		t.Fatal(err)
 	}
 	return b
-}
-
-func findBrowser() string {
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	return ""
-}
-
-// removeProfile removes a browser's profile directory. It retries, because the browser's processes may
-// still write to the directory while they exit.
-func removeProfile(t *testing.T, profile string) {
-	t.Helper()
-	nodetest.Within(t, 20*time.Second, "the browser's profile is removed", func() (bool, string) {
-		if p := findProcess(profile); p != "" {
-			return false, "the browser is still running: " + p
-		}
-		err := os.RemoveAll(profile)
-		return err == nil, fmt.Sprint(err)
-	})
-}
-
-// findProcess returns the command line of a process that uses the profile. It returns "" if there is
-// no such process, or no /proc.
-func findProcess(profile string) string {
-	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, line := range lines {
-		if raw, err := os.ReadFile(line); err == nil && bytes.Contains(raw, []byte(profile)) {
-			return strings.ReplaceAll(string(raw), "\x00", " ")
-		}
-	}
-	return ""
 }
 
 // WaitFor polls problem until it returns "". If the limit passes first, the test fails with the last
@@ -165,12 +138,17 @@ func (b *Browser) Visit(addr string, width, height int64) {
 // Want waits until a JavaScript expression is true in the page. what describes it if the test fails.
 func (b *Browser) Want(what, expression string) {
 	b.t.Helper()
-	nodetest.Within(b.t, 20*time.Second, what, func() (bool, string) {
+	start := time.Now()
+	nodetest.Within(b.t, waitTimeout, what, func() (bool, string) {
 		isTrue, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("Boolean("+expression+")"))
 		if err == nil && isTrue {
 			return true, ""
 		}
-		return false, fmt.Sprintf("%s is false (error: %v)\npage: %s", expression, err, b.Text())
+		state := fmt.Sprintf("%s is false (error: %v)", expression, err)
+		if time.Since(start) > waitTimeout { // reading the text is expensive, and only a failure prints it
+			state += "\npage: " + b.Text()
+		}
+		return false, state
 	})
 }
 
