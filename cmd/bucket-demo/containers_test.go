@@ -20,6 +20,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/page"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // containersVar enables the container test, which uses fixed container names such as n1 and the
@@ -29,6 +30,8 @@ const containersVar = "BUCKET_DEMO_CONTAINERS"
 // The chart keeps updating while containers are stopped, killed or disconnected. In the end, every
 // accepted report is in the warehouse. Only the loss of a node's volumes may repeat a report.
 func TestContainersLoseNothing(t *testing.T) {
+	tier.Full(t)
+	tier.NoRace(t)
 	c := startContainers(t)
 	nodes := []string{"n1", "n2", "n3"}
 	c.step("n2 destroyed with its volumes", func() {
@@ -139,7 +142,7 @@ func startContainers(t *testing.T) *containers {
 func composeCommand(t *testing.T) []string {
 	t.Helper()
 	if os.Getenv(containersVar) == "" {
-		t.Skip("the containers are tested by `make containers`")
+		t.Skipf("needs docker: set %s=1", containersVar)
 	}
 	if out, err := exec.Command("docker", "version").CombinedOutput(); err != nil {
 		t.Skipf("docker is unavailable: %v\n%s", err, out)

@@ -19,13 +19,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
+// managerChildVar is the environment variable that makes the test binary run managerChildMain.
 const managerChildVar = "BUCKET_DEMO_TEST_CHILD"
 
-// TestControlChild is not a test. It is the child process that the other tests manage.
-func TestControlChild(t *testing.T) {
-	if os.Getenv(managerChildVar) == "" {
-		t.Skip("only as a child")
-	}
+// managerChildMain is the child process that the tests manage.
+func managerChildMain() {
 	_, _ = os.Stdout.WriteString("out of the child\n")
 	_, _ = os.Stderr.WriteString("err of the child\n")
 	<-time.After(time.Hour) // blocking without a timer would be reported as a deadlock
@@ -36,7 +34,7 @@ func mustManage(t *testing.T) string {
 	t.Helper()
 	child := func(name string) manager.Spec {
 		return manager.Spec{
-			Name: name, Command: []string{os.Args[0], "-test.run=^TestControlChild$"}, Env: []string{managerChildVar + "=1"},
+			Name: name, Command: []string{os.Args[0]}, Env: []string{managerChildVar + "=1"},
 		}
 	}
 	m, err := manager.Open(manager.Config{

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // asDemo is the environment variable that makes the test binary act as bucket-demo.
@@ -22,6 +23,10 @@ const asDemo = "BUCKET_DEMO_TEST_AS_DEMO"
 func TestMain(m *testing.M) {
 	if os.Getenv(asDemo) != "" {
 		main()
+	}
+	if os.Getenv(managerChildVar) != "" {
+		managerChildMain()
+		return
 	}
 	// The demo tests mostly wait for restarts, so more of them can run than there are cores.
 	if err := flag.Set("test.parallel", "4"); err != nil {
@@ -58,9 +63,13 @@ func await(t *testing.T, limit time.Duration, check func(context.Context) error)
 	})
 }
 
-// relayBinary builds bucket-relay, once for all tests.
+// relayBinary returns the path in BUCKET_RELAY_BINARY. Without that variable it builds bucket-relay, once
+// for all tests.
 func relayBinary(t *testing.T) string {
 	t.Helper()
+	if path := os.Getenv("BUCKET_RELAY_BINARY"); path != "" {
+		return path
+	}
 	path, err := buildRelay()
 	if err != nil {
 		t.Fatal(err)
@@ -81,8 +90,11 @@ var buildRelay = sync.OnceValues(func() (string, error) {
 	if runtime.GOOS == "windows" {
 		path += ".exe"
 	}
-	out, err := exec.Command("go", "build", "-o", path, "github.com/bucket-relay/bucket-relay/cmd/bucket-relay").CombinedOutput()
-	if err != nil {
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", path, "github.com/bucket-relay/bucket-relay/cmd/bucket-relay")
+	if tier.UnderRace() {
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // only the detector needs cgo, and without it the packages are cached
+	}
+	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	return path, nil

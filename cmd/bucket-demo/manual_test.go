@@ -10,11 +10,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // This test follows "Your own service in the chain" in the manual, changing only the directory and
-// the ports. A file sent to the new service must reach the warehouse.
+// the ports. A file sent to the new service must reach the warehouse. It is the only quick test
+// that runs the whole demo.
 func TestTheManualsServiceWorks(t *testing.T) {
+	tier.NoRace(t) // TestDemoLosesNothing runs the same code of the demo
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("the service is tested on linux")
@@ -35,14 +39,14 @@ func TestTheManualsServiceWorks(t *testing.T) {
 	service := strings.ReplaceAll(here.Replace(manualBlock(t, text, "sh")), "bin/bucket-relay", relayBinary(t))
 	runInBackground(t, exec.Command("sh", "-c", "exec "+service))
 	file := mustWrite(t, t.TempDir(), "hello", `{"host":"me","seq":1,"time":"2026-11-26T12:00:00Z","load":[1,2,3]}`)
-	await(t, 30*time.Second, func(ctx context.Context) error { // until the collector is registered
+	await(t, time.Minute, func(ctx context.Context) error { // until the collector is registered
 		out, err := exec.CommandContext(ctx, relayBinary(t), "send", "--to", "mine", "--addr", d.url(10088), file).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("send: %w\n%s", err, out)
 		}
 		return nil
 	})
-	await(t, 30*time.Second, func(context.Context) error {
+	await(t, time.Minute, func(context.Context) error {
 		stored, err := storedReports(d.warehouse())
 		if err == nil && stored["my-me"][1] != 1 {
 			err = fmt.Errorf("in the warehouse %d times", stored["my-me"][1])

@@ -2,20 +2,53 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
 	"github.com/bucket-relay/bucket-relay/httpapi/pagetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// downWithin is how long a stopped node may still be shown as up.
-const downWithin = 2 * time.Second
+const (
+	readyWithin = 10 * time.Second // how long the demo may take to start
+	downWithin  = 2 * time.Second  // how long a stopped node may still be shown as up
+)
 
-// hasMachineAlone reports whether no other tests are running. Time limits are enforced only then.
-func hasMachineAlone() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
+// nodeIs returns an expression that is true if both outboxes and both inboxes of a node have the status.
+func nodeIs(name, status string) string {
+	return fmt.Sprintf(`document.querySelectorAll('[data-node="%s"][data-status="%s"]').length === 4`, name, status)
+}
+
+func TestDemoStartsSoon(t *testing.T) {
+	tier.Measured(t)
+	for _, static := range []bool{false, true} {
+		d := startDemo(t, static)
+		if d.startup > readyWithin {
+			t.Errorf("static %t: startup took %s, want at most %s", static, d.startup, readyWithin)
+		}
+		d.stop()
+	}
+}
+
+func TestPageShowsAStoppedNodeSoon(t *testing.T) {
+	b := pagetest.OpenMeasured(t)
+	d := startDemo(t, false)
+	b.Scheme("light", "no-preference")
+	b.Visit(d.url(portPage)+"/", 1280, 800)
+	for i := range d.nodes {
+		b.Want("a node", nodeIs(d.nodeName(i), "ok"))
+	}
+	if _, err := d.client.Change(t.Context(), manager.Stop, "n2"); err != nil {
+		t.Fatal(err)
+	}
+	stopped := time.Now()
+	b.Want("a node that is down", nodeIs("n2", "down"))
+	if took := time.Since(stopped); took > downWithin {
+		t.Errorf("the stopped node was shown as down after %s, want %s", took, downWithin)
+	}
+}
 
 // With a real demo, the chart keeps updating while a node is down. The node is shown as down and
 // recovers.
@@ -24,9 +57,6 @@ func TestPageOfTheDemo(t *testing.T) {
 	d := startDemo(t, false)
 	b.Scheme("light", "no-preference")
 	b.Visit(d.url(portPage)+"/", 1280, 800)
-	nodeIs := func(name, status string) string { // for both outboxes and both inboxes
-		return fmt.Sprintf(`document.querySelectorAll('[data-node="%s"][data-status="%s"]').length === 4`, name, status)
-	}
 	for i := range d.nodes {
 		b.Want("a node", nodeIs(d.nodeName(i), "ok"))
 	}
@@ -43,11 +73,7 @@ func TestPageOfTheDemo(t *testing.T) {
 	if _, err := d.client.Change(t.Context(), manager.Stop, "n2"); err != nil { // unlike Kill, Stop does not restart it
 		t.Fatal(err)
 	}
-	stopped := time.Now()
 	b.Want("a node that is down", nodeIs("n2", "down"))
-	if took := time.Since(stopped); hasMachineAlone() && took > downWithin {
-		t.Errorf("the stopped node was shown as down after %s, want %s", took, downWithin)
-	}
 	more()
 	b.Want("deliveries that avoid n2", `!document.querySelector('.end.moving[data-node="n2"]')`)
 	b.Shot("demo-without-n2")
@@ -66,8 +92,6 @@ func TestPageOfTheDemo(t *testing.T) {
 
 // The page counts the unread reports of a destroyed node as missing, until its replacement has received them.
 func TestPageShowsThatADestroyedNodeLosesNothing(t *testing.T) {
-	t.Parallel()
-	relayBinary(t) // build first, because the browser's lifetime is limited
 	b := pagetest.Open(t)
 	d := startDemo(t, false)
 	if !d.retainsFiles() {

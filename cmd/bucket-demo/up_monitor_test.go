@@ -10,10 +10,12 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The terminal shows the URL and process events. All other output is available from the logs command.
 func TestUpPrintsOnlyURLsAndProcessEvents(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	d := startDemo(t, false)
 	awaitTerminal := func(text string) string {
@@ -53,6 +55,7 @@ func TestUpPrintsOnlyURLsAndProcessEvents(t *testing.T) {
 }
 
 func TestUpVerbosePrintsProcessOutput(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	d := startDemo(t, true, "--verbose")
 	d.stop()

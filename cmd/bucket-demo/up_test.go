@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A node accepts the generated configuration, for a raft network and for a static network.
@@ -57,6 +58,7 @@ func TestUpRejectsADirectoryInUse(t *testing.T) {
 // The error includes the output of the crashing process. All three nodes crash, so it may name any
 // of them.
 func TestUpReportsWhyANodeKeepsCrashing(t *testing.T) {
+	tier.Full(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("the node that fails is a shell script")
 	}

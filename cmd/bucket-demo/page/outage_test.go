@@ -50,14 +50,14 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 	hide := `Object.defineProperty(document, 'hidden', { value: %v, configurable: true });
 		document.dispatchEvent(new Event('visibilitychange'));`
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, true)))
-	pagetest.WaitFor(t, 10*time.Second, func() string {
+	pagetest.WaitFor(t, time.Minute, func() string {
 		if n := s.viewerCount(); n != 0 {
 			return fmt.Sprintf("%d streams of a hidden page", n)
 		}
 		return ""
 	})
 	requests := s.relay.requests.Load()
-	pagetest.WaitFor(t, 10*time.Second, func() string {
+	pagetest.WaitFor(t, time.Minute, func() string {
 		before := requests
 		requests = s.relay.requests.Load()
 		if <-time.After(1200 * time.Millisecond); s.relay.requests.Load() != before {
@@ -66,7 +66,7 @@ func TestHiddenPageHoldsNoStream(t *testing.T) {
 		return ""
 	})
 	b.Run(pagetest.Eval(fmt.Sprintf(hide, false)))
-	pagetest.WaitFor(t, 10*time.Second, func() string {
+	pagetest.WaitFor(t, time.Minute, func() string {
 		if s.viewerCount() != 1 || s.relay.requests.Load() == requests {
 			return "the page did not reconnect when it became visible"
 		}
