@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The lists of ids stop at MaxDeadIDs and set Cut, while the counts continue. The largest possible
 // response fits the client's size limit.
 func TestDeadChangedIsTruncated(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	var done DeadChanged
 	last := "00000000-0000-4000-8000-000000000000." + "3f0c.00c0ffee00c0ffee.30d40"

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
@@ -64,10 +65,9 @@ func awaitOutput(t *testing.T, want string, args ...string) {
 }
 
 func TestEachToShowsTheCauseAndTheRemedy(t *testing.T) {
+	tier.Full(t) // waits for the node's periodic check
+	tier.NoRace(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for the node's periodic check")
-	}
 	s := remotetest.FakeS3(t, t.TempDir())
 	address, inbox := startOrdersNode(t, "")
 	if err := os.Remove(s.Root); err != nil {
@@ -93,10 +93,9 @@ func TestEachToShowsTheCauseAndTheRemedy(t *testing.T) {
 
 // The test waits for the real delay of an alarm.
 func TestBlockedEachReachesAWebhook(t *testing.T) {
+	tier.Full(t)
+	tier.NoRace(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("takes 15 seconds")
-	}
 	var received nodetest.Log
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(&received, r.Body) // the test fails without the body
@@ -144,8 +143,10 @@ func TestEachToRejectsContradictingFlags(t *testing.T) {
 
 // TestReceivingBySFTP follows the recipe in the manual, with the user nobody as the partner.
 func TestReceivingBySFTP(t *testing.T) {
+	tier.Full(t)
+	tier.NoRace(t)
 	if os.Geteuid() != 0 || os.Getenv("BUCKET_RELAY_SSHD") == "" {
-		t.Skip("needs root and sshd; run .ci/destinations")
+		t.Skip("needs root, and the path of sshd in BUCKET_RELAY_SSHD")
 	}
 	jail, err := os.MkdirTemp("/run", "sftp") // only root may be able to write to the parents of a chroot
 	if err != nil {

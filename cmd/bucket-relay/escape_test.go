@@ -14,6 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // escapes sets a terminal's title and clears its screen, in 7-bit and in 8-bit form.
@@ -51,6 +53,8 @@ func hostileLines(cmd *cobra.Command) (lines [][]string) {
 }
 
 func TestNoCommandEchoesTerminalEscapes(t *testing.T) {
+	tier.NoRace(t) // the scripts run the same commands
+	stride := tier.Sample(t, 7, 1)
 	for name, node := range map[string]http.HandlerFunc{
 		"node accepts": func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
@@ -68,7 +72,10 @@ func TestNoCommandEchoesTerminalEscapes(t *testing.T) {
 			t.Setenv(addrVar, server.URL)
 			t.Chdir(t.TempDir())
 			t.Setenv("BUCKET_RELAY_CONFIG", "relay.yaml") // keeps commands away from this machine's own configuration
-			for _, args := range append(hostileLines(newRoot()), []string{"help", escapes}, []string{"completion", escapes}) {
+			for i, args := range append(hostileLines(newRoot()), []string{"help", escapes}, []string{"completion", escapes}) {
+				if i%stride != 0 {
+					continue
+				}
 				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond) // ends commands that wait for a change
 				var out, errs strings.Builder
 				run(ctx, args, streams{strings.NewReader(""), &out, &errs})

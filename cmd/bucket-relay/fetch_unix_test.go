@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/fetch"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
@@ -88,10 +89,9 @@ func TestFetchSchedule(t *testing.T) {
 
 // One process runs the node and a fetcher, from the first delivery until the fetcher is retired.
 func TestNodeReportsItsFetchers(t *testing.T) {
+	tier.Full(t) // waits for the node's periodic check
+	tier.NoRace(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("waits for the node's periodic check")
-	}
 	s, out := remotetest.FakeSFTP(t, t.TempDir()), t.TempDir()
 	s.Put(t, "a.json", "{}")
 	ctx, stop := context.WithCancel(t.Context())

@@ -47,7 +47,10 @@ func mustRunMember(t *testing.T) (url, dataDir string) {
 			t.Error(err)
 		}
 	})
-	nodetest.Eventually(t, "a ready member", func() (bool, string) { return n.Status().Ready, n.Status().Reason })
+	nodetest.Eventually(t, "a ready member of a network", func() (bool, string) {
+		status := n.Status()
+		return status.Ready && status.NetworkID != "", status.Reason
+	})
 	return "https://" + n.Addr(), dataDir
 }
 

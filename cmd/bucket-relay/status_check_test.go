@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestStatusCheck(t *testing.T) {
@@ -78,6 +79,7 @@ func TestStatusCheckWarnsOfALateFetcher(t *testing.T) {
 
 // Each response is within the limit, but the three responses together exceed it.
 func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
+	tier.Full(t) // waits for checkTimeout
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -10,9 +10,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestRunMeasuresEverything(t *testing.T) {
+	tier.Full(t)
 	cfg := testConfig(t,
 		Workload{Name: Small, Files: 40, FileBytes: 1 << 10},
 		Workload{Name: Medium, Files: 10, FileBytes: 100 << 10},

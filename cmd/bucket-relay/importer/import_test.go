@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -15,12 +16,24 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 var updateGolden = flag.Bool("update", false, "rewrite the golden files")
 
+func TestMain(m *testing.M) {
+	// Node.js would parse these certificates at each of its hundreds of starts. It makes no TLS connection here.
+	if err := os.Unsetenv("NODE_EXTRA_CA_CERTS"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
+// needNode puts the test in the full tier, and skips it if Node.js is not installed.
 func needNode(t *testing.T) {
 	t.Helper()
+	tier.Full(t)
+	tier.NoRace(t) // the importer starts no goroutine
 	if _, err := exec.LookPath("node"); err != nil {
 		t.Skipf("needs Node.js: %v", err)
 	}
@@ -150,7 +163,8 @@ func TestTimeoutErrorNamesTheFile(t *testing.T) {
 	mustWrite(t, js, "for (;;);")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := Import(ctx, []string{js}); err == nil || !strings.Contains(err.Error(), "x.js: timed out after 1s") {
+	want := regexp.MustCompile(`x\.js: timed out after [1-9]\d?s;`) // the elapsed time, which is longer on a busy machine
+	if _, err := Import(ctx, []string{js}); err == nil || !want.MatchString(err.Error()) {
 		t.Errorf("got %v", err)
 	}
 }
