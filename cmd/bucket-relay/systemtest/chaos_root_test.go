@@ -10,6 +10,7 @@ import (
 // TestChaosWithPartitions is TestChaos with each node in its own network namespace, where
 // a partition drops packets while the nodes keep running.
 func TestChaosWithPartitions(t *testing.T) {
+	t.Parallel()
 	c := newChaos(t)
 	h := newHosts(t, len(c.nodes))
 	for i, n := range c.nodes {

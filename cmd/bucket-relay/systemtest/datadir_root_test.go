@@ -17,10 +17,11 @@ import (
 // and client nodes also have a new collector, whose id and port cannot be saved yet.
 func TestStartOnAFullDataDir(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	for _, kind := range []string{"static", "member", "client"} {
 		for _, keyed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s key %v", kind, keyed), func(t *testing.T) {
-				t.Parallel()
+				busySlots.parallel(t)
 				testStartOnAFullDataDir(t, kind, keyed)
 			})
 		}
@@ -99,7 +100,7 @@ func awaitContent(t *testing.T, path, want string) {
 // It also keeps delivering after that disk has failed.
 func TestFrozenDataDir(t *testing.T) {
 	needRoot(t)
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("in", "c")
 	frozen, n2, n3 := w.member("n1", out), w.member("n2", in), w.member("n3")

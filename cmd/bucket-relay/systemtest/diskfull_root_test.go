@@ -34,9 +34,13 @@ var fullDisks = map[string]fullDisk{
 // after a restart. It resumes by itself when space is free.
 func TestFullInbox(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	for name, full := range fullDisks {
 		for _, restart := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s restart %v", name, restart), func(t *testing.T) { testFullInbox(t, full, restart) })
+			t.Run(fmt.Sprintf("%s restart %v", name, restart), func(t *testing.T) {
+				waitingSlots.parallel(t)
+				testFullInbox(t, full, restart)
+			})
 		}
 	}
 }
@@ -109,6 +113,7 @@ func checkFull(t *testing.T, in *inbox) {
 // The test relays several times the inbox's capacity while a consumer removes the files.
 func TestInboxFillsRepeatedly(t *testing.T) {
 	needRoot(t)
+	busySlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	mountTmpfs(t, in.dir, "size=3m")
@@ -130,9 +135,13 @@ func TestInboxFillsRepeatedly(t *testing.T) {
 // existing claims.
 func TestFullOutbox(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	for name, full := range fullDisks {
 		for _, when := range []string{"running", "restart with claims", "restart without claims", "restart without claims, for two"} {
-			t.Run(name+" "+when, func(t *testing.T) { testFullOutbox(t, full, when) })
+			t.Run(name+" "+when, func(t *testing.T) {
+				busySlots.parallel(t)
+				testFullOutbox(t, full, when)
+			})
 		}
 	}
 }
@@ -197,8 +206,10 @@ func writeUntilFull(p *producer) {
 // when space is free.
 func TestFullArchive(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	for name, full := range fullDisks {
 		t.Run(name, func(t *testing.T) {
+			waitingSlots.parallel(t)
 			w := newWorld(t)
 			archive := filepath.Join(w.dir, "archive")
 			full.mount(t, archive)
@@ -228,6 +239,7 @@ func TestFullArchive(t *testing.T) {
 // table wait for free space.
 func TestFullDataDir(t *testing.T) {
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	n := w.member("n1", out, in)

@@ -129,6 +129,11 @@ func (d *disk) cut() {
 func (d *disk) repower() {
 	d.t.Helper()
 	unmount(d.t, d.dir)
+	// The mount namespaces of other tests may have copies of the mount, which would keep the old file
+	// system alive. Removing the mount point detaches them.
+	if err := errors.Join(os.Remove(d.dir), os.Mkdir(d.dir, 0o755)); err != nil {
+		d.t.Fatal(err)
+	}
 	d.mount()
 }
 

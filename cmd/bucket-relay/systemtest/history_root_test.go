@@ -16,6 +16,7 @@ import (
 // listed or lie in a reported gap, and the files after the restart must be listed.
 func TestPowerCutLeavesNoUnreportedGap(t *testing.T) {
 	needRoot(t)
+	busySlots.parallel(t)
 	r := newPowerCutRun(t, "safe", "safe")
 	d := r.disk(filepath.Base(r.down.dataDir()))
 	r.begin()

@@ -14,8 +14,8 @@ import (
 // another host does on a network share. File leases, by which an outbox normally detects writers,
 // cannot see that writer, so the outbox must not rely on them.
 func TestOutboxOnFUSEDoesNotTrustLeases(t *testing.T) {
-	t.Parallel()
 	needRoot(t)
+	waitingSlots.parallel(t)
 	if _, err := exec.LookPath("bindfs"); err != nil {
 		t.Skip("needs bindfs")
 	}

@@ -17,8 +17,8 @@ import (
 // Running nodes use file systems that are mounted over an outbox or inbox. If an inbox is
 // unmounted, the collector waits, because no consumer would read the directory underneath.
 func TestSpoolsAreMountedLate(t *testing.T) {
-	t.Parallel()
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	up, down := w.node("up", out), w.node("down", in)

@@ -15,6 +15,7 @@ import (
 // Debian and Ubuntu map the host's own name to 127.0.1.1 in /etc/hosts. Nodes that advertise that
 // name must still form a network.
 func TestNetworkFormsWhenOwnHostNameResolvesToLoopback(t *testing.T) {
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	nodes, _, _ := newTrio(w)
 	h := newHosts(t, len(nodes))

@@ -12,6 +12,7 @@ import (
 )
 
 func TestLoopbackCollectorInANetworkOfSeveralHostsIsStuck(t *testing.T) {
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("c1", "c")
 	sender, owner := w.member("n1", out), w.member("n2", in)

@@ -103,6 +103,7 @@ func (iso *partitionedTrio) write(n *node, prefix string, count int) (acknowledg
 }
 
 func TestPartitionOfTheLeaderHealsAndLosesNothing(t *testing.T) {
+	waitingSlots.parallel(t)
 	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	leader := awaitLeader(t, iso.nodes...)
@@ -137,6 +138,7 @@ func (iso *partitionedTrio) split(n *node) (one int, others []int) {
 }
 
 func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
+	waitingSlots.parallel(t)
 	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	iso.cut([]int{0}, []int{1, 2})
@@ -157,6 +159,7 @@ func TestFullPartitionHealsAndLosesNothing(t *testing.T) {
 }
 
 func TestOneWayPartitionHealsAndLosesNothing(t *testing.T) {
+	waitingSlots.parallel(t)
 	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	leader := awaitLeader(t, iso.nodes...)
@@ -171,6 +174,7 @@ func TestOneWayPartitionHealsAndLosesNothing(t *testing.T) {
 }
 
 func TestRingPartitionHealsAndLosesNothing(t *testing.T) {
+	waitingSlots.parallel(t)
 	iso := newPartitionedTrio(t)
 	stop := iso.flow()
 	// Each node receives from only one of its two neighbors.

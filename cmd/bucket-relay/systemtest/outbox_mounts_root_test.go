@@ -38,8 +38,8 @@ func mustBind(t *testing.T, source, target string) (detach func()) {
 }
 
 func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
-	t.Parallel()
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in, disk := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("disk")
 	mountTmpfs(t, disk, "size=16m")
@@ -69,8 +69,8 @@ func TestUnmountedOutboxWaitsForItsMount(t *testing.T) {
 // report that. The test then follows the reported remedy and unmounts the disk, so that the file is
 // sent.
 func TestFilesHiddenByAMountAreReported(t *testing.T) {
-	t.Parallel()
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in, disk := w.outbox("out", "c"), w.inbox("in", "c"), w.mkdir("disk")
 	mountTmpfs(t, disk, "size=16m")

@@ -17,6 +17,7 @@ import (
 // may be lost.
 func TestPowerCutWithConsumer(t *testing.T) {
 	needRoot(t)
+	busySlots.parallel(t)
 	r := newPowerCutRun(t, "safe", "disk")
 	d := r.disk("disk")
 	r.begin()

@@ -20,13 +20,14 @@ import (
 // Finally the inbox is lost, so that the retained copies are the only ones.
 func TestPowerCutUntilProcessed(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	for name, cut := range map[string]struct{ sender, collector bool }{
 		"sender":    {sender: true},
 		"collector": {collector: true},
 		"both":      {sender: true, collector: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			busySlots.parallel(t)
 			r := newPowerCutRun(t, "sender", "collector")
 			r.in.options = append(r.in.options, acknowledgeProcessed)
 			outDisk, inDisk := r.disk("sender"), r.disk("collector")

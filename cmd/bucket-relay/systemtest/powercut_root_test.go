@@ -219,6 +219,7 @@ func (r *powerCutRun) checkOnce() {
 // There is no consumer, so each file must finally be in the inbox exactly once.
 func TestPowerCutAtRandom(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	seed := seedOf(t)
 	for _, test := range []struct {
 		name            string
@@ -231,6 +232,7 @@ func TestPowerCutAtRandom(t *testing.T) {
 		{"both on one disk", "disk", "disk", 10, func(r *powerCutRun) []*node { return []*node{r.up, r.down} }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			busySlots.parallel(t)
 			r := newPowerCutRun(t, test.outDisk, test.inDisk)
 			d := r.disk("disk")
 			r.begin()

@@ -80,11 +80,12 @@ var powerCutCases = map[string]powerCutCase{
 // everything that was not synced.
 func TestPowerCutAfterEveryStep(t *testing.T) {
 	needRoot(t)
+	t.Parallel()
 	checkPoints(t, maps.Keys(powerCutCases))
 	for name, c := range powerCutCases {
 		for _, nth := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%s:%d", name, nth), func(t *testing.T) {
-				t.Parallel()
+				busySlots.parallel(t)
 				cutAtStep(t, pointOf(name), nth, c)
 			})
 		}

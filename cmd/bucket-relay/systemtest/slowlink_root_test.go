@@ -4,7 +4,6 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -28,6 +27,7 @@ func newSlowLink(t testing.TB, roundTrip time.Duration, loss float64) *slowLink 
 // bandwidth. By default, the number of concurrent requests grows up to max_conn. The second outbox,
 // with one request at a time, is the baseline.
 func TestConcurrencyGrowsOnALossyLink(t *testing.T) {
+	busySlots.parallel(t)
 	many, one := newSlowLink(t, 200*time.Millisecond, 0.01).measure(24_000, 4_000)
 	if many < 4*one {
 		t.Errorf("%.0f files/s, and %.0f with one request at a time", many, one)
@@ -75,8 +75,11 @@ func (l *slowLink) measure(files, others int) (many, one float64) {
 
 	begun := time.Now()
 	var half, end arrivals
+	tick := time.NewTicker(100 * time.Millisecond) // listing these inboxes more often would occupy a processor
+	defer tick.Stop()
 	nodetest.Within(t, 4*time.Minute, "95 % of the files", func() (bool, string) {
-		now := arrivals{time.Now(), len(listInbox(t, w, "in-auto")), len(listInbox(t, w, "in-single"))}
+		<-tick.C
+		now := arrivals{time.Now(), countEntries(t, w, "in-auto"), countEntries(t, w, "in-single")}
 		if half.at.IsZero() && now.auto >= files/2 {
 			half = now
 		}
@@ -95,13 +98,13 @@ type arrivals struct {
 	auto, single int
 }
 
-func listInbox(t testing.TB, w *world, name string) []os.DirEntry {
+func countEntries(t testing.TB, w *world, name string) int {
 	t.Helper()
-	entries, err := os.ReadDir(filepath.Join(w.dir, name))
+	names, err := listNames(filepath.Join(w.dir, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return entries
+	return len(names)
 }
 
 // startOn starts a node with a static table on a host.

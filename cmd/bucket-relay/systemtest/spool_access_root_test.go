@@ -26,6 +26,7 @@ func runWithConfig(t *testing.T, n *node, command string, args ...string) (int, 
 
 func TestCheckAsRootTestsTheServiceUser(t *testing.T) {
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	in := w.inbox("in", "c")
 	n := w.node("n", in)
@@ -57,6 +58,7 @@ func TestCheckAsRootTestsTheServiceUser(t *testing.T) {
 
 func TestInboxOnFUSEIsRejected(t *testing.T) {
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	in := w.inbox("in", "c")
 	if out, err := exec.Command("bindfs", w.mkdir("source"), in.dir).CombinedOutput(); err != nil {
@@ -74,6 +76,7 @@ func TestInboxOnFUSEIsRejected(t *testing.T) {
 // The inbox is a mount point, so it exists and is empty. The outbox is below one, so it is missing.
 func TestNodeWaitsForItsMountsAtBoot(t *testing.T) {
 	needRoot(t)
+	waitingSlots.parallel(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	disk := w.mkdir("disk")

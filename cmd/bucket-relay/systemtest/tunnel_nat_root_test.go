@@ -200,7 +200,7 @@ func TestSitesBehindNATAndAProxyLoseNoFile(t *testing.T) {
 }
 
 func TestNodesAndCommandsUseAProxy(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newNATWorld(t, 1, 1)
 	hub, in, host, token := w.hubs[0], w.netInbox("up", "up"), w.behind(1, true), w.token(w.keyFile, "send:up")
 	hub.inboxes = []*inbox{in}
@@ -258,7 +258,7 @@ func TestNodesAndCommandsUseAProxy(t *testing.T) {
 }
 
 func TestCollectorBehindNATIsStuckUntilItHasATunnel(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newNATWorld(t, 1, 1)
 	hub, down, in := w.hubs[0], w.outbox("down", "down"), w.netInbox("shop", "down")
 	hub.outboxes = []*outbox{down}

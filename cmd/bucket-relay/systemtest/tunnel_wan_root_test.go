@@ -27,7 +27,7 @@ func newTunnelWorld(t testing.TB, p wan.Profile) (w *wanWorld, second *node) {
 
 // The member that sends and receives is on the gateway's LAN. Its own sockets show nothing of the link.
 func TestTunnelCarriesFilesBothWaysOnTheSatelliteLink(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w, second := newTunnelWorld(t, wan.Satellite())
 	downOut, downIn := w.connect(second, w.site, "down", nil)
 	upOut, upIn := w.connect(w.site, second, "up", nil)
@@ -52,7 +52,7 @@ func TestTunnelCarriesFilesBothWaysOnTheSatelliteLink(t *testing.T) {
 
 // Neither end learns that its connections are gone.
 func TestTunnelReturnsAfterNATRebinding(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w, _ := newTunnelWorld(t, wan.Broadband())
 	w.site.net.heartbeat = "1s"
 	out, in := w.downstream()
@@ -66,7 +66,7 @@ func TestTunnelReturnsAfterNATRebinding(t *testing.T) {
 
 // Like the polls, the pings of each tunnel follow the heartbeat. See TestIdleClientNodeStaysWithinItsBudget.
 func TestIdleSiteWithTwoGatewaysStaysWithinItsBudget(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	const (
 		heartbeat    = 2 * time.Second
 		periods      = 4

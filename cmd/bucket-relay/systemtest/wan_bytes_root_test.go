@@ -35,7 +35,7 @@ func TestBytesOfABacklog(t *testing.T) {
 		"low rate":       {lan, "rate: 1MB/s", wan.Logs(0, 10), 0, 0.3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			waitingSlots.parallel(t)
 			w := newWANWorld(t, c.profile)
 			out, in := w.upstream(c.setting)
 			w.start()
@@ -50,7 +50,7 @@ func TestBytesOfABacklog(t *testing.T) {
 }
 
 func TestBytesOfSingleReadings(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	const readings = 8
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
@@ -74,7 +74,7 @@ func TestBytesOfSingleReadings(t *testing.T) {
 
 // The round trip is short, so only the collector's measurement reveals the slow link.
 func TestSlowLinkWithAShortRoundTripIsCompressed(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	profile := wan.LTE()
 	profile.RoundTrip, profile.Loss = 2*time.Millisecond, 0
 	w := newWANWorld(t, profile)
@@ -88,7 +88,7 @@ func TestSlowLinkWithAShortRoundTripIsCompressed(t *testing.T) {
 }
 
 func TestStatusShowsWireBytes(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	w.start()
@@ -108,7 +108,7 @@ func TestStatusShowsWireBytes(t *testing.T) {
 
 // A compressed connection carries its token only once, but the collector checks it for each request.
 func TestThreatRevokedTokenIsRejectedOnACompressedConnection(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	w.centre.startReady()

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFilesFlowInBothDirectionsOverLTE(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.LTE())
 	siteOut, centreIn := w.upstream()
 	centreOut, siteIn := w.downstream()
@@ -27,7 +27,7 @@ func TestFilesFlowInBothDirectionsOverLTE(t *testing.T) {
 }
 
 func TestSiteBehindNATSends(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	profile := wan.Broadband()
 	profile.NAT = true
 	w := newWANWorld(t, profile)

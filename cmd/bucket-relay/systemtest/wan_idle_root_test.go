@@ -15,7 +15,7 @@ import (
 // An idle client node makes one exchange per heartbeat, so its bytes per heartbeat give its bytes
 // per day. The test uses a short heartbeat. A slow machine makes fewer exchanges, never more.
 func TestIdleClientNodeStaysWithinItsBudget(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	const (
 		heartbeat    = 2 * time.Second
 		periods      = 4
@@ -73,7 +73,7 @@ func TestCommandWorksOnTheWorstLink(t *testing.T) {
 }
 
 func TestClientNodeFollowsTheTableAfterNATRebinding(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	p := wan.Broadband()
 	p.NAT = true
 	w := newWANWorld(t, p)
@@ -89,7 +89,7 @@ func TestClientNodeFollowsTheTableAfterNATRebinding(t *testing.T) {
 }
 
 func TestSiteThatStartsOfflineSaysThatNoServerHasResponded(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	files := wan.Readings(0, 1)

@@ -16,7 +16,7 @@ import (
 // The tests TestDailyBytes… of the packages network and delivery add up the costs in package nodetest. This
 // test checks the cost of a rejection with a node whose token is revoked and that has a file to send.
 func TestRejectedAttemptsCostLittle(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream()
 	w.centre.startReady()

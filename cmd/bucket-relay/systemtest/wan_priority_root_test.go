@@ -45,7 +45,7 @@ func checkOvertaken(t *testing.T, in *inbox, files ...wan.File) {
 }
 
 func TestAlarmOvertakesABacklog(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, narrowLink())
 	out, in := w.upstream("window: 256")
 	out.nexthop = alarmRules
@@ -67,7 +67,7 @@ func TestAlarmOvertakesABacklog(t *testing.T) {
 
 // Each photo would fit into a batch on a fast link, but takes minutes at this rate.
 func TestSmallFileOvertakesAtALowRate(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Broadband())
 	out, in := w.upstream("rate: 1.5KB/s")
 	w.start()
@@ -106,7 +106,7 @@ func BenchmarkSmallFileAtALowRate(b *testing.B) {
 }
 
 func TestBrokenConnectionRepeatsLittleOfABacklog(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	profile := narrowLink()
 	profile.NAT = true
 	w := newWANWorld(t, profile)

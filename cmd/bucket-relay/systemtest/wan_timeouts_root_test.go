@@ -77,7 +77,7 @@ func TestSendCrossesTheWorstLink(t *testing.T) {
 // The whole file fits into the socket buffer and needs twice the response timeout to leave it. The
 // collector receives half of the 16 KiB/s that earlier releases required.
 func TestSlowBodyIsSentOnce(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 64e3, RoundTrip: 100 * time.Millisecond, Buffer: 4 * time.Second})
 	out, in := w.upstream()
 	w.start()
@@ -99,7 +99,7 @@ func failedAttempts(n *node) map[string]uint64 {
 
 // The file is smaller than 1 MiB, from which earlier releases resumed.
 func TestUploadResumesAfterAnOutage(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 1e6, RoundTrip: 400 * time.Millisecond, Buffer: 200 * time.Millisecond})
 	out, in := w.upstream()
 	w.start()
@@ -123,7 +123,7 @@ func TestUploadResumesAfterAnOutage(t *testing.T) {
 // The collector does not notice the rebinding, so the retry must take the file over from the
 // earlier request.
 func TestUploadResumesAfterARebinding(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 2e6, RoundTrip: 60 * time.Millisecond, Buffer: 200 * time.Millisecond, NAT: true})
 	out, in := w.upstream()
 	w.start()
@@ -143,7 +143,7 @@ func TestUploadResumesAfterARebinding(t *testing.T) {
 
 // Every pooled connection is dead after a rebinding. Trying each would send the file several times.
 func TestRebindingRetiresAllIdleConnections(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 100e6, RoundTrip: 60 * time.Millisecond, NAT: true})
 	out, in := w.upstream()
 	w.start()
@@ -206,8 +206,13 @@ func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 	for i := range 3 {
 		w.deliver(out, in, wan.Readings(i, 1)...)
 	}
-	<-time.After(5 * time.Second) // the last watermark follows its file
-	w.link.ResetCounts()
+	// The last watermark follows its file, and on a busy machine it does so late.
+	nodetest.Within(t, waitLimit, "five seconds without traffic", func() (bool, string) {
+		w.link.ResetCounts()
+		<-time.After(5 * time.Second)
+		counts := w.link.Counts()
+		return counts.Bytes() == 0, fmt.Sprintf("%+v", counts)
+	})
 	<-time.After(65 * time.Second)
 	reading := wan.Readings(3, 1)
 	w.drop(out, reading...)
@@ -222,7 +227,7 @@ func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 
 // Eight uploads keep over a second of data in the link's buffer, and the SYN waits behind it.
 func TestConnectSurvivesOurOwnQueue(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	link := openLink(t, wan.Profile{BitsPerSecond: 256e3, RoundTrip: 12 * time.Millisecond, Buffer: 4 * time.Second})
 	ln, err := link.Centre.Listen(0)
 	if err != nil {
@@ -276,7 +281,7 @@ func TestConnectSurvivesOurOwnQueue(t *testing.T) {
 
 // The resolver waits a second for the first name server, which is twice the connect timeout.
 func TestDeliverySurvivesASilentNameServer(t *testing.T) {
-	t.Parallel()
+	waitingSlots.parallel(t)
 	w, host := newWorld(t), openLink(t, wan.Profile{}).Site
 	serveNames(t, host, "127.0.0.3:53")
 	resolver := filepath.Join(w.dir, "resolv.conf")
