@@ -25,6 +25,16 @@ func (f *faultDir) Unwrap() disk.Dir { return f.Dir }
 
 func (f *faultDir) at(name string) string { return filepath.Join(f.Path(), name) }
 
+// inode returns the inode number of an entry, or 0 if there is none. It is cheaper than inodeAt,
+// which resolves a whole path.
+func (f *faultDir) inode(name string) uint64 {
+	st, err := f.Dir.Stat(name)
+	if err != nil {
+		return 0
+	}
+	return st.Ino
+}
+
 func (f *faultDir) Open(name string) (disk.File, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
@@ -57,8 +67,9 @@ func (f *faultDir) Create(name string, mode fs.FileMode) (disk.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.d.inodes[inodeAt(f.at(name))] = &faultNode{}
-	f.d.linkedLocked(op, f.Path(), name)
+	ino := f.inode(name)
+	f.d.inodes[ino] = &faultNode{}
+	f.d.linkedLocked(op, f.Path(), name, ino)
 	return out, nil
 }
 
@@ -101,14 +112,14 @@ func (f *faultDir) Stat(name string) (disk.Stat, error) {
 }
 
 func (f *faultDir) Rename(name string, to disk.Dir, newName string) error {
-	return f.rename(name, to, newName, f.Dir.Rename)
+	return f.rename(name, to, newName, true)
 }
 
 func (f *faultDir) RenameNew(name string, to disk.Dir, newName string) error {
-	return f.rename(name, to, newName, f.Dir.RenameNew)
+	return f.rename(name, to, newName, false)
 }
 
-func (f *faultDir) rename(name string, to disk.Dir, newName string, do func(string, disk.Dir, string) error) error {
+func (f *faultDir) rename(name string, to disk.Dir, newName string, mayReplace bool) error {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
 	op, err := f.d.stepLocked("rename", f.Path(), name)
@@ -116,11 +127,14 @@ func (f *faultDir) rename(name string, to disk.Dir, newName string, do func(stri
 		return err
 	}
 	from, target := f.at(name), filepath.Join(to.Path(), newName)
-	ino := inodeAt(from)
+	ino := f.inode(name)
 	if node := f.d.inodes[ino]; node != nil && node.lost && filepath.Base(f.Path()) == stageDir {
 		f.d.t.Errorf("%s was published although a failed sync lost its content", name)
 	}
-	shadow, old := "", inodeAt(target)
+	do, shadow, old := f.Dir.RenameNew, "", uint64(0)
+	if mayReplace {
+		do, old = f.Dir.Rename, inodeAt(target)
+	}
 	if old != 0 && old != ino {
 		f.d.limboed++
 		shadow = filepath.Join(f.d.limbo, fmt.Sprint(f.d.limboed))
@@ -158,7 +172,7 @@ func (f *faultDir) Link(name string, to disk.Dir, newName string) error {
 	if err := f.Dir.Link(name, to, newName); err != nil {
 		return err
 	}
-	f.d.linkedLocked(op, to.Path(), newName)
+	f.d.linkedLocked(op, to.Path(), newName, f.inode(name))
 	return nil
 }
 
@@ -172,8 +186,9 @@ func (f *faultDir) Symlink(target, name string) error {
 	if err := f.Dir.Symlink(target, name); err != nil {
 		return err
 	}
-	delete(f.d.inodes, inodeAt(f.at(name))) // the inode number may be reused from a file
-	f.d.linkedLocked(op, f.Path(), name)
+	ino := f.inode(name)
+	delete(f.d.inodes, ino) // the inode number may be reused from a file
+	f.d.linkedLocked(op, f.Path(), name, ino)
 	return nil
 }
 
@@ -203,15 +218,15 @@ func (f *faultDir) remove(kind, name string, do func(string) error) error {
 	}
 	path := f.at(name)
 	// Let the real call handle errors and directories. A file is only moved to limbo.
-	fi, err := os.Lstat(path)
-	if err != nil || fi.IsDir() {
+	st, err := f.Dir.Stat(name)
+	if err != nil || st.Mode.IsDir() {
 		return do(name)
 	}
 	hidden := f.d.hideLocked(path)
 	if hidden == "" {
 		return do(name)
 	}
-	ino := inodeAt(hidden)
+	ino := st.Ino
 	f.d.hidden[ino]++
 	f.d.rememberLocked(op, f.Path(), func() {
 		if moveBack(hidden, path, ino) {
@@ -228,7 +243,7 @@ func (f *faultDir) Sub(name string, create bool) (disk.Dir, error) {
 		return nil, err
 	}
 	path := f.at(name)
-	made := create && inodeAt(path) == 0
+	made := create && f.inode(name) == 0
 	var op Op
 	if made {
 		var err error
@@ -236,7 +251,7 @@ func (f *faultDir) Sub(name string, create bool) (disk.Dir, error) {
 			return nil, err
 		}
 	}
-	in, err := f.Dir.Sub(name, create)
+	in, err := f.Dir.Sub(name, made)
 	if err != nil {
 		return nil, err
 	}

@@ -242,7 +242,7 @@ func (d *Disk) checkPowerLocked() error {
 func (d *Disk) hideLocked(path string) string {
 	d.limboed++
 	to := filepath.Join(d.limbo, fmt.Sprint(d.limboed))
-	err := os.Rename(path, to)
+	err := syscall.Rename(path, to) // os.Rename would first look up the target
 	if errors.Is(err, syscall.EXDEV) {
 		d.t.Errorf("%s is not on the file system of MemDir, so a simulated power cut cannot undo changes to it", path)
 	}
@@ -273,9 +273,8 @@ func (d *Disk) rememberLocked(op Op, target string, back, done func()) {
 
 // linkedLocked records a new directory entry. A power cut removes that entry and keeps the file's
 // other links.
-func (d *Disk) linkedLocked(op Op, dir, name string) {
+func (d *Disk) linkedLocked(op Op, dir, name string, ino uint64) {
 	path := filepath.Join(dir, name)
-	ino := inodeAt(path)
 	d.rememberLocked(op, dir, func() {
 		if inodeAt(path) == ino {
 			_ = os.Remove(path)
