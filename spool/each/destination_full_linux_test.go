@@ -6,11 +6,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 func TestDestinationHoldsFilesWhileItsDiskIsFull(t *testing.T) {
+	tier.Full(t)
+	tier.NoRace(t)
 	onSmallDisk := func(start startServer) startServer {
 		return func(t testing.TB, root string) *remotetest.Server {
 			if os.Geteuid() != 0 || os.Getenv("BUCKET_RELAY_SSHD") == "" {

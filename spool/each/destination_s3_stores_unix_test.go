@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
@@ -243,6 +244,7 @@ func TestS3ProbeNamePassesANameFilter(t *testing.T) {
 }
 
 func TestS3RepeatsOnlyTheStepThatFailed(t *testing.T) {
+	tier.Full(t)
 	for name, c := range map[string]struct {
 		step          string
 		times, status int
@@ -254,10 +256,10 @@ func TestS3RepeatsOnlyTheStepThatFailed(t *testing.T) {
 		"long SlowDown":  {"part 2", 6, http.StatusServiceUnavailable, "SlowDown"}, // more than one delivery tries
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if c.times > 1 && testing.Short() {
-				t.Skip("waits for the pauses between the tries")
+			if c.times > 1 { // waits for the pauses between the tries
+				tier.NoRace(t)
 			}
+			t.Parallel()
 			s := newS3Script(t, func(w http.ResponseWriter, r *http.Request, step string, n int) bool {
 				return step == c.step && n <= c.times && s3Fail(w, r, c.status, c.code)
 			})
@@ -285,6 +287,7 @@ func TestS3RecognizesAnUploadWhoseConfirmationWasLost(t *testing.T) {
 }
 
 func TestS3RepeatsAfterAConflictWithoutAnAttempt(t *testing.T) {
+	tier.Full(t)
 	for step, content := range map[string]string{"PUT": "small", "complete": large} {
 		for _, overwrite := range []bool{false, true} {
 			t.Run(fmt.Sprint(step, overwrite), func(t *testing.T) {
@@ -301,6 +304,7 @@ func TestS3RepeatsAfterAConflictWithoutAnAttempt(t *testing.T) {
 }
 
 func TestS3FallsBackToMD5(t *testing.T) {
+	tier.Full(t)
 	for name, c := range map[string]struct {
 		status    int
 		code      string
@@ -373,6 +377,7 @@ func TestS3MarksRejectionsThatMayConcernOneFile(t *testing.T) {
 }
 
 func TestS3DeliversWithoutThePermissionToAbortAndWarnsOnce(t *testing.T) {
+	tier.Full(t)
 	for _, status := range []int{http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			t.Parallel()

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
@@ -66,7 +67,7 @@ func TestSFTPNamesAllAlgorithmsOfTheServer(t *testing.T) {
 func TestSFTPUsesAnEncryptedKeyTogetherWithAPassword(t *testing.T) {
 	onServers(t, func(t *testing.T, s *remotetest.Server) {
 		wantCheck(t, s, remote.Credentials, "also requires password")
-		if testing.Short() && isFake(t) {
+		if withPassphrase := tier.Sample(t, false, true); !withPassphrase {
 			return // the key derivation is slow on purpose
 		}
 		identity := s.SFTP.Identity

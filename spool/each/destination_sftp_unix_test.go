@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
@@ -50,7 +51,7 @@ func TestSFTPReadsSecretsFromFiles(t *testing.T) {
 	must(t, err)
 	key, err := ssh.ParseRawPrivateKey(text)
 	must(t, err)
-	if testing.Short() {
+	if withPassphrase := tier.Sample(t, false, true); !withPassphrase {
 		return // the key derivation is slow on purpose
 	}
 	block, err := ssh.MarshalPrivateKeyWithPassphrase(*key.(*ed25519.PrivateKey), "", []byte("phrase"))

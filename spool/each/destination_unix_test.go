@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/each"
@@ -257,33 +259,36 @@ func scenariosFor(s *remotetest.Server, multipart bool) []scenario {
 func isFake(t *testing.T) bool { return strings.Contains(t.Name(), "fake") }
 
 // atEveryStep runs each scenario with a fault at step 1, 2 and so on, until interrupt reports that the
-// delivery ended before the fault. After each fault, the file must arrive once and whole.
-func atEveryStep(t *testing.T, s *remotetest.Server, multipart bool, interrupt func(d *delivery, n int) (reached bool)) {
+// delivery ended before the fault. After each fault, the file must arrive once and whole. The quick tier
+// takes every stride-th step.
+func atEveryStep(t *testing.T, s *remotetest.Server, multipart bool, stride int, interrupt func(d *delivery, n int) (reached bool)) {
 	for _, c := range scenariosFor(s, multipart) {
-		steps := 0
-		for reached := true; reached; steps++ {
+		for n := range disktest.Steps(t, math.MaxInt, stride, 1) {
 			d, want := newDelivery(t, s), map[string]string{"a": c.content}
 			if c.isTaken {
 				d.putOnServer("a", "them")
 				want = map[string]string{"a": "them", "a~2": c.content}
 			}
 			d.put("a", c.content)
-			reached = interrupt(d, steps+1)
+			reached := interrupt(d, n)
 			s.Proxy.BreakAt(0, nil)
-			t.Logf("%s, step %d", c.name, steps+1)
+			t.Logf("%s, step %d", c.name, n)
 			d.finish()
 			d.wantOnServer(want)
-			d.clearServer()
-		}
-		if steps < 3 {
-			t.Errorf("%s: only %d steps were interrupted", c.name, steps-1)
+			if d.clearServer(); reached {
+				continue
+			}
+			if n < 3 {
+				t.Errorf("%s: the delivery ended before step %d", c.name, n)
+			}
+			break
 		}
 	}
 }
 
 func TestDestinationSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
-		atEveryStep(t, s, !isFake(t) || !testing.Short(), func(d *delivery, n int) bool {
+		atEveryStep(t, s, tier.Sample(t, false, true), 1, func(d *delivery, n int) bool {
 			var armed, broken atomic.Bool
 			d.cfg.To = afterCheck{s.Open(t), func() {
 				if !armed.Swap(true) {
@@ -300,7 +305,7 @@ func TestDestinationSurvivesABrokenConnectionAtEveryStep(t *testing.T) {
 func TestDestinationSurvivesAPowerCutAtEveryStep(t *testing.T) {
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
 		to := checkedOnce{s.Open(t)}
-		atEveryStep(t, s, false, func(d *delivery, n int) bool {
+		atEveryStep(t, s, false, 1, func(d *delivery, n int) bool {
 			disk := disktest.New(t)
 			each.Hurry(&d.cfg, disk.Open)
 			d.cfg.To = to
@@ -370,10 +375,7 @@ func (d *delivery) killAt(n int) (reached bool) {
 
 func TestDestinationSurvivesAKillAtEveryStep(t *testing.T) {
 	onAllServers(t, func(t *testing.T, s *remotetest.Server) {
-		if testing.Short() && isFake(t) {
-			t.Skip("starts many processes")
-		}
-		atEveryStep(t, s, !isFake(t), (*delivery).killAt)
+		atEveryStep(t, s, !isFake(t), 7, (*delivery).killAt)
 	})
 }
 

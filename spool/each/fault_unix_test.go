@@ -5,6 +5,7 @@ package each
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,18 +18,30 @@ import (
 
 // everyStep runs a scenario with a fault at disk operation 1, 2 and so on, until the scenario ends
 // before it reaches the fault. The scenario returns its number of operations, which must reach
-// atLeast.
-func everyStep(t *testing.T, atLeast int, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
-	for n := 1; ; n++ {
+// atLeast. The quick tier takes every stride-th operation, beginning at one that depends on the
+// name of the test.
+func everyStep(t *testing.T, atLeast, stride int, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
+	previous := 0
+	for n := range disktest.Steps(t, math.MaxInt, stride, len(t.Name())) {
 		changes := 0
 		t.Run(fmt.Sprint(n), func(t *testing.T) { changes = scenario(t, disktest.New(t), n) })
 		if changes < n || t.Failed() {
-			if n <= atLeast && !t.Failed() {
+			if max(changes, previous) < atLeast && !t.Failed() {
 				t.Fatalf("only %d disk operations; the scenario is too short to be meaningful", changes)
 			}
 			return
 		}
+		previous = n
 	}
+}
+
+// strideFor returns the stride of the quick tier for a way to interrupt a runner. Power cuts are the
+// most frequent, because they test the syncs as well as the order of the steps.
+func strideFor(how string, powerCuts int) int {
+	if how == "power cut" {
+		return powerCuts
+	}
+	return 6*powerCuts + 1
 }
 
 // runUntilCrash runs until Run reports or returns the injected fault, or until the given number of
@@ -78,7 +91,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 		for _, out := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, outbox %t", how, out), func(t *testing.T) {
 				t.Parallel()
-				everyStep(t, 10, func(t *testing.T, d *disktest.Disk, n int) int {
+				everyStep(t, 10, strideFor(how, 1), func(t *testing.T, d *disktest.Disk, n int) int {
 					w := newFixture(t, "")
 					w.cfg.Command, w.cfg.Tries, w.cfg.seams.open = []string{"tee", "-a", filepath.Join(filepath.Dir(w.in), "log")}, 10, d.Open
 					if out {
@@ -122,7 +135,7 @@ func TestAnyStepMayFail(t *testing.T) {
 	} {
 		t.Run(c.script, func(t *testing.T) {
 			t.Parallel()
-			everyStep(t, 10, func(t *testing.T, d *disktest.Disk, n int) int {
+			everyStep(t, 10, 7, func(t *testing.T, d *disktest.Disk, n int) int {
 				w := newFixture(t, c.script)
 				w.cfg.Out, w.cfg.Tries, w.cfg.seams.open = w.out, 2, d.Open
 				w.put("a")

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -69,7 +70,7 @@ func TestRepeatedSIGKILLLosesNothing(t *testing.T) {
 	w.cfg = childConfig(filepath.Dir(w.in))
 	w.cfg.Report, w.cfg.OnError = w.report, w.recordError
 	made := 0
-	for range 6 {
+	for range tier.Sample(t, 2, 6) {
 		for range 20 {
 			w.put(fmt.Sprint(made))
 			made++

@@ -43,7 +43,7 @@ func (w *fixture) awaitDead(want ...string) {
 func TestInputThatIsRemovedBeforeACrashIsNeverFinal(t *testing.T) {
 	t.Parallel()
 	for how, fault := range faults() {
-		everyStep(t, 10, func(t *testing.T, d *disktest.Disk, n int) int {
+		everyStep(t, 10, strideFor(how, 1), func(t *testing.T, d *disktest.Disk, n int) int {
 			w := newFixture(t, "")
 			f := w.track("a")
 			w.crashDuringCommand(f)

@@ -65,12 +65,8 @@ func (w *fixture) restart(d *disktest.Disk, how string) int {
 	return changes
 }
 
-// faults returns the error for each way in which a test interrupts a runner. The short variant has only
-// the power cut, which tests the syncs as well as the order of the steps.
+// faults returns the error for each way in which a test interrupts a runner.
 func faults() map[string]error {
-	if testing.Short() {
-		return map[string]error{"power cut": disktest.ErrPowerCut}
-	}
 	return map[string]error{"killed": disktest.ErrPowerCut, "power cut": disktest.ErrPowerCut, "full disk": syscall.ENOSPC}
 }
 
@@ -79,7 +75,7 @@ func TestFailingFileIsNeverFinal(t *testing.T) {
 	for how, fault := range faults() {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			everyStep(t, 40, func(t *testing.T, d *disktest.Disk, n int) int {
+			everyStep(t, 40, strideFor(how, 5), func(t *testing.T, d *disktest.Disk, n int) int {
 				w := newTrackingFixture(t, `echo changed >new && mv new "$1"; exit 1`)
 				w.cfg.Tries, w.cfg.seams.open = 2, d.Open
 				f := w.track("a")
@@ -122,12 +118,9 @@ func readTagAt(path string) (string, error) {
 func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
 	for how, fault := range faults() {
 		for _, chained := range []bool{false, true} {
-			if !chained && how != "power cut" { // keeps the test short
-				continue
-			}
 			t.Run(fmt.Sprintf("%s, outbox %t", how, chained), func(t *testing.T) {
 				t.Parallel()
-				everyStep(t, 30, func(t *testing.T, d *disktest.Disk, n int) int {
+				everyStep(t, 30, strideFor(how, 5), func(t *testing.T, d *disktest.Disk, n int) int {
 					w := newTrackingFixture(t, `test -e tried || { : >tried; exit 1; }; echo output; : >succeeded`)
 					w.cfg.Tries, w.cfg.seams.open = 10, d.Open
 					evidence := w.beside("succeeded")
@@ -202,7 +195,7 @@ func TestDeadLetterCommandsAtEveryStep(t *testing.T) {
 		}{"retry": {DeadLetters.Retry, "pending"}, "rm": {DeadLetters.Remove, "discarded"}} {
 			t.Run(command+", "+how, func(t *testing.T) {
 				t.Parallel()
-				everyStep(t, 6, func(t *testing.T, d *disktest.Disk, n int) int {
+				everyStep(t, 6, strideFor(how, 1), func(t *testing.T, d *disktest.Disk, n int) int {
 					w := newTrackingFixture(t, "exit 65")
 					f := w.track("a")
 					w.runUntil("a set-aside")

@@ -239,7 +239,7 @@ func TestCrashAtEveryStepKeepsTheOrder(t *testing.T) {
 	for _, out := range []bool{true, false} {
 		t.Run(fmt.Sprint("outbox ", out), func(t *testing.T) {
 			t.Parallel()
-			everyStep(t, 20, func(t *testing.T, d *disktest.Disk, n int) int {
+			everyStep(t, 20, 5, func(t *testing.T, d *disktest.Disk, n int) int {
 				w := newOrderedFixture(t, `test $RELAY_NAME.$RELAY_ATTEMPT != az.1 || exit 1; printf x`)
 				w.cfg.Tries, w.cfg.seams.open, w.cfg.seams.checkInterval = 10, d.Open, 0
 				if out {

@@ -167,7 +167,7 @@ func TestRefillSurvivesAFaultAtEveryStep(t *testing.T) {
 	for how, fault := range faults() {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			everyStep(t, 20, func(t *testing.T, d *disktest.Disk, n int) int {
+			everyStep(t, 20, strideFor(how, 1), func(t *testing.T, d *disktest.Disk, n int) int {
 				w := newTrackingFixture(t, logInput+"exit 75")
 				w.cfg.Tries = 10
 				f := w.track("a")

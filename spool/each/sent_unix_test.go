@@ -75,7 +75,7 @@ func TestRecordOfAKilledProcessIsDurableOnceItIsLoaded(t *testing.T) {
 // After a failed save, a delivery loads its record again and relies on the result.
 func TestSavedRecordsSurviveAFaultAtEveryStep(t *testing.T) {
 	for _, fault := range []error{disktest.ErrPowerCut, syscall.ENOSPC, syscall.EIO} {
-		everyStep(t, 8, func(t *testing.T, sim *disktest.Disk, n int) int {
+		everyStep(t, 8, 1, func(t *testing.T, sim *disktest.Disk, n int) int {
 			path := disktest.MemDir(t)
 			var durable sync.Map
 			sim.FailAt(n, fault)

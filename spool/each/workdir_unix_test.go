@@ -174,7 +174,7 @@ func TestConflictAtTheLongestPathGivesAValidName(t *testing.T) {
 func TestPowerCutAtEveryStepOfALongPath(t *testing.T) {
 	t.Parallel()
 	path := "sub/" + strings.Repeat("n", 255)
-	everyStep(t, 30, func(t *testing.T, d *disktest.Disk, n int) int {
+	everyStep(t, 30, 11, func(t *testing.T, d *disktest.Disk, n int) int {
 		w := newFixture(t, "test $RELAY_ATTEMPT != 1 && cat")
 		w.cfg.Subdirectories, w.cfg.Out, w.cfg.Tries, w.cfg.seams.open = true, w.out, 10, d.Open
 		w.putPath(path)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -109,43 +111,40 @@ func (s *story) tell(fail func(n int) error, restart func()) (steps int) {
 	return steps
 }
 
-// stride is the distance between the steps at which a test injects a fault.
-func stride() int {
-	if testing.Short() {
-		return 7
-	}
-	return 1
-}
-
 func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 	powerCut := func(w *world, _ int) { w.disk.Restore(nil, w.cfg.Out) }
 	revive := func(w *world, _ int) { w.disk.Revive() }
 	for name, c := range map[string]struct {
 		fault   error
 		restart func(w *world, step int)
+		stride  int // of the quick tier
 	}{
-		"power cut": {disktest.ErrPowerCut, powerCut},
+		"power cut": {disktest.ErrPowerCut, powerCut, 2}, // the eager node takes the other steps
 		"power cut that keeps some changes": {disktest.ErrPowerCut, func(w *world, step int) {
 			w.disk.Restore(rand.New(rand.NewPCG(uint64(step), 0)), w.cfg.Out)
-		}},
-		"kill":      {disktest.ErrPowerCut, revive},
-		"I/O error": {syscall.EIO, revive},
-		"full disk": {syscall.ENOSPC, revive},
+		}, 19},
+		"kill":      {disktest.ErrPowerCut, revive, 17},
+		"I/O error": {syscall.EIO, revive, 13},
+		"full disk": {syscall.ENOSPC, revive, 11},
 	} {
-		for _, eager := range []bool{false, true} {
+		for i, eager := range []bool{false, true} {
 			if eager && !errors.Is(c.fault, disktest.ErrPowerCut) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s, eager node %t", name, eager), func(t *testing.T) {
 				t.Parallel()
-				for at, steps := 1, 1; at <= steps && !t.Failed(); at += stride() {
+				for at := range disktest.Steps(t, math.MaxInt, c.stride, i) {
+					steps := 0
 					inWorld(t, func(w *world) {
 						steps = newStory(w, eager).tell(func(n int) error {
 							return map[bool]error{true: c.fault}[n == at]
 						}, func() { c.restart(w, at) })
 					})
 					if t.Failed() {
-						t.Logf("the fault was at step %d", at)
+						t.Fatalf("the fault was at step %d", at)
+					}
+					if at >= steps {
+						break
 					}
 				}
 			})
@@ -155,9 +154,10 @@ func TestEachVersionArrivesOnceAfterAFaultAtEveryStep(t *testing.T) {
 
 // After a kill or an error, the next run sees changes that are not durable. It must not rely on them.
 func TestPowerCutDuringRecovery(t *testing.T) {
+	stride := tier.Sample(t, 13, 1)
 	for _, fault := range []error{disktest.ErrPowerCut, syscall.EIO} {
 		for first, isReached := 1, true; isReached && !t.Failed(); first++ {
-			for second, isCut := 1, true; isCut && isReached && !t.Failed(); second += stride() {
+			for second, isCut := 1+first%stride, true; isCut && isReached && !t.Failed(); second += stride {
 				inWorld(t, func(w *world) {
 					w.cfg.Subdirectories = true
 					w.mustOnce()
@@ -190,7 +190,7 @@ func TestPowerCutDuringRecovery(t *testing.T) {
 // The first fault hits a fetcher that is creating its directories. After an error the same process continues.
 func TestPowerCutLongAfterAFault(t *testing.T) {
 	for _, fault := range []error{disktest.ErrPowerCut, syscall.EIO} {
-		for at, isReached := 1, true; isReached && !t.Failed(); at += stride() {
+		for at, isReached := 1, true; isReached && !t.Failed(); at++ {
 			inWorld(t, func(w *world) {
 				w.put("a", "1")
 				w.disk.FailAt(at, fault)
@@ -211,6 +211,27 @@ func TestPowerCutLongAfterAFault(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Step F2. The sweeps do not notice its absence, because recovery also accepts the file's earlier name.
+func TestStagedNameIsDurableBeforeItsRecord(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.put("a", "1")
+		w.mustOnce() // creates the ledger, which also syncs the stage
+		w.put("b", "2")
+		w.disk.Reset()
+		w.mustOnce()
+		ops := w.disk.Ops()
+		staged := slices.IndexFunc(ops, func(op disktest.Op) bool {
+			return op.Kind == "rename" && strings.HasPrefix(op.Name, stagedID(w.versionLocked("b")))
+		})
+		ops = ops[staged+1:]
+		synced := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "dirsync" && op.Dir == w.statePath("") })
+		recorded := slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "write" && op.Name == ledgerName })
+		if staged < 0 || synced < 0 || recorded < synced {
+			w.t.Errorf("got %v, want a rename, a sync of the stage and then the record", w.disk.Ops())
+		}
+	})
 }
 
 func TestTornLineDoesNotDamageTheNextRecord(t *testing.T) {

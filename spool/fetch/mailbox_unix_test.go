@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
@@ -476,7 +477,11 @@ func TestNoMessageDisappearsAfterAFaultAtEveryStep(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			isPowerCut := strings.HasPrefix(name, "power cut")
-			for at, isReached := 1, true; isReached && !t.Failed(); at++ {
+			stride := 1
+			if name != "power cut" {
+				stride = tier.Sample(t, 5, 1)
+			}
+			for at, isReached := 1+len(name)%stride, true; isReached && !t.Failed(); at += stride {
 				inMailbox(t, func(w *world, _ *mailbox) {
 					w.cfg.Subdirectories, w.cfg.Parallel = true, 2
 					for name, content := range messages {

@@ -27,8 +27,8 @@ import (
 // TestRealServers interrupts an exchange at each of its steps, and then lets a new fetcher finish it.
 //
 // The steps on the disk and in the process are the same for all servers, so each server takes every third one.
-// The conformance suite of package remote cuts each step of a connection, so a sample is enough here. With
-// BUCKET_RELAY_FULL, each server takes all steps.
+// The conformance suite of package remote cuts each step of a connection, so a sample is enough here. For a soak,
+// set BUCKET_RELAY_ROUNDS to any value: then each server takes all steps.
 func TestRealServers(t *testing.T) {
 	t.Parallel()
 	for i, server := range []struct {
@@ -48,7 +48,7 @@ func TestRealServers(t *testing.T) {
 			t.Run(server.name+"/"+fault.name, func(t *testing.T) {
 				t.Parallel()
 				s, step, stride := server.start(t, t.TempDir()), i+1, fault.stride
-				if os.Getenv("BUCKET_RELAY_FULL") != "" {
+				if os.Getenv("BUCKET_RELAY_ROUNDS") != "" {
 					step, stride = 1, 1
 				}
 				for source := s.OpenSource(t); ; step += stride {

@@ -331,9 +331,9 @@ func TestEveryDiskOperationFails(t *testing.T) { inBothModes(t, everyDiskOperati
 
 func everyDiskOperationFails(t *testing.T, mode func(*Config)) {
 	ops := countOps(t, mode)
-	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
+	for i, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		for _, more := range []int{0, 2, 9} {
-			for n := 1; n <= len(ops)+1; n++ {
+			for n := range disktest.Steps(t, len(ops)+1, 13, 4*i+more) {
 				when := fmt.Sprintf("%v at op %d and %d more", cause, n, more)
 				fd := disktest.New(t)
 				fd.FailAt(n, cause, more)
@@ -352,7 +352,7 @@ func TestKillAtEveryStepThenPowerCut(t *testing.T) { inBothModes(t, killAtEveryS
 
 func killAtEveryStepThenPowerCut(t *testing.T, mode func(*Config)) {
 	ops := countOps(t, mode)
-	for n := 1; n <= len(ops)+1; n++ {
+	for n := range disktest.Steps(t, len(ops)+1, 3, 0) {
 		when := fmt.Sprintf("killed at op %d", n)
 		fd := disktest.New(t)
 		fd.FailAt(n, disktest.ErrPowerCut)
@@ -386,14 +386,14 @@ func TestPowerCutAtEveryStep(t *testing.T) { inBothModes(t, powerCutAtEveryStep)
 
 func powerCutAtEveryStep(t *testing.T, mode func(*Config)) {
 	ops := countOps(t, mode)
-	for n := 1; n <= len(ops)+1; n++ {
-		for seed := range uint64(3) {
+	for seed, stride := range []int{1, 11, 11} {
+		for n := range disktest.Steps(t, len(ops)+1, stride, 5*seed) {
 			when := fmt.Sprintf("power cut at op %d, seed %d", n, seed)
 			fd := disktest.New(t)
 			fd.FailAt(n, disktest.ErrPowerCut)
 			var rng *rand.Rand
 			if seed > 0 {
-				rng = rand.New(rand.NewPCG(seed, uint64(n)))
+				rng = rand.New(rand.NewPCG(uint64(seed), uint64(n)))
 			}
 			runFault(t, mode, fd, rng, when)
 			if t.Failed() {

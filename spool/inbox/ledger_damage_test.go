@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -114,6 +115,8 @@ func TestDamagedMetaPageCausesAWarning(t *testing.T) {
 
 // bbolt crashes the process on some damage, so verifyPages must reject all that bbolt's own check rejects.
 func TestVerifiedPagesAreSafeForBolt(t *testing.T) {
+	tier.NoRace(t)
+	stride := tier.Sample(t, 9, 1)
 	in, path := filledInbox(t)
 	mustClose(t, in)
 	good := mustReadFile(t, path)
@@ -123,7 +126,7 @@ func TestVerifiedPagesAreSafeForBolt(t *testing.T) {
 	wantErr(t, "undamaged", v.verifyTree(m.root, nil, nil), nil)
 	rejected := 0
 	for id, used := range v.seen {
-		for i := 0; used && i < 256; i++ {
+		for i := id % stride; used && i < 256; i += stride {
 			at, bad := id*int(m.pageBytes)+i, bytes.Clone(good)
 			bad[at] ^= 1 << (i % 7)
 			if _, err := verifyPages(bytes.NewReader(bad), int64(len(bad))); err != nil {

@@ -344,10 +344,10 @@ func TestUnreadFilesArePendingAfterAPowerCut(t *testing.T) {
 	t.Parallel()
 	mustTagDir(t)
 	mode := func(c *Config) { alwaysIdle(c); acknowledgeProcessed(c) }
-	for n := range len(countOps(t, mode)) + 1 {
-		when, fd := fmt.Sprintf("power cut at op %d", n+1), disktest.New(t)
+	for n := range disktest.Steps(t, len(countOps(t, mode))+1, 5, 0) {
+		when, fd := fmt.Sprintf("power cut at op %d", n), disktest.New(t)
 		sc := &scenario{t: t, dir: disktest.MemDir(t), mode: mode}
-		fd.FailAt(n+1, disktest.ErrPowerCut)
+		fd.FailAt(n, disktest.ErrPowerCut)
 		if in, err := faultInbox(sc.dir, fd, mode); err == nil {
 			sc.run(in)
 			_ = in.Close()

@@ -78,9 +78,13 @@ func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 			t.Fatalf("the scenario does not use the spare, or has more steps than spareSteps: %q", steps)
 		}
 	})
-	for _, cause := range []error{disktest.ErrPowerCut, syscall.EIO, syscall.ENOSPC} {
-		for _, more := range []int{0, 1, 4, 1000} {
-			for n := 1; n <= spareSteps; n++ {
+	for i, cause := range []error{disktest.ErrPowerCut, syscall.EIO, syscall.ENOSPC} {
+		for j, more := range []int{0, 1, 4, 1000} {
+			stride := 8 // the eight variants with an error together take every step
+			if i == 0 && j == 0 {
+				stride = 1
+			}
+			for n := range disktest.Steps(t, spareSteps, stride, 4*i+j) {
 				withSpare(t, func(_ *testing.T, in *spareInbox) {
 					in.fd.FailAt(n, cause, more)
 					acked := in.sendThree()
@@ -97,7 +101,7 @@ func TestSpareSurvivesAFaultAtEveryStep(t *testing.T) {
 func TestSpareSurvivesAKillAndAPowerCutDuringRecovery(t *testing.T) {
 	t.Parallel()
 	for n := 1; n <= spareSteps; n++ {
-		for m := 1; m <= startSteps; m++ {
+		for m := range disktest.Steps(t, startSteps, 7, n) {
 			withSpare(t, func(_ *testing.T, in *spareInbox) {
 				in.fd.FailAt(n, disktest.ErrPowerCut)
 				acked := in.sendThree()

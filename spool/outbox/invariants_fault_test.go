@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -170,8 +171,9 @@ func TestScanAccountsForConcurrentChanges(t *testing.T) {
 	}
 }
 
-func TestLargeQueueOpensQuicklyAndKeepsOrder(t *testing.T) {
-	const files = 50000
+// withLargeQueue returns a closed outbox with files named 0, 1 and so on in queueA.
+func withLargeQueue(t *testing.T, files int) *simulation {
+	t.Helper()
 	m := newSimulation(t, 0)
 	m.openDir = disk.Open
 	m.must(m.open())
@@ -185,15 +187,32 @@ func TestLargeQueueOpensQuicklyAndKeepsOrder(t *testing.T) {
 	}
 	m.o.ids.end(p)
 	m.close()
+	return m
+}
+
+func TestLargeQueueOpensQuickly(t *testing.T) {
+	tier.Measured(t)
+	m := withLargeQueue(t, 50_000)
 	start := time.Now()
 	m.must(m.open())
 	opened := time.Since(start)
-	items, names := m.take(queueA, 1)
+	_, names := m.take(queueA, 1)
 	first := time.Since(start)
 	t.Logf("open after %v, first file after %v", opened, first)
 	if opened > 2*time.Second || first > 5*time.Second { // 1 and 30 ms on a quiet machine
 		t.Errorf("open after %v, first file after %v", opened, first)
 	}
+	m.wantNames("first", names, "0")
+	m.close()
+}
+
+func TestLargeQueueKeepsOrder(t *testing.T) {
+	scale := tier.Sample(t, 5, 1)
+	files := 50_000 / scale
+	m := withLargeQueue(t, files)
+	m.limits.Names /= scale // the queue has more files than it can keep in memory
+	m.must(m.open())
+	items, names := m.take(queueA, 1)
 	m.wantNames("first", names, "0")
 	for next := 1; next < files; {
 		more, _ := m.take(queueA, 512)
@@ -376,8 +395,8 @@ func testCopies(t *testing.T, wrap func(disk.Dir) disk.Dir) {
 
 // After any fault, a second Unpack returns all files, and the next Open finds the dead letters.
 func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
-	for _, f := range faults {
-		for at := 1; ; at++ {
+	for i, f := range faults {
+		for at := range disktest.Steps(t, math.MaxInt, sample{1, 7}.stride(f), i) {
 			m := newSimulation(t, 2*(at%2)) // with and without .done files
 			m.write("a", "one")
 			m.must(m.open())

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -34,7 +35,7 @@ func TestBusyProducerDoesNotStarveOlderFiles(t *testing.T) {
 }
 
 func TestLargeBacklogIsPickedInBatches(t *testing.T) {
-	const files = 20_000
+	files := tier.Sample(t, 5000, 20_000)
 	d := newOutboxDir(t)
 	for i := range files {
 		f, err := os.Create(d.join(fmt.Sprintf("f%05d", i)))

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -115,8 +116,8 @@ func TestCopiedOutboxLosesNoFiles(t *testing.T) {
 
 func TestInterruptedRepairOfMarkersIsCompleted(t *testing.T) {
 	source := outboxWithMarkers(t)
-	for _, powerCut := range []bool{false, true} {
-		for step, reached := 1, true; reached; step++ {
+	for powerCut, stride := range map[bool]int{false: tier.Sample(t, 5, 1), true: 1} {
+		for step, reached := 1, true; reached; step += stride {
 			t.Run(fmt.Sprint(powerCut, step), func(t *testing.T) {
 				d, sim := copyOutbox(t, source, separateLink), disktest.New(t)
 				sim.FailAt(step, disktest.ErrPowerCut)

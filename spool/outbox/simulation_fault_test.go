@@ -8,10 +8,12 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"strconv"
 	"syscall"
 	"testing"
 	"testing/synctest"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -88,8 +90,6 @@ func (m *simulation) drainAndCheck() {
 	m.close()
 }
 
-func isFullRun() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
-
 // inBubble runs a subtest with the fake clock of synctest.
 func inBubble(t *testing.T, name string, scenario func(t *testing.T)) bool {
 	t.Helper()
@@ -112,20 +112,34 @@ func countDiskOps(t *testing.T, setUp func(t *testing.T) *simulation) int {
 	return n
 }
 
-// defaultStride equals the number of faults, so that each operation fails with one of them.
-const defaultStride = 5
+// sample has the distances between the disk operations at which the quick tier injects a fault.
+type sample struct {
+	powerCut int // the cut that loses all unsynced changes, and so reveals a missing sync
+	others   int
+}
 
-// forEachFault runs the simulation once for each fault at every stride-th disk operation.
-func forEachFault(t *testing.T, stride int, setUp func(t *testing.T) *simulation) {
+func (s sample) stride(f fault) int {
+	if f.powerCut && !f.random {
+		return s.powerCut
+	}
+	return s.others
+}
+
+// forEachFault runs the simulation once for each fault at each disk operation, or at a sample of them.
+// It makes the test parallel.
+func forEachFault(t *testing.T, quick sample, setUp func(t *testing.T) *simulation) {
 	t.Helper()
+	t.Parallel()
 	n := countDiskOps(t, setUp)
-	stride *= strideFactor
-	if isFullRun() {
-		stride = 1
+	if tier.UnderRace() { // the detector is slow, and needs no fault at each operation
+		quick.powerCut = quick.others
 	}
 	failed := 0
 	for i, f := range faults {
-		for at := 1 + (i+n)%stride; at <= n && failed < 12; at += stride {
+		for at := range disktest.Steps(t, n, quick.stride(f), n+7*i) {
+			if failed >= 12 {
+				return
+			}
 			ok := inBubble(t, fmt.Sprintf("%s at %d", f.name, at), func(t *testing.T) {
 				m := setUp(t)
 				m.injectFault(f, at)
@@ -148,9 +162,10 @@ func forEachFault(t *testing.T, stride int, setUp func(t *testing.T) *simulation
 }
 
 func TestFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
-	for seed := range 4 {
+	// Seed 3 has all options, so it gets a power cut at every step. Seed 0 has none.
+	for seed, quick := range []sample{{3, 41}, {59, 59}, {61, 61}, {1, 43}} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
+			forEachFault(t, quick, func(t *testing.T) *simulation {
 				m := newSimulation(t, seed)
 				m.writeFiles()
 				return m
@@ -161,7 +176,7 @@ func TestFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
 
 // A file that is modified during its claim is put back under its name.
 func TestFilesWrittenDuringClaimArriveOnceAfterAnyDiskFault(t *testing.T) {
-	forEachFault(t, 1, func(t *testing.T) *simulation {
+	forEachFault(t, sample{1, 11}, func(t *testing.T) *simulation {
 		m := newSimulation(t, 0)
 		m.writeBusyFiles()
 		return m
@@ -171,7 +186,7 @@ func TestFilesWrittenDuringClaimArriveOnceAfterAnyDiskFault(t *testing.T) {
 func TestV1ClaimsArriveOnceAfterAnyDiskFault(t *testing.T) {
 	for seed := range 2 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
+			forEachFault(t, sample{5, 41}, func(t *testing.T) *simulation {
 				m := newSimulation(t, seed)
 				m.writeV1Outbox()
 				m.write("new", "all")
@@ -201,7 +216,7 @@ func (d noSymlinkDir) Sub(name string, create bool) (disk.Dir, error) {
 func TestFilesArriveOnceWithoutSymlinksAfterAnyDiskFault(t *testing.T) {
 	for seed := range 2 {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			forEachFault(t, defaultStride, func(t *testing.T) *simulation {
+			forEachFault(t, sample{11, 83}, func(t *testing.T) *simulation {
 				m := newSimulation(t, seed)
 				m.modifyAfterSend = ""
 				m.openDir = func(path string) (disk.Dir, error) {
@@ -215,11 +230,12 @@ func TestFilesArriveOnceWithoutSymlinksAfterAnyDiskFault(t *testing.T) {
 	}
 }
 
-// Further faults occur during the recovery from the first.
+// Further faults occur during the recovery from the first. BUCKET_RELAY_ROUNDS sets the number of
+// runs for a soak, such as 20000.
 func TestFilesArriveOnceAfterConsecutiveFaults(t *testing.T) {
-	runs := 250 / strideFactor
-	if isFullRun() {
-		runs = 20000
+	runs := tier.Sample(t, 40, 250)
+	if rounds, err := strconv.Atoi(os.Getenv("BUCKET_RELAY_ROUNDS")); err == nil {
+		runs = rounds
 	}
 	for run := range runs {
 		rng := rand.New(rand.NewPCG(uint64(run), 2))
@@ -257,7 +273,7 @@ func TestFilesArriveOnceAfterConsecutiveFaults(t *testing.T) {
 				t.Errorf("seed %d: %v", seed, scenario)
 			}
 		})
-		if !ok && !isFullRun() {
+		if !ok {
 			return
 		}
 	}

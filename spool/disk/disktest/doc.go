@@ -13,6 +13,7 @@
 //	d.Restore(nil, dir)                        // or a power cut: unsynced changes are lost
 //	run(dir, d.Open)                           // must recover
 //
+// [Steps] selects the steps of a fault sweep: all in a full run, and a sample otherwise.
 // [Disk.FailWhen] fails the steps that a function selects by kind, directory and name.
 // [WithoutLeases] and [WithMounts] open real directories with one behavior changed.
 // [Disk] is available only on Unix.

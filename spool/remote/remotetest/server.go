@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/remote/s3"
 	"github.com/bucket-relay/bucket-relay/spool/remote/sftp"
@@ -113,9 +114,11 @@ func mustWrite(t testing.TB, dir, name string, lines ...string) (path string) {
 	return path
 }
 
-// program returns the path in a variable, or skips the test.
+// program returns the path in a variable, or skips the test. It puts the test into the full tier.
 func program(t testing.TB, variable string) string {
 	t.Helper()
+	tier.Full(t)
+	tier.NoRace(t) // the tests with fake servers give the detector the same code
 	path := os.Getenv(variable)
 	if path == "" {
 		t.Skipf("needs %s; run .ci/destinations", variable)
