@@ -3,36 +3,11 @@
 package nodetest
 
 import (
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 )
-
-var (
-	firstPort = rand.IntN(6000)
-	portsUsed atomic.Int64
-)
-
-// FreePort returns an unused port that it has not returned before. The port is below the ephemeral
-// range, so the kernel does not assign it to another socket in the meantime.
-func FreePort(t testing.TB) int {
-	t.Helper()
-	for range 1000 {
-		port := 4000 + (firstPort+int(portsUsed.Add(1)))%6000
-		ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err == nil {
-			_ = ln.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return 0
-}
 
 // MustWrite writes a file or fails the test.
 func MustWrite(t *testing.T, file, content string) {
