@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -110,7 +111,7 @@ func TestDifferingCopyIsNeitherSentNorArchived(t *testing.T) {
 		for name, damage := range damages {
 			t.Run(event+"/"+name, func(t *testing.T) {
 				inBubble(t, fsm.ModeOne, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
-					b.archive = t.TempDir()
+					b.archive = disktest.MemDir(t)
 					b.routesBeforeStart("a")
 					b.start()
 					b.deliver("f1", "f2")
@@ -146,7 +147,7 @@ func (b *fixture) mustMove(to string) {
 
 func TestTouchedCopyDoesNotDiffer(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.archive = t.TempDir()
+		b.archive = disktest.MemDir(t)
 		b.start()
 		b.deliver("f1")
 		b.rewrite("f1", "content of f1", time.Hour)
@@ -205,7 +206,7 @@ func TestSharedDifferingCopyReachesNoFurtherCollector(t *testing.T) {
 	for name, damage := range damages {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, fsm.ModeAll, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
-				b.archive = t.TempDir()
+				b.archive = disktest.MemDir(t)
 				b.change("b", func(in *fakeInbox) { in.down, in.final = true, true })
 				b.start()
 				b.deliver("f1")
@@ -237,8 +238,8 @@ func TestSharedDifferingCopyReachesNoFurtherCollector(t *testing.T) {
 
 func TestWriteThroughAHardLinkChangesNeitherInboxNorArchive(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.archive = t.TempDir()
-		work := t.TempDir()
+		b.archive = disktest.MemDir(t)
+		work := disktest.MemDir(t)
 		write := func(name, content string) {
 			if err := os.WriteFile(filepath.Join(work, name), []byte(content), 0o644); err != nil {
 				t.Fatal(err)
@@ -345,7 +346,7 @@ func TestMovedFileIsFlaggedAfterARestart(t *testing.T) {
 // A removal is retried every second, and a retry must not read all processed files again.
 func TestProcessedFileIsComparedOnceWhileTheArchiveFails(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.archive = t.TempDir()
+		b.archive = disktest.MemDir(t)
 		b.start()
 		b.deliver("f1")
 		if err := errors.Join(os.RemoveAll(b.archive), os.WriteFile(b.archive, nil, 0o644)); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -25,7 +26,7 @@ func newFaultyFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) (*fixture,
 	t.Helper()
 	d := disktest.New(t)
 	b := newFixture(t, rules, cs...)
-	b.dir, b.openDir = disktest.MemDir(t), d.Open
+	b.openDir = d.Open
 	return b, d
 }
 
@@ -118,7 +119,7 @@ func TestPoolThatCannotMoveFilesIsReported(t *testing.T) {
 			return nil
 		})
 		dead.Store(false)
-		b.advance(10 * time.Minute)
+		b.advance(tier.Sample(t, 90*time.Second, 10*time.Minute))
 		pool := func() QueueStatus { return b.queues()[0] }
 		if q := pool(); q.Name != "c@" || q.Condition.Status != spool.StatusStuck || !strings.Contains(q.Condition.Reason, "cannot distribute") || !strings.Contains(q.Condition.Remedy, b.dir) {
 			t.Errorf("reported as %+v", q)

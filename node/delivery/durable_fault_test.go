@@ -21,7 +21,7 @@ import (
 // useSimulatedDisk puts the outbox on a disk that can fail and lose power.
 func (b *retainFixture) useSimulatedDisk() *disktest.Disk {
 	d := disktest.New(b.t)
-	b.dir, b.openDir, b.ready = disktest.MemDir(b.t), d.Open, intake.Rename
+	b.openDir, b.ready = d.Open, intake.Rename
 	return d
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -97,7 +98,7 @@ func tableOf(cs ...fsm.Cluster) fsm.Table {
 func newFixture(t *testing.T, rules ruleset, cs ...fsm.Cluster) *fixture {
 	t.Helper()
 	b := &fixture{
-		t: t, dir: t.TempDir(),
+		t: t, dir: disktest.MemDir(t),
 		// Without a delay, the goroutine scheduler would decide which collector is free first.
 		net: &fakeNet{published: map[string]map[string]string{}, marks: map[string][]spool.Watermark{}, delay: time.Millisecond},
 		cfg: Config{MaxConn: 8, MaxLoaded: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},

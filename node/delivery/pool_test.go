@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -51,7 +52,7 @@ func TestPoolIsEmptiedAfterAChangeToModeAll(t *testing.T) {
 
 // The pool's files must be noticed even if the only collector's queue is already full.
 func TestPoolIsNoticedAfterARestart(t *testing.T) {
-	for range 10 { // the loops start in any order
+	for range tier.Sample(t, 2, 10) { // the loops start in any order
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 			dead := b.unreachable("a")

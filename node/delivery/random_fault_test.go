@@ -13,23 +13,20 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
-
-// seeds is the number of random scenarios. More seeds have found no further bug.
-const seeds = 12
 
 // Files arrive while collectors fail in various ways, leave and drain, gossip is wrong, and the
 // uploader restarts. After the faults end, every file has reached its collectors.
 func TestEverythingArrivesAfterAnyChange(t *testing.T) {
-	for seed := range uint64(seeds) {
+	for seed := range tier.Sample[uint64](t, 3, 12) { // more seeds have found no further bug
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			modes := []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey}
 			ids := []string{"a", "b", "d"}
 			mode := modes[seed%3]
 			b := newFixture(t, to("c"), cluster("c", mode, ids...))
-			b.dir, b.cfg.MaxLoaded = disktest.MemDir(t), 1
+			b.cfg.MaxLoaded = 1
 			var mu sync.Mutex
 			fault := map[string]int{}
 			b.net.setResponder(func(to string, o link.Offer, _ bool) error {

@@ -37,7 +37,7 @@ func withAudit() ruleset {
 // newAuditFixture returns a fixture with an archive, the cluster cl and the collector z of cluster audit.
 func newAuditFixture(t *testing.T, ordered bool, cl fsm.Cluster) *fixture {
 	b := newFixture(t, withAudit(), cl, cluster("audit", fsm.ModeAll, "z"))
-	b.dir, b.archive, b.ordered, b.ready = disktest.MemDir(t), disktest.MemDir(t), ordered, intake.Rename
+	b.archive, b.ordered, b.ready = disktest.MemDir(t), ordered, intake.Rename
 	return b
 }
 

@@ -50,7 +50,7 @@ func (failOnError) Waiting(string) {}
 func TestResendDeliversVersionsInOrder(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			b, archive := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b")), t.TempDir()
+			b, archive := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a", "b")), disktest.MemDir(t)
 			want := []int64{8 << 20, 1}
 			var files []outbox.Archived
 			for i, size := range want {

@@ -25,7 +25,7 @@ func TestResendWaitsForSpaceOnlyWhileFilesAreQueued(t *testing.T) {
 			}
 			return disk.Space{}
 		})
-		b.dir, b.openDir = disktest.MemDir(t), sim.Open
+		b.openDir = sim.Open
 		down := b.unreachable("a")
 		files := b.startWithArchive("old")
 		full.Store(true)

@@ -10,18 +10,16 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 // TestEveryFileIsProcessedDespiteLostInboxes applies random faults. Every file must be processed in the end, and
 // every inbox of an ordered outbox must get an unbroken sequence.
 func TestEveryFileIsProcessedDespiteLostInboxes(t *testing.T) {
-	seeds := uint64(24)
-	if testing.Short() {
-		seeds = 6
-	}
-	for seed := range seeds {
+	for seed := range tier.Sample[uint64](t, 6, 24) { // six seeds cover each mode with and without order
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			mode := []fsm.Mode{fsm.ModeAll, fsm.ModeOne, fsm.ModeKey}[seed%3]
 			inBubble(t, mode, []string{"a", "b"}, func(t *testing.T, b *retainFixture) {
@@ -80,7 +78,7 @@ func (m *retainModel) step() {
 
 // produce adds a file whose modification time is on the bubble's clock.
 func (m *retainModel) produce() {
-	name, temp := fmt.Sprintf("f%03d", len(m.files)), filepath.Join(m.b.t.TempDir(), "f")
+	name, temp := fmt.Sprintf("f%03d", len(m.files)), filepath.Join(disktest.MemDir(m.b.t), "f")
 	mtime := time.Now().Add(-time.Second)
 	err := os.WriteFile(temp, []byte(name), 0o644)
 	if err == nil {

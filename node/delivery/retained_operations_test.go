@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -150,7 +151,7 @@ func TestResendSkipsRetainedFilesAndRetainsItsCopies(t *testing.T) {
 			}
 			b.advance(time.Minute)
 		}
-		b.archive = t.TempDir()
+		b.archive = disktest.MemDir(t)
 		b.start()
 		b.deliver("f1")
 		b.consume("a", spool.ProcessingDone)

@@ -9,12 +9,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
 func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.archive = t.TempDir()
+		b.archive = disktest.MemDir(t)
 		wantArchived := func(want int) {
 			t.Helper()
 			if files, _ := filepath.Glob(filepath.Join(b.archive, "f?")); len(files) != want {

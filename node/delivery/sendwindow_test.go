@@ -14,7 +14,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -153,7 +152,7 @@ func TestUrgentFilesBeyondTheMemoryLimitNeedNoSendWindow(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newWindowFixture(t, "12:00-13:00", mode)
 				// The normal files fill the smallest window, so the queue stops reading its directory for them.
-				b.dir, b.cfg.MaxLoaded, b.limits = disktest.MemDir(t), 1, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
+				b.cfg.MaxLoaded, b.limits = 1, outbox.Limits{Names: 8, Items: 4, Chunk: 8, Read: 16}
 				down, normal, urgent := b.unreachable("a"), numbered("f", 300), numbered("urgent", 100)
 				b.start()
 				for _, names := range [][]string{normal, urgent} {

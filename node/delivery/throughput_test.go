@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -124,9 +126,12 @@ func overLink(t *testing.T, net *linkNet, files int) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.cfg.MaxConn = 30
-		content := make([]byte, 1<<10)
 		for i := range files {
-			if err := os.WriteFile(filepath.Join(b.dir, fmt.Sprintf("f%06d", i)), content, 0o600); err != nil {
+			f, err := os.Create(filepath.Join(b.dir, fmt.Sprintf("f%06d", i)))
+			if err == nil {
+				err = errors.Join(f.Truncate(1<<10), f.Close()) // sparse, because /dev/shm may be small
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -147,7 +152,7 @@ var links = []struct {
 	files   int
 	// best is the files per second that the profile allows with 30 requests.
 	best  float64
-	quick bool // small enough to run without BUCKET_RELAY_FULL
+	quick bool // small enough to run in the quick tier
 }{
 	{"loopback", profile{roundTrip: 2 * time.Millisecond, shared: 12 << 20}, 12_000, 9500, false},
 	{"20 ms", profile{roundTrip: 20 * time.Millisecond, shared: 20 << 20}, 12_000, 15_900, false},
@@ -162,8 +167,9 @@ var links = []struct {
 func TestUploaderFillsTheLink(t *testing.T) {
 	for _, c := range links {
 		t.Run(c.name, func(t *testing.T) {
-			if !c.quick && os.Getenv("BUCKET_RELAY_FULL") != "1" {
-				t.Skip("many files: set BUCKET_RELAY_FULL=1")
+			if !c.quick {
+				tier.Full(t)
+				tier.NoRace(t)
 			}
 			t.Parallel()
 			net := &linkNet{profile: c.profile}

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -134,6 +135,7 @@ func undeliverable(t *testing.T, n int) {
 
 // More files are undeliverable than fit into memory. The files behind them still arrive.
 func TestManyUndeliverableFilesDoNotBlockOthers(t *testing.T) {
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.cfg.MaxLoaded = 1

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -102,6 +103,9 @@ func startCollector(t *testing.T, acknowledgeProcessed bool, wrap func(net.Liste
 	c := newCollector(t)
 	c.Endpoint.Network, c.Endpoint.Collector = network, collectorID
 	c.AcknowledgesProcessed = acknowledgeProcessed
+	if acknowledgeProcessed && inbox.CheckTags(c.dir) != nil { // tmpfs has extended attributes only since Linux 6.6
+		c.dir = t.TempDir()
+	}
 	in, err := inbox.Open(t.Context(), inbox.Config{Dir: c.dir, ReserveBytes: -1, AcknowledgeProcessed: acknowledgeProcessed})
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +138,7 @@ func newCollector(t *testing.T) *Collector {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ln.Close() })
-	return &Collector{Endpoint: link.Endpoint{Address: ln.Addr().String()}, dir: t.TempDir(), listener: &faultyListener{Listener: ln}}
+	return &Collector{Endpoint: link.Endpoint{Address: ln.Addr().String()}, dir: disktest.MemDir(t), listener: &faultyListener{Listener: ln}}
 }
 
 // Stop closes the collector's port and its connections.

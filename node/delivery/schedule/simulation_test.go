@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/retry"
 )
 
@@ -229,7 +230,8 @@ func (m *simulation) checkLimits() {
 }
 
 func TestSimulation(t *testing.T) {
-	for seed := range uint64(200) {
+	tier.NoRace(t)
+	for seed := range tier.Sample[uint64](t, 50, 200) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newSimulation(t, seed).run() })
 	}
 }
