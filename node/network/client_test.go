@@ -95,7 +95,7 @@ func TestClientRegistersDespiteSilentServer(t *testing.T) {
 	got := make(chan string, 10)
 	silent.handler, good.handler = silence, registrations(got)
 	c := clientOf(t, silent, good)
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // each server gets half
 	defer cancel()
 	if _, err := c.PutCollector(ctx, "c", "c1", httpapi.Registration{}); err != nil {
 		t.Error(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -29,6 +30,14 @@ var (
 	freePort   = nodetest.FreePort
 	mustWrite  = nodetest.MustWrite
 )
+
+func TestMain(m *testing.M) {
+	// Most tests wait for elections and heartbeats, so run more of them than there are CPUs.
+	if err := flag.Set("test.parallel", "12"); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // testNode is a minimal Host. It serves the admin API, and its collectors do nothing.
 type testNode struct {

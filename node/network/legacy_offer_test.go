@@ -10,6 +10,7 @@ import (
 )
 
 func TestHeartbeatOfAHostDoesNotRestoreARemovedCollector(t *testing.T) {
+	t.Parallel()
 	n := mustOpen(t, mustLoadFile(t, memberFile(t, "n1", "127.0.0.1:0", "bootstrap_expect: 1, raft_multiplier: 4", "")))
 	eventually(t, "a leader", func() (bool, string) { st := n.Status(); return st.Ready && st.Leader != "", fmt.Sprintf("%+v", st) })
 	m, _ := n.parts()

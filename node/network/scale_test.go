@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // voterStub serves the table to followers as a voter does.
@@ -73,16 +73,28 @@ func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Tim
 	return time.Since(since)
 }
 
-// 195 nodes follow the table of five voters by long poll, and each must see every change. A full
-// run has 995 nodes and an otherwise idle machine, and each node must see a change within two
-// seconds. If a node's voter dies at that moment, the node switches to another voter at once.
 // Package consensus tests how a change reaches the voters, and that followers add no raft traffic.
+func TestFollowersSeeEveryChange(t *testing.T) {
+	mustPropagate(t, 195)
+}
+
+// If a node's voter dies at the moment of a change, the node switches to another voter at once.
 func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
+	tier.Measured(t)
 	const limit = 2 * time.Second
-	n, full := 195, os.Getenv("BUCKET_RELAY_FULL") == "1"
-	if full {
-		n = 995
+	slowest, afterFailure := mustPropagate(t, 995)
+	if slowest > limit {
+		t.Errorf("one change took %s to reach all nodes, more than %s", slowest, limit)
 	}
+	if afterFailure > limit*5/2 {
+		t.Errorf("after a voter died, a change took %s to reach all nodes", afterFailure)
+	}
+}
+
+// mustPropagate lets n nodes follow the table of five voters by long poll. Each node must see every
+// change. It returns the longest time that a change took with all voters, and after a voter died.
+func mustPropagate(t *testing.T, n int) (slowest, afterFailure time.Duration) {
+	t.Helper()
 	var voters []voterStub
 	var addrs []string
 	for range 5 {
@@ -121,9 +133,6 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 	}
 	slices.Sort(took)
 	t.Logf("all have a change after %s, at the slowest %s", took[5], took[9])
-	if full && took[9] > limit {
-		t.Errorf("one change took %s to reach all nodes, more than %s", took[9], limit)
-	}
 	for _, v := range voters[:2] {
 		if err := v.server.Listener.Close(); err != nil { // close it first, or its followers would reconnect
 			t.Error(err)
@@ -131,8 +140,7 @@ func TestFollowersSeeAChangeWithinTwoSeconds(t *testing.T) {
 		v.server.CloseClientConnections()
 		took := mustSee(t, followers, index, change())
 		t.Logf("all nodes have a change %s after a voter died", took)
-		if full && took > limit*5/2 {
-			t.Errorf("a change took %s to reach all nodes", took)
-		}
+		afterFailure = max(afterFailure, took)
 	}
+	return took[9], afterFailure
 }
