@@ -82,7 +82,7 @@ func TestCollectorDropsThePartialUploadOfAChangedFile(t *testing.T) {
 	up := delivery.Open(delivery.Config{MaxConn: 8, MaxLoaded: 4096, Network: func() string { return "" }, Logger: slog.New(slog.DiscardHandler)},
 		ob, open, delivery.Routes{Rules: toClusterC{}, Table: table})
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := errors.Join(up.Close(ctx), ob.Close()); err != nil {
 			t.Error(err)

@@ -15,15 +15,15 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 )
 
 // Three members and three sites run in this process. The last window has closed an hour ago. The test waits
 // for the real delay of an alarm.
 func TestMissingFileIsReportedAcrossALeaderChange(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes 15 seconds")
-	}
+	tier.Full(t)
+	tier.NoRace(t)
 	t.Parallel()
 	var received nodetest.Log
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
@@ -36,8 +37,9 @@ func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 		if err := errors.Join(os.Rename(out, fmt.Sprint(out, i)), os.Mkdir(out, 0o750)); err != nil {
 			t.Fatal(err)
 		}
+		n.outboxes.Check()
 	}
-	nodetest.Eventually(t, "the former outboxes beyond the limit are reported", func() (bool, string) {
+	checkUntil(t, n, "the former outboxes beyond the limit are reported", func() (bool, string) {
 		s := n.Spools().Spools
 		return len(s) == sending.MaxFormer+2 && s[0].Status == httpapi.StatusWaiting && postponed(n) == times-sending.MaxFormer, fmt.Sprintf("%+v", s)
 	})
@@ -45,12 +47,26 @@ func TestFrequentlyMovedOutboxLosesNoFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = mustOpen(t, withRules(t, dir, "[ { match: '', cluster: c } ]"))
+	checkUntil(t, n, "all former outboxes are closed", func() (bool, string) {
+		s := n.Spools().Spools
+		return len(s) == 2 && s[0].Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
+	})
 	for i := range times {
 		awaitFile(t, n, filepath.Join(dir, "in", fmt.Sprint("stays", i)), "2")
 	}
-	nodetest.Eventually(t, "all former outboxes are closed", func() (bool, string) {
-		s := n.Spools().Spools
-		return len(s) == 2 && s[0].Status == httpapi.StatusOK, fmt.Sprintf("%+v", s)
+}
+
+// checkUntil checks the node's outboxes until done reports true, so that the test need not wait for
+// the periodic checks.
+func checkUntil(t *testing.T, n *Node, what string, done func() (bool, string)) {
+	t.Helper()
+	var checked time.Time
+	nodetest.Eventually(t, what, func() (bool, string) {
+		if time.Since(checked) > 250*time.Millisecond {
+			n.outboxes.Check()
+			checked = time.Now()
+		}
+		return done()
 	})
 }
 
@@ -123,7 +139,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	if err := dropEmpty(out); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "the outbox is reopened", func() (bool, string) { return log.Has("outbox was replaced"), "" })
+	checkUntil(t, n, "the outbox is reopened", func() (bool, string) { return log.Has("outbox was replaced"), "" })
 	nodetest.Eventually(t, "the file is still queued", waits)
 	if log.Has("queued files are lost") {
 		t.Error("the log reports existing files as lost")
@@ -131,7 +147,7 @@ func TestOnlyRemovedFilesAreLoggedAsLost(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(out), os.Mkdir(out, 0o750)); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, "the lost file is logged", func() (bool, string) {
+	checkUntil(t, n, "the lost file is logged", func() (bool, string) {
 		return log.Has("queued files are lost") || log.Has("files vanished from their queue"), ""
 	})
 }

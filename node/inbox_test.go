@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,17 +15,22 @@ import (
 // Both collectors of the cluster get every file. If their directories are swapped while the node is
 // stopped, one finds the other's ledger, which lists files that it never received.
 func TestSwappedInboxesMissNoFile(t *testing.T) {
-	dir, a, b := "", "", ""
-	swap := func() error {
-		return errors.Join(os.Rename(a, dir+"/aside"), os.Rename(b, a), os.Rename(dir+"/aside", b))
+	t.Parallel()
+	swap := func(dir string) error {
+		return errors.Join(os.Rename(dir+"/a", dir+"/aside"), os.Rename(dir+"/b", dir+"/a"), os.Rename(dir+"/aside", dir+"/b"))
 	}
-	for remedy, do := range map[string]func() error{
-		"put back":    func() error { return swap() },
-		"new ledgers": func() error { return exec.Command("sh", "-c", "rm "+a+"/.relay/ledger* "+b+"/.relay/ledger*").Run() },
-	} {
+	removeLedgers := func(dir string) error {
+		ledgers, err := filepath.Glob(dir + "/[ab]/.relay/ledger*")
+		for _, ledger := range ledgers {
+			err = errors.Join(err, os.Remove(ledger))
+		}
+		return err
+	}
+	for remedy, do := range map[string]func(dir string) error{"put back": swap, "new ledgers": removeLedgers} {
 		t.Run(remedy, func(t *testing.T) {
-			dir = t.TempDir()
-			a, b = dir+"/a", dir+"/b"
+			t.Parallel()
+			dir := t.TempDir()
+			a, b := dir+"/a", dir+"/b"
 			if err := errors.Join(os.Mkdir(dir+"/out", 0o750), os.Mkdir(a, 0o750), os.Mkdir(b, 0o750)); err != nil {
 				t.Fatal(err)
 			}
@@ -56,7 +60,7 @@ func TestSwappedInboxesMissNoFile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if err := swap(); err != nil {
+			if err := swap(dir); err != nil {
 				t.Fatal(err)
 			}
 			n, err := start("a", "b")
@@ -68,7 +72,7 @@ func TestSwappedInboxesMissNoFile(t *testing.T) {
 				!strings.HasPrefix(st.Remedy, "restore the previous directory") {
 				t.Errorf("after the start: %+v", st)
 			}
-			if err := do(); err != nil {
+			if err := do(dir); err != nil {
 				t.Fatal(err)
 			}
 			nodetest.Eventually(t, "both inboxes are open", func() (bool, string) {

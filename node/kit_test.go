@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	// Most tests wait for the node's periodic checks, so run more of them than there are CPUs.
-	if err := flag.Set("test.parallel", "6"); err != nil {
+	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
 	goleak.VerifyTestMain(m)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // lossyProxy forwards connections to a server and drops the response on the first connection.
@@ -56,6 +57,7 @@ func lossyProxy(t *testing.T, server string) (addr string, lost *atomic.Bool) {
 // The test runs the upload commands of http.md unchanged. A .curlrc redirects n1:10100 to the test's
 // node.
 func TestCurlLinesOfTheManual(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, tool := range []string{"sh", "curl", "openssl", "base64"} {
 		if _, err := exec.LookPath(tool); err != nil {

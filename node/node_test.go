@@ -57,6 +57,7 @@ func TestNodeServesItsAPI(t *testing.T) {
 }
 
 func TestReloadAppliesNewRulesAndEndsLongPolls(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	cfg := relayConfig(t, dir, "[ { match: '^never$', cluster: c } ]")
 	n := mustOpen(t, cfg)

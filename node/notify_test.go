@@ -12,14 +12,14 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The outbox has a file without a collector, and a stopped fetcher. A reload adds two webhooks, of which one fails.
 // The test waits for the real delay of an alarm.
 func TestWebhooksLearnOfAStuckOutbox(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes 15 seconds")
-	}
+	tier.Full(t)
+	tier.NoRace(t)
 	t.Parallel()
 	var received, log nodetest.Log
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -15,6 +15,7 @@ import (
 // The number of files that a dry run reports must also be right for a file that another collector
 // already has.
 func TestDryRunPredictsAQueueChange(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	relayConfig(t, dir, "[ { match: '', cluster: c } ]")
 	table, err := os.ReadFile(filepath.Join(dir, "static.yaml"))

@@ -35,6 +35,7 @@ func dropEmpty(dir string) error {
 }
 
 func TestDeliveryContinuesAfterDirectoriesAreReplaced(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(dir string) error{
 		"outbox moved":         func(dir string) error { return replaceDir(dir + "/out") },
 		"outbox made again":    func(dir string) error { return errors.Join(os.RemoveAll(dir+"/out"), os.Mkdir(dir+"/out", 0o750)) },

@@ -229,10 +229,8 @@ func TestSiteSendsToAnotherSiteWithANewRight(t *testing.T) {
 	})
 }
 
+// The first renewal is due after five seconds.
 func TestTokenRenewsItselfWithoutRaftWrites(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the first renewal is due after five seconds")
-	}
 	t.Parallel()
 	h := mustOpenRightsHub(t)
 	first := h.mustInvite(httpapi.TokenRequest{Site: "shop-1", Scopes: []string{"send:sales"}, Valid: "1m", Renew: true})
