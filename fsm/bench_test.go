@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // layout describes how the collectors of a benchmark are distributed over clusters and hosts.
@@ -108,8 +110,9 @@ func BenchmarkApply(b *testing.B) {
 // Allocations reveal a command that copies or parses the whole table, because 10,000 collectors
 // take 1 MB.
 func TestCommandCostIsIndependentOfTableSize(t *testing.T) {
+	tier.NoRace(t)
 	const most = 32 << 10 // bytes per command
-	for _, s := range layouts {
+	for _, s := range tier.Sample(t, layouts[:1], layouts) {
 		f, index := mustFill(t, s)
 		f.View()
 		for name, body := range s.bodies() {

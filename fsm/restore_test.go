@@ -9,6 +9,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // closeRecorder records whether it was closed.
@@ -53,14 +55,15 @@ func TestRestoreReplacesEverything(t *testing.T) {
 func TestRestoreDetectsAllCorruption(t *testing.T) {
 	r := populatedReplica(t)
 	good := r.snapshot()
-	for i := range good {
+	stride := tier.Sample(t, 5, 1)
+	for i := 0; i < len(good); i += stride {
 		bad := bytes.Clone(good)
 		bad[i] ^= 1 << (i % 8)
 		if err := r.Restore(io.NopCloser(bytes.NewReader(bad))); !errors.Is(err, ErrBadSnapshot) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 	}
-	for n := range good {
+	for n := 0; n < len(good); n += stride {
 		if err := r.Restore(io.NopCloser(bytes.NewReader(good[:n]))); !errors.Is(err, ErrBadSnapshot) {
 			t.Fatalf("cut at %d: %v", n, err)
 		}

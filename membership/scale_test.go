@@ -3,20 +3,20 @@ package membership
 import (
 	"context"
 	"log/slog"
-	"os"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // TestManyNodes measures the propagation time and the idle traffic of many nodes. The figures in
-// DESIGN.md are for 200 nodes, which BUCKET_RELAY_FULL=1 selects.
+// DESIGN.md are for 200 nodes, as in a full run.
 func TestManyNodes(t *testing.T) {
-	n := 50
-	if os.Getenv("BUCKET_RELAY_FULL") == "1" {
-		n = 200
-	}
+	n := tier.Sample(t, 50, 200)
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // gossip produces much garbage
 	synctest.Test(t, func(t *testing.T) {
 		l := newTestNetwork(t, address(1), address(2), address(3))
 		quiet := func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
@@ -32,11 +33,8 @@ func seeds(t *testing.T) (all []uint64) {
 		return []uint64{seed}
 	}
 	n, err := strconv.Atoi(os.Getenv("BUCKET_RELAY_SEEDS"))
-	if err != nil && testing.Short() {
-		t.Skip("the test takes several seconds")
-	}
 	if err != nil {
-		n = 3
+		n = tier.Sample(t, 1, 3)
 	}
 	for seed := range uint64(n) {
 		all = append(all, seed)
@@ -52,6 +50,7 @@ func seeds(t *testing.T) (all []uint64) {
 // The first inboxes must get the files in the producer's order. The first `each` runs its ordering keys
 // in parallel, so the last inbox and the last command must get the files of each key in that order.
 func TestOrderHoldsAcrossTwoHopsDespiteFaults(t *testing.T) {
+	tier.NoRace(t)
 	for _, seed := range seeds(t) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
