@@ -161,9 +161,10 @@ func (c *cluster) catalogue() []string {
 // until waits for a condition, on the fake clock.
 func (c *cluster) until(limit time.Duration, what string, ok func() bool) {
 	c.t.Helper()
+	start := time.Now()
 	nodetest.Within(c.t, limit, what, func() (bool, string) {
-		if ok() {
-			return true, ""
+		if done := ok(); done || time.Since(start) <= limit { // only a timeout prints the state, which is costly
+			return done, ""
 		}
 		return false, c.shape() + "\n" + c.state()
 	})

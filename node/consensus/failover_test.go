@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // isolate cuts all routes between a node and the others.
@@ -46,7 +47,7 @@ func TestLeaderLostNextWriteCommitsInTime(t *testing.T) {
 		useFaultyDisks(n) // keeps the stores in memory
 		n.mustForm("n1", "n2", "n3")
 		var took []time.Duration
-		for i := range shortOrFull(100, 200) {
+		for i := range tier.Sample(t, 100, 200) {
 			took = append(took, loseLeader(t, n, i))
 		}
 		slices.Sort(took)

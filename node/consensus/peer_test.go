@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"runtime/debug"
 	"testing"
 	"testing/synctest"
 
@@ -9,7 +10,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the simulations produce much garbage on a small heap
+	goleak.VerifyTestMain(m)
+}
 
 func TestSingleNodeKeepsWhatItCommittedAcrossARestart(t *testing.T) {
 	n := newNodes(t, nil)

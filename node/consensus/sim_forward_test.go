@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // writeOnce retries with the same request id until the state machine returns a result. Any
@@ -71,7 +72,7 @@ func TestSimLeaderLostInAForwardedWrite(t *testing.T) {
 	inSim(t, 1, func(t *testing.T, s *sim) {
 		s.mustBegin("n1", "n2", "n3")
 		begun, repeated, twice := 0, 0, 0
-		step := shortOrFull(500*time.Microsecond, 100*time.Microsecond)
+		step := tier.Sample(t, 500*time.Microsecond, 100*time.Microsecond)
 		for after := time.Duration(0); after < 6*time.Millisecond; after += step {
 			for _, end := range leaderFailures {
 				begun++
@@ -136,7 +137,7 @@ func TestSimEveryLeaderReturnsTheFirstResult(t *testing.T) {
 	inSim(t, 1, func(t *testing.T, s *sim) {
 		s.mustBegin("n1", "n2", "n3")
 		made := make(map[string]fsm.Result)
-		for round := range shortOrFull(10, 100) {
+		for round := range tier.Sample(t, 10, 100) {
 			reqID := fmt.Sprintf("request-%d", round)
 			body := fsm.ClusterPut{Name: "c", FailoverAfterMS: int64(1000 + round)}
 			made[reqID] = s.writeEverywhere(reqID, body)

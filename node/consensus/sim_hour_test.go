@@ -4,22 +4,25 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Seven nodes, five of them voters, suffer every kind of fault for more than half of the time.
 // Between faults and at the end, all nodes must have the same state and every acknowledged write.
 //
-// The short run sets raft's multiplier to 5, so that its timers fire less often.
+// A round takes 20 simulated minutes, so BUCKET_RELAY_ROUNDS=18 simulates six hours. The quick tier
+// sets raft's multiplier to 5, so that its timers fire less often.
 func TestSimHoursOfFaults(t *testing.T) {
 	t.Parallel()
 	rng := mustSeed(t)
-	inSim(t, shortOrFull(5, 1), func(t *testing.T, s *sim) {
+	inSim(t, tier.Sample(t, 5, 1), func(t *testing.T, s *sim) {
 		s.mustBegin(ids5()...)
 		s.mustStart("n6", 0)
 		s.mustStart("n7", 0)
 		stop := s.writersEvery(15*time.Second, "hour", sortedKeys(s.disks)...)
 		faults := 0
-		for begin := time.Now(); time.Since(begin) < shortOrFull(20*time.Minute, 6*time.Hour); {
+		for begin := time.Now(); time.Since(begin) < time.Duration(rounds())*20*time.Minute; {
 			faults += s.mustInjectFaults(rng)
 			s.mustHeal()
 			pause(t.Context(), time.Duration(rng.IntN(40))*time.Second)

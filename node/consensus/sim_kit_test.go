@@ -61,15 +61,10 @@ func inSim(t *testing.T, multiplier int, test func(t *testing.T, s *sim)) {
 	})
 }
 
-// full reports whether to run the long forms of the tests.
-func full() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
-
-// shortOrFull returns its first argument in a normal run, and its second with BUCKET_RELAY_FULL=1.
-func shortOrFull[T any](short, long T) T {
-	if full() {
-		return long
-	}
-	return short
+// rounds returns how often a random simulation repeats: once, or BUCKET_RELAY_ROUNDS times for a soak.
+func rounds() int {
+	n, _ := strconv.Atoi(os.Getenv("BUCKET_RELAY_ROUNDS")) // 0 if the variable is not set
+	return max(n, 1)
 }
 
 // mustSeed returns a generator seeded from BUCKET_RELAY_SEED or at random, and logs the seed. The

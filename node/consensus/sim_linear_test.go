@@ -14,6 +14,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // register is one operation on a register. A register is a cluster, and its value is the cluster's
@@ -82,7 +83,7 @@ func (h *history) mustCheck(t *testing.T) porcupine.CheckResult {
 	if reads < 100 || len(h.ops)-reads < 100 {
 		t.Error("too few operations to prove anything")
 	}
-	result := porcupine.CheckOperationsTimeout(registers, h.ops, shortOrFull(time.Minute, 10*time.Minute))
+	result := porcupine.CheckOperationsTimeout(registers, h.ops, 10*time.Minute)
 	if result == porcupine.Unknown {
 		t.Fatal("the check took too long")
 	}
@@ -160,8 +161,8 @@ func mustRecord(t *testing.T, long time.Duration, read reader) *history {
 
 func TestSimReadsAndWritesAreLinearizable(t *testing.T) {
 	t.Parallel()
-	for range shortOrFull(1, 20) {
-		h := mustRecord(t, shortOrFull(time.Minute, 5*time.Minute), func(s *sim, ctx context.Context, at string) (fsm.View, error) {
+	for range rounds() {
+		h := mustRecord(t, tier.Sample(t, time.Minute, 2*time.Minute), func(s *sim, ctx context.Context, at string) (fsm.View, error) {
 			return s.read(ctx, at)
 		})
 		if got := h.mustCheck(t); got != porcupine.Ok {

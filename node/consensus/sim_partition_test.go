@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // writers runs a client at each of the given nodes, which creates clusters until stop is called.
@@ -133,8 +135,9 @@ func TestSimPartitionsHeal(t *testing.T) {
 				pause(t.Context(), 2*time.Second)
 				stop()
 
-				stop = s.writers("cut", ids5()...)
-				pause(t.Context(), shortOrFull(3*time.Second, time.Minute))
+				// The cost of a write grows with the table, so the long partition has a lower rate of writes.
+				stop = s.writersEvery(tier.Sample(t, 50*time.Millisecond, time.Second), "cut", ids5()...)
+				pause(t.Context(), tier.Sample(t, 3*time.Second, time.Minute))
 				count := stop()
 				for _, id := range writable {
 					if count[id] < 15 {
@@ -207,7 +210,7 @@ func TestSimSlowFollowerDoesNotSlowWrites(t *testing.T) {
 					s.setDelay(slow, id, far)
 				}
 				pause(t.Context(), 5*time.Second)
-				during := s.mustTime("during", leader, shortOrFull(400, 4000))
+				during := s.mustTime("during", leader, tier.Sample(t, 400, 4000))
 				t.Logf("p99 is %s without and %s with a slow follower", before, during)
 				if during > before+time.Millisecond {
 					t.Errorf("a write takes %s, and took %s before", during, before)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // meter is a network that counts what a node sends and receives.
@@ -126,8 +127,11 @@ func (s *sim) mustReachVoters(i int) time.Duration {
 // equals its load with ten.
 func TestSimRaftTrafficIsIndependentOfNodeCount(t *testing.T) {
 	t.Parallel()
-	long := shortOrFull(15*time.Second, 5*time.Minute)
-	few, many := mustMeasure(t, 10, long), mustMeasure(t, shortOrFull(60, 1000), long)
+	size, long := tier.Sample(t, 60, 200), tier.Sample(t, 15*time.Second, time.Minute)
+	if rounds() > 1 { // a soak
+		size, long = 1000, 5*time.Minute
+	}
+	few, many := mustMeasure(t, 10, long), mustMeasure(t, size, long)
 	for _, got := range []traffic{few, many} {
 		t.Logf("the leader sends %.0f B/s and receives %.0f B/s, %.0f requests/s; all voters have a write after %s",
 			got.sent, got.received, got.writes, got.slowest)
@@ -143,7 +147,7 @@ func TestSimRaftTrafficIsIndependentOfNodeCount(t *testing.T) {
 	} {
 		t.Logf("%s: %.2f", name, ratio)
 		if ratio > 1.2 {
-			t.Errorf("with %s nodes, the traffic is %.2f times that with ten: %s", shortOrFull("60", "1000"), ratio, name)
+			t.Errorf("with %d nodes, the traffic is %.2f times that with ten: %s", size, ratio, name)
 		}
 	}
 }
