@@ -123,7 +123,10 @@ var partitions = []struct {
 // network is healed, all nodes have every acknowledged write.
 func TestSimPartitionsHeal(t *testing.T) {
 	t.Parallel()
-	for _, p := range partitions {
+	for i, p := range partitions {
+		if i%tier.Sample(t, 3, 1) != 0 {
+			continue
+		}
 		t.Run(p.name, func(t *testing.T) {
 			inSim(t, 1, func(t *testing.T, s *sim) {
 				leader := s.mustBegin(ids5()...).cfg.NodeID

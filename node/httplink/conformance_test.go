@@ -6,6 +6,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/node/linktest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func newTestPool(t *testing.T) *Pool {
@@ -51,6 +52,9 @@ func TestConformanceWithCompression(t *testing.T) {
 		"older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector,
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "acknowledging" || name == "legacy" { // the quick tier tests these collectors only without compression
+				tier.Full(t)
+			}
 			p := NewPool(Config{NodeID: "n1", Compress: compress.Always})
 			t.Cleanup(p.Close)
 			linktest.Run(t, p.Open, start)

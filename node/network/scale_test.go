@@ -75,7 +75,7 @@ func mustSee(t *testing.T, followers []*tableStore, index uint64, since time.Tim
 
 // Package consensus tests how a change reaches the voters, and that followers add no raft traffic.
 func TestFollowersSeeEveryChange(t *testing.T) {
-	mustPropagate(t, 195)
+	mustPropagate(t, tier.Sample(t, 45, 195))
 }
 
 // If a node's voter dies at the moment of a change, the node switches to another voter at once.
