@@ -23,6 +23,9 @@ const (
 
 	// binaryVar names a prebuilt bucket-relay to test instead of building one.
 	binaryVar = "BUCKET_RELAY_BINARY"
+
+	// crashingVar names a prebuilt bucket-relay with the tag crashpoints.
+	crashingVar = "BUCKET_RELAY_CRASHING_BINARY"
 )
 
 // TestMain sets these before any test runs.
@@ -102,7 +105,8 @@ func relayBinary(t testing.TB) string {
 	return relayPath
 }
 
-// crashBinary returns the path of bucket-relay built with crash points. The first call builds it.
+// crashBinary returns the path of bucket-relay built with crash points. Unless it is prebuilt, the
+// first call builds it.
 func crashBinary(t testing.TB) string {
 	t.Helper()
 	bin, err := buildWithCrashPoints()
@@ -113,6 +117,13 @@ func crashBinary(t testing.TB) string {
 }
 
 var buildWithCrashPoints = sync.OnceValues(func() (string, error) {
+	if prebuilt := os.Getenv(crashingVar); prebuilt != "" {
+		bin, err := filepath.Abs(prebuilt)
+		if err == nil {
+			_, err = os.Stat(bin) // go test records it as an input
+		}
+		return bin, err
+	}
 	return buildRelay("bucket-relay-crashing", "-tags", "crashpoints")
 })
 
@@ -124,8 +135,9 @@ var buildWithCrashPoints = sync.OnceValues(func() (string, error) {
 // cannot do this.
 var trackInputs = sync.OnceValue(func() error {
 	if os.Getenv(binaryVar) != "" {
-		_, err := os.Stat(relayPath)
-		return err
+		if _, err := os.Stat(relayPath); err != nil || os.Getenv(crashingVar) != "" {
+			return err // no binary is built from the sources
+		}
 	}
 	const format = `{{if and .Module .Module.Main}}{{$dir := .Dir}}{{println .Module.GoMod}}{{println $dir}}` +
 		`{{range .EmbedFiles}}{{$dir}}/{{println .}}{{end}}{{end}}`
