@@ -16,16 +16,14 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The test measures throughput to a healthy collector while the same outbox has files for a
 // collector that drops all packets. The baseline is a second outbox in the same process. Runs
-// alternate so that other load affects both equally.
-//
-// A full-length run requires a loss of less than 10 %. Otherwise the test checks only that all
-// files arrive.
+// alternate so that other load affects both equally. The loss must be less than 10 %.
 func TestBlackHoleDoesNotSlowOtherCollectors(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	t.Run("no handshake", func(t *testing.T) {
 		measureBesideBlackHole(t, func(_ *testing.T, _ *world, unreachable *inbox) {
 			unreachable.listed.port = fullBacklog(t)
@@ -74,10 +72,7 @@ func measureBesideBlackHole(t *testing.T, swallow func(*testing.T, *world, *inbo
 		}
 	}
 
-	enough, most, want := 1, 1, 0.0 // enough and most count pairs of runs
-	if isFull() {
-		enough, most, want = 3, 31, 0.9
-	}
+	const enough, most, want = 3, 31, 0.9 // enough and most count pairs of runs
 	var ratios []float64
 	for round := 0; ; round++ {
 		var slow, plain time.Duration

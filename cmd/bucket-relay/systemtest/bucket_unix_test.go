@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // startBucket runs 'bucket-relay bucket' with a standard input that stays open.
@@ -151,8 +152,9 @@ func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 
 // While the command cannot write, it reads no more than its buffer limit and drops no line.
 func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
+	tier.Full(t)
+	tier.NoRace(t)
 	t.Parallel()
-	skipUnderRace(t)
 	const line, lines = 1_000_000, 120 // fmt's maximum width
 	dir := t.TempDir()
 	p, in := startBucket(t, "--spool", dir, "--unit", "1s")

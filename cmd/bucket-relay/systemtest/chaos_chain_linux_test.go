@@ -7,15 +7,16 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // TestChaosDestroysMachines destroys each machine of a chain together with all its directories, and
 // replaces it as the manual says. No command refills an inbox. Every file that had a receipt must be
 // processed at the end of the chain, and every repeat must be flagged unless mayLackFlag allows it.
 //
-// The short form destroys each machine once while files wait in it, and one machine at full speed.
-// BUCKET_RELAY_FULL=1 adds more faults. BUCKET_RELAY_SEED repeats the faults of a run, though not their
-// exact timing.
+// The sample destroys only the depot, which both collects and sends. BUCKET_RELAY_SEED repeats the faults
+// of a run, though not their exact timing.
 func TestChaosDestroysMachines(t *testing.T) {
 	t.Parallel()
 	c := startChainChaos(t, acknowledgeProcessed)
@@ -29,6 +30,7 @@ func TestChaosDestroysMachines(t *testing.T) {
 
 // Without the setting, the same fault loses exactly the files that were only on the destroyed machine.
 func TestChaosFindsTheLossWithoutAcknowledgements(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := startChainChaos(t)
 	depot := c.machines[2]
@@ -83,10 +85,8 @@ func (c *chainChaos) allFaults() (faults []func()) {
 	for _, m := range c.machines {
 		faults = append(faults, func() { c.destroyFilled(m) })
 	}
-	faults = append(faults, c.destroyAtFullSpeed)
-	if isFull() {
-		faults = append(faults, c.destroyAtFullSpeed, c.destroyAndRebootSender, c.reboot)
-	}
+	faults = append(faults, c.destroyAtFullSpeed, c.destroyAtFullSpeed, c.destroyAndRebootSender, c.reboot)
+	faults = tier.Sample(c.t, faults[2:3], faults)
 	c.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	return faults
 }

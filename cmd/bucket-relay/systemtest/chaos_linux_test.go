@@ -30,7 +30,7 @@ import (
 // A collector without the right for its cluster must receive nothing. The history must list
 // each file that arrived, with its sender, or report a gap.
 //
-// The short form injects each fault once. BUCKET_RELAY_FULL=1 adds more, and wipes a sender.
+// The sample kills nodes and narrows a token. A full run injects every kind of fault.
 // BUCKET_RELAY_SEED repeats the faults of a run, though not their exact timing.
 func TestChaos(t *testing.T) {
 	t.Parallel()
@@ -129,10 +129,7 @@ func (c *chaos) start() {
 		for _, cluster := range chaosClusters {
 			sender.awaitIDs(cluster, 3)
 		}
-		nodetest.Within(c.t, waitLimit, sender.name+" knows the mode", func() (bool, string) {
-			mode := sender.table().Clusters[chaosOne].Mode
-			return mode == "one", mode
-		})
+		sender.awaitMode(chaosOne, "one")
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // faultClusters holds three clusters for one fault. One has only a faulty collector. The other two,
@@ -53,6 +54,7 @@ func (s *faultClusters) drop(t *testing.T, outbox string) {
 // The test injects all faults at once. While they last, healthy collectors get their files and the
 // other files stay claimed, with a reason. After the repair, every file arrives exactly once.
 func TestFailingCollectorLosesNothingAndDelaysNoOthers(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "well")
@@ -168,9 +170,10 @@ func outboxOf(n *node) httpapi.Spool {
 // One of two collectors is down. In mode all, the other collector gets its files at once and the
 // first catches up later. In modes one and key, the other collector gets all files.
 func TestOneOfTwoCollectorsDown(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	t.Run("all", func(t *testing.T) {
-		w := newWorld(t)
+		w := newRaceWorld(t)
 		out, a, b := w.outbox("out", "c"), w.inbox("a", "c"), w.inbox("b", "c")
 		up, downA, downB := w.node("up", out), w.node("down-a", a), w.node("down-b", b)
 		downA.startReady()
@@ -300,7 +303,7 @@ func (n *node) sighup(fragment string) {
 // Files without a matching rule are delivered after a reload corrects the rules.
 func TestReloadedRulesMoveWaitingFiles(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newRaceWorld(t)
 	out := w.outbox("out", "well")
 	healthy := w.inbox("well", "well")
 	out.nexthop = `'name startsWith "other." ? "well" : nil'`

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // deliverWithCompression sends a backlog of small files from a node with
@@ -51,6 +52,7 @@ func wantOneDecline(t *testing.T, up *node) {
 }
 
 func TestReleasedCollectorDeclinesCompression(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		wantOneDecline(t, deliverWithCompression(w, w.inbox("c1", "json"), "", rel.binary(t)))
@@ -58,6 +60,7 @@ func TestReleasedCollectorDeclinesCompression(t *testing.T) {
 }
 
 func TestReleasedUploaderSendsMultipartBatches(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		deliverWithCompression(w, w.inbox("c1", "json"), rel.binary(t), "")
@@ -74,6 +77,7 @@ func TestHTTPProxyDeclinesCompression(t *testing.T) {
 
 // The Node.js collector stores every request as a file, so the negotiation must not be a request.
 func TestNodeJSCollectorDeclinesCompression(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	dir, p := o.collector(o.network(), "legacy", "", freePort(t))

@@ -10,17 +10,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
 // A fetcher is killed twice at each of its crash points, while the test takes its files as a node would.
 func TestEveryCrashPointOfFetch(t *testing.T) {
 	t.Parallel()
-	for _, point := range declaredPoints(t, "crash_fetch.go") {
+	for _, point := range fetchPoints(t) {
 		t.Run(point, func(t *testing.T) {
+			t.Parallel()
 			server, out, taken := remotetest.FakeSFTP(t, t.TempDir()), t.TempDir(), map[string]string{}
 			files, kills := putFilesFor(t, server, point), 0
 			for _, armed := range []string{"", point, point + ":2", "", ""} {
@@ -45,11 +48,12 @@ func TestEveryCrashPointOfFetch(t *testing.T) {
 // A mailbox hands out each file once. After a kill at any crash point, each file arrives whole or is a dead letter.
 func TestEveryCrashPointOfFetchFromAMailbox(t *testing.T) {
 	t.Parallel()
-	for _, point := range declaredPoints(t, "crash_fetch.go") {
+	for _, point := range fetchPoints(t) {
 		if point == "F6.removed" { // a mailbox leaves nothing to remove
 			continue
 		}
 		t.Run(point, func(t *testing.T) {
+			t.Parallel()
 			server, out, taken := remotetest.WithdrawingSFTP(t, t.TempDir()), t.TempDir(), map[string]string{}
 			files := putFilesFor(t, server, point)
 			if output, err := crashingFetch(t, server, out, point).CombinedOutput(); !strings.Contains(string(output), "crash point") {
@@ -78,6 +82,13 @@ func TestEveryCrashPointOfFetchFromAMailbox(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fetchPoints returns the crash points of a fetcher. The sample lacks the point that needs a large file.
+func fetchPoints(t *testing.T) []string {
+	t.Helper()
+	all := declaredPoints(t, "crash_fetch.go")
+	return tier.Sample(t, slices.DeleteFunc(slices.Clone(all), func(point string) bool { return point == "F1.checkpoint" }), all)
 }
 
 // putFilesFor adds the files with which a fetcher reaches a crash point, and returns them.

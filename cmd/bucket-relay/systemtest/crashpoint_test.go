@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // crashCase describes how to reach one crash point.
@@ -66,7 +67,7 @@ var crashCases = map[string]crashCase{
 
 // The test kills the process at each crash point and restarts it. No file may be lost, published
 // twice or visible while incomplete. The crash happens either the first time that the process
-// reaches the point or at a later time; a full-length run tries both.
+// reaches the point or at a later time. The sample tries one of the two, and a full run both.
 func TestEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
@@ -77,11 +78,8 @@ func TestEveryCrashPoint(t *testing.T) {
 	for i, name := range slices.Sorted(maps.Keys(crashCases)) {
 		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		crossings := []int{1, 2 + rng.IntN(5)}
-		if !isFull() {
-			at := rng.IntN(2)
-			crossings = crossings[at : at+1]
-		}
-		for _, nth := range crossings {
+		at := rng.IntN(2)
+		for _, nth := range tier.Sample(t, crossings[at:at+1], crossings) {
 			t.Run(fmt.Sprintf("%s:%d", name, nth), func(t *testing.T) {
 				t.Parallel()
 				runCrash(t, pointOf(name), nth, crashCases[name])

@@ -6,6 +6,7 @@
 //
 // TestMain builds the command with the Go toolchain, so the tests need nothing but Go. To test a
 // prebuilt binary instead, set BUCKET_RELAY_BINARY to the path of a file named bucket-relay.
+// BUCKET_RELAY_CRASHING_BINARY does the same for the build with the tag crashpoints.
 //
 //   - A process (harness_process_test.go) is a running program that a test can stop or kill.
 //   - A world (harness_world_test.go) is a temporary directory with outboxes, inboxes and nodes.
@@ -34,27 +35,33 @@
 //	r.await(time.Minute, s.made())
 //	r.check(s.made())
 //
-// Wait for a condition with nodetest.Within, never with a sleep. Take ports from freePort. It uses
-// 12000–21999, because other packages are tested at the same time: nodetest.FreePort uses 4000–9999,
-// the command's scripts use 11000–11999, and the demo's tests use higher ports.
+// Wait for a condition with nodetest.Within, never with a sleep. If the check starts a process, use
+// pollCommand.
+//
+// Take ports from freePort. It uses 12000–21999, because other packages are tested at the same time:
+// nodetest.FreePort uses 4000–9999, the command's scripts use 11000–11999, and the demo's tests use
+// higher ports.
 //
 // # Tiers
 //
-// .ci/run runs every tier. It selects some tests by name, so check its patterns when you rename one.
+// A test declares its tier with package tier, in its first statement.
 //
-//   - Plain go test works for an ordinary user. It skips tests whose prerequisites are missing.
-//   - -short reduces the number of random kills.
-//   - BUCKET_RELAY_FULL=1 runs the fault tests at full length. Tests that measure time or cost then run
-//     alone and enforce their limits. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
-//   - The build tag root adds the files *_root_test.go, which mount file systems and create network
-//     namespaces. Run them as root with .ci/root.
-//   - BUCKET_RELAY_RELEASED=$(.ci/released) enables the tests that run released binaries. Their names
-//     start with TestReleased. testdata/released holds data that each release stored.
-//   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules.
-//     It enables the tests that run those programs, which also need node in PATH. Their names start
-//     with TestNodeJS. Tests that start with TestLegacy use fakes and always run.
-//   - With -race, the nodes are built with the race detector too. Tests that create a world are
-//     then skipped, unless raceTests lists them.
+//   - Quick tests cover the main job (failover_test.go), authorization, the data that each release stored
+//     (testdata/released), and a sample of the crash points, the random kills and the chaos tests. They need
+//     only Go. A new test is quick if it costs less than about a second of CPU time.
+//   - tier.Full marks the slower tests and those that need another program. BUCKET_RELAY_FULL=1 enables them,
+//     and replaces each sample by its full form. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
+//   - tier.Measured marks the tests that enforce a limit on time or cost. They need an idle machine.
+//   - The build tag root adds the tests that mount file systems and create network namespaces.
+//
+// Some full tests are skipped unless a variable names the programs that they run:
+//
+//   - BUCKET_RELAY_RELEASED=$(.ci/released) names the released binaries, for the tests TestReleased*.
+//   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules, for the
+//     tests TestNodeJS*. They also need node in PATH. The tests TestLegacy* use fakes instead.
+//
+// With -race, the nodes are built with the race detector too. newWorld then skips its test, and
+// newRaceWorld does not.
 //
 // # Adding a crash point
 //

@@ -80,23 +80,10 @@ func (s durations) quantile(share float64) time.Duration {
 	return sorted[max(i, 0)]
 }
 
-// meets reports whether the durations are within scaledLimit(limit). In a full-length run, one
-// value in twenty (at least one) may be up to twice the limit, because virtual machines stall
-// occasionally and in a small sample the p99 is the maximum.
+// meets reports whether the durations are within limit. One value in twenty (at least one) may be up to
+// twice the limit, because virtual machines stall occasionally and in a small sample the p99 is the maximum.
 func (s durations) meets(limit time.Duration) bool {
 	sorted := slices.Sorted(slices.Values(s))
 	most := len(sorted) - 1
-	if !isFull() {
-		return sorted[most] <= scaledLimit(limit)
-	}
 	return sorted[most] <= 2*limit && sorted[max(0, most-max(1, len(sorted)/20))] <= limit
-}
-
-// scaledLimit returns limit in a full-length run, which has the machine to itself. Otherwise it
-// returns ten times the limit, which still detects hangs.
-func scaledLimit(limit time.Duration) time.Duration {
-	if isFull() {
-		return limit
-	}
-	return 10 * limit
 }

@@ -10,43 +10,30 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
 // waitLimit is how long the tests wait for a condition. Most take milliseconds, but the machine may
 // be busy.
 const waitLimit = 3 * time.Minute
 
-// isFull reports whether the tests run at full length, as in .ci/run.
-func isFull() bool { return os.Getenv("BUCKET_RELAY_FULL") == "1" }
-
-// parallelUnlessFull marks a measuring test as parallel, except in a full-length run, where it
-// needs the machine to itself.
-func parallelUnlessFull(t *testing.T) {
-	if !isFull() {
-		t.Parallel()
-	}
-}
-
-// underRace reports whether the test binary, and therefore the nodes, were built with the race detector.
-var underRace = sync.OnceValue(func() bool {
-	info, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-})
-
-// skipUnderRace skips a test that is slow under the race detector and covers no additional code.
-func skipUnderRace(t testing.TB) {
+// pollCommand is nodetest.Within for a check that starts a process. A start costs tens of milliseconds of
+// CPU time, so the pauses between the checks are longer.
+func pollCommand(t testing.TB, what string, check func() (done bool, state string)) {
 	t.Helper()
-	if underRace() {
-		t.Skip("skipped under the race detector")
-	}
+	var delay time.Duration
+	nodetest.Within(t, waitLimit, what, func() (bool, string) {
+		<-time.After(delay)
+		delay = min(max(2*delay, 100*time.Millisecond), 500*time.Millisecond)
+		return check()
+	})
 }
 
 // process is a running program. Its methods are not safe for concurrent use.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // world is a temporary directory with outboxes, inboxes, nodes and the static
@@ -25,19 +26,17 @@ type world struct {
 	nodes    []*node
 }
 
-// raceTests lists the tests that run under the race detector. It slows the nodes down, and the
-// other tests would only cover the same code again.
-var raceTests = []string{
-	"TestNetworkOfThreeFormsAndRelays", "TestClientFollowsTheNetwork", "TestOneOfTwoCollectorsDown",
-	"TestLargeFileResumesAfterADisconnect", "TestReleasedOutboxIsDelivered", "TestReloadedRulesMoveWaitingFiles",
-}
-
-// newWorld creates an empty world that is removed at the end of the test.
+// newWorld creates an empty world that is removed at the end of the test. It skips the test under the race
+// detector, which slows the nodes down. The tests that call newRaceWorld give the detector the same code.
 func newWorld(t testing.TB) *world {
 	t.Helper()
-	if name, _, _ := strings.Cut(t.Name(), "/"); !slices.Contains(raceTests, name) {
-		skipUnderRace(t)
-	}
+	tier.NoRace(t)
+	return newRaceWorld(t)
+}
+
+// newRaceWorld is newWorld for a test that also runs under the race detector.
+func newRaceWorld(t testing.TB) *world {
+	t.Helper()
 	w := &world{t: t, dir: t.TempDir()}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
@@ -316,7 +315,12 @@ func (w *world) writeFile(path, content string) {
 // spools decodes the node's response to GET /v1/spools.
 func (n *node) spools(into any) {
 	n.w.t.Helper()
-	status, body := n.httpGet("/v1/spools")
+	var status int
+	var body string
+	nodetest.Within(n.w.t, waitLimit, "a response from "+n.name, func() (bool, string) {
+		status, body = n.httpGet("/v1/spools") // it can time out on a busy machine
+		return status != 0, body
+	})
 	if status != http.StatusOK {
 		n.w.t.Fatalf("GET /v1/spools of %s: %d %s", n.name, status, body)
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // history returns the deliveries of all nodes since a time, and each node's entry by name.
@@ -52,6 +52,7 @@ func (r *crashRun) checkHistory() {
 }
 
 func TestHistoryNamesTheAuthenticatedSender(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	fromHub, fromShop := w.outbox("hub", "hq"), w.outbox("shop", "hq")
@@ -93,7 +94,7 @@ func TestHistoryNamesTheAuthenticatedSender(t *testing.T) {
 		}
 	}
 	want := []string{"curl: till-a []", "forged-id: token " + unnamedID + " [shop-b]", "forged: till-a [shop-b]", "member: hub []", "site: shop-b []", "to-depot: shop-b []"}
-	nodetest.Within(t, waitLimit, fmt.Sprint(want), func() (bool, string) {
+	pollCommand(t, fmt.Sprint(want), func() (bool, string) {
 		deliveries, nodes := hub.history(time.Now().AddDate(-1, 0, 0))
 		var got []string
 		for _, d := range deliveries {
@@ -133,6 +134,7 @@ func TestRepeatedReceiptIsNoNewDelivery(t *testing.T) {
 
 // The records of a node that has lost its disks are gone, although its successor is younger than the period.
 func TestReplacedNodeIsAGap(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.netInbox("c_1", "c")
@@ -141,7 +143,7 @@ func TestReplacedNodeIsAGap(t *testing.T) {
 	startAll(n1, n2, n3)
 	n1.awaitCollectorsOf(n3, 1)
 	yesterday := time.Now().AddDate(0, 0, -1)
-	nodetest.Within(t, waitLimit, "a new network to have no gap", func() (bool, string) {
+	pollCommand(t, "a new network to have no gap", func() (bool, string) {
 		code, _, errText := n1.runCommand("history", "--since", "1d", "--strict")
 		return code == 0 && errText == "", errText
 	})
@@ -159,6 +161,7 @@ func TestReplacedNodeIsAGap(t *testing.T) {
 // A killed collector leaves a PREPARED row. The other version must open it, and the new version must not
 // list the file again.
 func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("c1", "c")
@@ -174,7 +177,7 @@ func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
 		}
 		files.drop(1)
 		out.awaitEmpty(waitLimit)
-		nodetest.Within(t, waitLimit, "the history", func() (bool, string) {
+		pollCommand(t, "the history", func() (bool, string) {
 			all, _ := down.history(time.Unix(1, 0))
 			return len(all) == i+1, fmt.Sprintf("%+v", all)
 		})

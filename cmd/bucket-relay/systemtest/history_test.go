@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // awaitHistory waits until the node lists exactly the deliveries that match lines, which are regular
@@ -17,7 +18,7 @@ func (n *node) awaitHistory(lines ...string) (errText string) {
 	n.w.t.Helper()
 	const end = `( \(sender not verified\))?\n` // in an open network, only a sender's own record has no mark
 	want := regexp.MustCompile(`^TIME .*\n\S+ \S+ +` + strings.Join(lines, end+`\S+ \S+ +`) + end + `$`)
-	nodetest.Within(n.w.t, waitLimit, "the history on "+n.name, func() (bool, string) {
+	pollCommand(n.w.t, "the history on "+n.name, func() (bool, string) {
 		code, out, err := n.runCommand("history")
 		errText = err
 		return code == 0 && want.MatchString(out), out + err
@@ -28,6 +29,7 @@ func (n *node) awaitHistory(lines ...string) (errText string) {
 // Members and client nodes list the same deliveries. If the collector's node is lost, its senders still
 // prove them.
 func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	shop, till, in := w.outbox("shop", "c"), w.outbox("till", "c"), w.netInbox("c_1", "c")
@@ -61,6 +63,7 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 
 // A release archives three versions of a file. After the upgrade they are resent under their name.
 func TestReleasedArchiveIsResent(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		archive := w.mkdir("sent")
@@ -102,6 +105,7 @@ func TestReleasedArchiveIsResent(t *testing.T) {
 }
 
 func TestReleasedNodeIsNamedInTheHistory(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		out := w.outbox("out", "c")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Clients that only tie up connections must not keep the collector from accepting valid files.
@@ -164,6 +165,7 @@ func garbage(t *testing.T, in *inbox) {
 // A peer that exceeds its connection limit gets 503, and other peers are not affected. The peer is
 // accepted again after its connections close.
 func TestTooManyConnections(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("in", "c")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // placeFunc creates an entry at path that must not be relayed. outside is a directory that contains
@@ -174,6 +175,7 @@ func TestNameConflictsWithSpecialFiles(t *testing.T) {
 // The test replaces entries of .relay with symbolic links to an outside directory before the node
 // starts. A linked directory must keep its spool from opening, and no other link may be followed.
 func TestSwappedDirectoriesBeforeStart(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	type swap struct {
 		path    string // below the world
@@ -241,6 +243,7 @@ func awaitReadyOrRejected(t *testing.T, n *node, name string) (ready bool, reaso
 // Nothing may be written there. Once the directory is back, delivery resumes and each file is
 // published once.
 func TestSwappedDirectoriesWhileRunning(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, path := range []string{"in-in", "in-in/.relay", "in-in/.relay/stage", "out-out", "out-out/.relay", "out-out/.relay/queues", "out-out/.relay/queues/c@in"} {
 		t.Run(path, func(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // cost is a process's resource usage so far.
@@ -85,15 +87,6 @@ func pause(t testing.TB, d time.Duration) {
 // every ten seconds, and is long enough for CPU time, which has a resolution of 10 ms.
 const idleSpan = 25 * time.Second
 
-// skipUnlessFull skips a test that needs the machine to itself. In a full-length run, these tests
-// run in parallel after all others, because idle nodes do not disturb each other.
-func skipUnlessFull(t *testing.T) {
-	if !isFull() {
-		t.Skip("this measurement needs an idle machine; set BUCKET_RELAY_FULL=1")
-	}
-	t.Parallel()
-}
-
 func outboxesOf(w *world, cluster string, n int) (out []any) {
 	for i := range n {
 		out = append(out, w.outbox(fmt.Sprintf("%s%d", cluster, i), cluster))
@@ -103,7 +96,8 @@ func outboxesOf(w *world, cluster string, n int) (out []any) {
 
 // Three static nodes with ten idle outboxes wake up only for the schedule and the Go runtime.
 func TestIdleOutboxesCostNothing(t *testing.T) {
-	skipUnlessFull(t)
+	tier.Measured(t)
+	t.Parallel() // idle nodes do not disturb each other
 	w := newWorld(t)
 	in := w.inbox("c1", "c")
 	spools := outboxesOf(w, "c", 10)
@@ -127,7 +121,8 @@ func TestIdleOutboxesCostNothing(t *testing.T) {
 // about 1.4 times the measured wake-ups (see node/DESIGN.md). A wake-up costs up to twice as much
 // on a virtual machine, so the CPU limits are loose and catch only bugs.
 func TestIdleNetworkCostsLittle(t *testing.T) {
-	skipUnlessFull(t)
+	tier.Measured(t)
+	t.Parallel() // idle nodes do not disturb each other
 	w := newWorld(t)
 	spools := outboxesOf(w, "c", 10)
 	spools = append(spools, w.netInbox("c1", "c"))

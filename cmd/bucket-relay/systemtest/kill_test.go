@@ -9,23 +9,18 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The test repeatedly kills the uploader, the collector or both with SIGKILL at random moments:
 // during traffic and during recovery. A consumer reads the inbox throughout and takes some files.
 // No file may be lost, published twice or visible while incomplete.
 //
-// BUCKET_RELAY_SEED repeats a run as far as scheduling allows. BUCKET_RELAY_FULL=1 runs 6,000 files
-// and 60 kills.
+// BUCKET_RELAY_SEED repeats a run as far as scheduling allows.
 func TestKillAtRandom(t *testing.T) {
 	t.Parallel()
-	files, kills := 3000, 30
-	switch {
-	case isFull():
-		files, kills = 6000, 60
-	case testing.Short():
-		files, kills = 600, 6
-	}
+	kills := tier.Sample(t, 6, 60)
+	files := 100 * kills
 	seed := seedOf(t)
 	w := newWorld(t)
 	in, out := w.inbox("c1", "json"), w.outbox("out", "json")

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // smallFileRun measures the latency of small files that enter an outbox every 50 ms while it sends
@@ -16,20 +18,16 @@ type smallFileRun struct {
 	overtook int // how many arrived before the large file
 }
 
-// Small files must not wait for a large file in the same outbox. The large file has 256 MiB, or 2
-// GiB in a full-length run, which also requires a p99 latency of at most 100 ms. Other disk
-// activity can only increase the latency, so one success in three attempts is enough.
+// Small files must not wait for a large file in the same outbox. Beside a file of 2 GiB, their p99
+// latency is at most 100 ms. Other disk activity can only increase the latency, so one success in
+// three attempts is enough.
 func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	up, down := w.node("up", out), w.node("down", in)
 	down.startReady()
 	up.startReady()
-	if !isFull() {
-		besideLarge(w, out, in, 256<<20)
-		return
-	}
 	var p99 durations
 	for range 3 {
 		p99 = append(p99, besideLarge(w, out, in, 2<<30))

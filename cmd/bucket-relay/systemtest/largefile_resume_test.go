@@ -15,7 +15,7 @@ import (
 // again.
 func TestLargeFileResumesAfterADisconnect(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newRaceWorld(t)
 	out, in := w.outbox("out", "c"), w.inbox("in", "c")
 	c := newCutProxy(t, in.port)
 	in.listed.port = c.port

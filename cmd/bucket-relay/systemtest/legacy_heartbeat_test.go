@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // legacyHost runs real Node.js collectors of one cluster on one address. Each sends a heartbeat
@@ -77,6 +78,7 @@ func startLegacyNetwork(t *testing.T, firstPort int) *node {
 }
 
 func TestNodeJSCollectorSendsHeartbeatsWithoutItsID(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, port := range map[string]string{"configured port": fmt.Sprint(freePort(t)), "no port": "undefined"} {
 		t.Run(name, func(t *testing.T) {
@@ -102,6 +104,7 @@ func TestNodeJSCollectorSendsHeartbeatsWithoutItsID(t *testing.T) {
 }
 
 func TestNodeJSCollectorsShareAHostWithoutPorts(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	h := newLegacyHost(t, startLegacyNetwork(t, 7400), "c")
 	_, stays := h.start("undefined")
@@ -119,6 +122,7 @@ func TestNodeJSCollectorsShareAHostWithoutPorts(t *testing.T) {
 
 // The Node.js collector exits when a heartbeat is rejected.
 func TestNodeJSCollectorSurvivesQuorumLoss(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes := []*node{w.member("n1"), w.member("n2"), w.member("n3")}

@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The demo configurations of bucket-relay for Node.js must import unchanged, for each kind of network.
 func TestNodeJSConfigurationsAreImported(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o := newLegacyPrograms(t)
 	demo := filepath.Join(o.dir, "demo") // a copy, because the configurations create directories next to themselves

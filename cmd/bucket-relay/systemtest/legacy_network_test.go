@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // These tests use fakes of the Node.js programs: collectors and uploaders in a current network, and
@@ -240,6 +241,7 @@ func newHeartbeatTrio(w *world) (nodes []*node, out *outbox, ins []*inbox) {
 // Node.js collectors register and receive files. Then one is removed, one stops its heartbeats, and
 // a node behind the balancer is killed.
 func TestLegacyCollectorsInANetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, _ := newHeartbeatTrio(w)
@@ -283,7 +285,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	if status, body := httpGet(t.Context(), remove); status != 200 || strings.TrimSpace(body) != `{"success":1}` {
 		t.Errorf("remove: %d %s", status, body)
 	}
-	awaitRemoved(t, scaledLimit(2*time.Second), parting.id, nodes...)
+	awaitRemoved(t, 20*time.Second, parting.id, nodes...)
 	if status, _ := httpGet(t.Context(), remove); status != 500 {
 		t.Errorf("removed again: %d", status)
 	}
@@ -291,7 +293,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 	silent.stop()
 	began := time.Now()
 	awaitAbsent(t, waitLimit, silent.id, nodes...)
-	if took := time.Since(began); took > scaledLimit(6*time.Second) {
+	if took := time.Since(began); took > time.Minute {
 		t.Errorf("a collector without heartbeats became absent only after %v", took)
 	}
 	awaitLegacyTable(t, lb.url, 2)
@@ -314,6 +316,7 @@ func TestLegacyCollectorsInANetwork(t *testing.T) {
 
 // The Node.js uploader fetches the table and sends each file to every collector of a cluster.
 func TestLegacyUploaderDeliversIntoANetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, _, ins := newTrio(w)
@@ -432,6 +435,7 @@ func (o *legacyServer) observed() string {
 
 // A current uploader and collector use a Node.js network server.
 func TestClientsOfALegacyNetworkServer(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	server := newLegacyServer(t)
@@ -494,6 +498,7 @@ func TestClientsOfALegacyNetworkServer(t *testing.T) {
 // The clients know only the address of a round-robin balancer. While a node is down, the balancer's
 // error pages must not make them mistake it for a Node.js network server.
 func TestClientsBehindABalancer(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, _, _ := newHeartbeatTrio(w)

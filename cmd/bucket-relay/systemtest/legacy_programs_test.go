@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // These tests run the real Node.js programs, and are skipped if those are missing.
@@ -28,7 +29,8 @@ type legacyPrograms struct {
 // newLegacyPrograms finds the checkout of bucket-relay for Node.js, which must have lib and node_modules.
 func newLegacyPrograms(t testing.TB) *legacyPrograms {
 	t.Helper()
-	skipUnderRace(t)
+	tier.Full(t)
+	tier.NoRace(t)
 	dir := os.Getenv("BUCKET_RELAY_ORIGINAL")
 	if dir == "" {
 		dir = filepath.Join(repoRoot, "..", "shared", "original")
@@ -144,6 +146,7 @@ func awaitNamed(t testing.TB, dir string, names []string) {
 // A current uploader and collector use the Node.js network server, which gives every Node.js
 // collector the ID "undefined".
 func TestNodeJSNetworkServer(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	server := o.network()
@@ -180,6 +183,7 @@ func TestNodeJSNetworkServer(t *testing.T) {
 // The Node.js programs join a current network. The test covers a network without a leader, a
 // cluster without collectors, and a request with an unknown Host header.
 func TestNodeJSProgramsInANetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	nodes, out, _ := newHeartbeatTrio(w)
@@ -232,6 +236,7 @@ func TestNodeJSProgramsInANetwork(t *testing.T) {
 // File names that survive a transfer between two Node.js programs must also survive when either
 // side is current.
 func TestNodeJSFileNamesArePreserved(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	names := []string{
 		"plain.json", "a(b)", "c,d;e", "it's!", "[x]", "100%", "a%20b", "%zz", "%2F", "what?", "?x=y&z", "a#b", `q"<>^{|}` + "`",
@@ -273,6 +278,7 @@ func TestNodeJSFileNamesArePreserved(t *testing.T) {
 
 // After a downgrade, the Node.js programs deliver the files that were waiting in queues.
 func TestNodeJSUploaderTakesOverUnpackedQueues(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	out := w.outbox("out", "c")

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // legacyCollector is a fake of the Node.js bucket-collector. For any method, it stores the body
@@ -153,6 +155,7 @@ func TestLegacyUploaderDelivers(t *testing.T) {
 // A current uploader delivers to a Node.js collector, including files claimed before a restart. It
 // must report the delivery as at-least-once and send no harmful request.
 func TestLegacyCollectorReceives(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "c")

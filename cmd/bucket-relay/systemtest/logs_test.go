@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // logged returns the node's log lines of the given levels, starting at byte offset from.
@@ -24,6 +25,7 @@ func (n *node) logged(from int, levels ...string) (lines []string) {
 
 // The last surviving node of three must log the loss of quorum once, and little else.
 func TestLostQuorumIsLoggedOnce(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const span, most = 10 * time.Second, 8
 	w := newWorld(t)
@@ -48,10 +50,10 @@ func TestLostQuorumIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// The test performs routine operations and then reads all logs. Warnings fail only a full-length
-// run, because a busy machine causes legitimate warnings.
+// The test performs routine operations and then reads all logs. It needs an idle machine,
+// because a busy machine causes legitimate warnings.
 func TestRoutineOperationsLogNoError(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
@@ -112,7 +114,7 @@ func TestRoutineOperationsLogNoError(t *testing.T) {
 	}
 	known := regexp.MustCompile(`msg="(member failed|problem persists)"`) // one node was killed
 	for _, line := range warnings {
-		if isFull() && !known.MatchString(line) {
+		if !known.MatchString(line) {
 			t.Errorf("unexpected warning: %s", line)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 var (
@@ -30,7 +30,7 @@ func TestLongNamesAreDelivered(t *testing.T) {
 	for _, name := range names {
 		out.put(name)
 	}
-	nodetest.Within(t, waitLimit, "the long path in a queue", func() (bool, string) {
+	pollCommand(t, "the long path in a queue", func() (bool, string) {
 		got, _ := up.cli("trace", longestPath) // it may miss a file that moves during the search
 		_, err := os.Stat(filepath.Join(out.dir, longestPath))
 		return os.IsNotExist(err) && strings.Contains(got, "is waiting"), got
@@ -45,6 +45,7 @@ func TestLongNamesAreDelivered(t *testing.T) {
 }
 
 func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in, out := w.inbox("in", "c"), w.outbox("out", "c")
@@ -70,6 +71,7 @@ func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
 // The Node.js collector keeps percent-escapes. If they make a name too long for the file
 // system, it responds "success" and stores nothing.
 func TestNodeJSCollectorIsNotSentANameThatItWouldLose(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	legacy, port := newLegacyPrograms(t), freePort(t)
 	dir, collector := legacy.collector(legacy.network(), "c", "", port)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 const (
@@ -57,7 +59,7 @@ func runTests(m *testing.M) (err error) {
 	switch prebuilt := os.Getenv(binaryVar); {
 	case prebuilt != "":
 		relayPath, err = filepath.Abs(prebuilt)
-	case underRace():
+	case tier.UnderRace():
 		relayPath, err = buildRelay("bucket-relay", "-race")
 	default:
 		relayPath, err = buildRelay("bucket-relay")

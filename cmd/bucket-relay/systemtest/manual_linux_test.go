@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // manualPage returns the text of one page of the manual.
@@ -94,6 +95,7 @@ func (n *node) runProcedure(page, heading string, paths ...string) {
 
 // The test backs up, upgrades, moves and recovers a network with the manual's commands.
 func TestManualProceduresWork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w, page := newWorld(t), manualPage(t, "nodes.md")
 	out, in := w.outbox("out", "c"), w.netInbox("k2", "c")

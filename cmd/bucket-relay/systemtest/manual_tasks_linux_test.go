@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // These tests run the manual's task pages from top to bottom. The pages have two kinds of blocks:
@@ -168,7 +168,7 @@ func (h *taskHost) mustRun(line string) {
 // await repeats a command until it succeeds and prints all lines of want.
 func (h *taskHost) await(line, want string) {
 	h.w.t.Helper()
-	nodetest.Within(h.w.t, waitLimit, h.name+"$ "+line+" to print\n"+want, func() (bool, string) {
+	pollCommand(h.w.t, h.name+"$ "+line+" to print\n"+want, func() (bool, string) {
 		out, err := h.command(line).CombinedOutput()
 		found := err == nil
 		for wanted := range strings.Lines(want) {
@@ -189,6 +189,7 @@ func (h *taskHost) checkFiles(dir string, names ...string) {
 }
 
 func TestManualSendsToSites(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop-1", "shop-2")
 	hosts.follow(t, "send-to-sites.md")
@@ -202,6 +203,7 @@ func TestManualSendsToSites(t *testing.T) {
 }
 
 func TestManualReplacesAFile(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	hosts := startTaskHosts(t, "shop")
 	hosts.addSite("shop", "prices", "/srv/current")
@@ -225,6 +227,7 @@ func TestManualReplacesAFile(t *testing.T) {
 }
 
 func TestManualEncryptsWithPGP(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, tool := range []string{"gpg", "gpg-agent", "gpgconf"} {
 		if _, err := exec.LookPath(tool); err != nil {

@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Addresses are reused: a container may get the address of a removed container, and every network
 // assigns the same ports. Files must wait for their own collector, even if another one responds at
 // its address.
 func TestAnotherNetworkAtTheSameAddressGetsNoFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("c1", "c")

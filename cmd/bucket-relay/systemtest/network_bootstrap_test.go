@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // newTrio configures three members that form a network. The first has an outbox for cluster c, and
@@ -39,7 +40,7 @@ func mustRelay(t *testing.T, out *outbox, ins []*inbox, n int) {
 
 func TestNetworkOfThreeFormsAndRelays(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newRaceWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
 	for _, id := range []string{"c1", "c2"} {
@@ -78,6 +79,7 @@ func TestNetworkOfOneNeedsNoFlags(t *testing.T) {
 }
 
 func TestNetworkGrowsToSevenMembers(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
@@ -101,6 +103,7 @@ func TestNetworkGrowsToSevenMembers(t *testing.T) {
 }
 
 func TestNetworkRestartsWithNewAddresses(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
@@ -129,6 +132,7 @@ func TestNetworkRestartsWithNewAddresses(t *testing.T) {
 }
 
 func TestWipedFoundingMemberRejoins(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
@@ -169,6 +173,7 @@ func TestWipedFoundingMemberRejoins(t *testing.T) {
 }
 
 func TestFormingNetworkReportsWhyItIsNotReady(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	a, b, c := w.member("n1"), w.member("n2"), w.member("n3")

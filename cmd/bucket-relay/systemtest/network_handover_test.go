@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // streamFiles drops a file into an outbox at a steady pace. The returned function ends the stream
@@ -46,6 +47,7 @@ func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins 
 // table until the new node registers them. A sender of the current version must keep using its
 // previous table during that gap, or files would skip those collectors.
 func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("", "c")
@@ -70,6 +72,7 @@ func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
 // rejected until the operator runs `collectors rm`, which hands the collector to the waiting node
 // instead of deleting it.
 func TestWipedClientWithATokenMissesNoFile(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key := w.networkKey("key")

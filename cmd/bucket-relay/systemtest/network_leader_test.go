@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // failoverLimit is the p99 limit for the time from killing the leader to the next committed write.
@@ -15,11 +16,8 @@ const failoverLimit = 1200 * time.Millisecond
 // The test repeatedly kills the leader and measures the time until another node commits a write.
 // Package consensus checks the p99 with a much larger sample.
 func TestWritesResumeSoonAfterTheLeaderIsKilled(t *testing.T) {
-	parallelUnlessFull(t)
-	kills := 5
-	if isFull() {
-		kills = 20
-	}
+	tier.Measured(t)
+	const kills = 20
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
@@ -83,12 +81,9 @@ func awaitVoters(t *testing.T, want int, nodes ...*node) {
 // The test kills the node of one collector in a cluster of mode one, and measures the time until
 // both uploaders put that collector in backoff.
 func TestCollectorOnAKilledNodeIsSkippedSoon(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	const limit = 1500 * time.Millisecond
-	kills := 5
-	if isFull() {
-		kills = 10
-	}
+	const kills = 10
 	w := newWorld(t)
 	outs := []*outbox{w.outbox("a", "one"), w.outbox("b", "one")}
 	ins := []*inbox{w.netInbox("c1", "one"), w.netInbox("c2", "one")}

@@ -8,16 +8,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // With two of three nodes killed, files still flow at the same rate to the known collectors, and
 // writes to the table are rejected within a second.
 func TestFilesFlowWithoutQuorum(t *testing.T) {
-	parallelUnlessFull(t)
-	span := 3 * time.Second
-	if isFull() {
-		span = 10 * time.Second
-	}
+	tier.Measured(t)
+	const span = 10 * time.Second
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("c1", "c")
 	nodes := []*node{w.member("n1", out, in), w.member("n2"), w.member("n3")}
@@ -32,11 +30,7 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 	nodes[2].kill()
 	after := f.share(r, span)
 	t.Logf("of the files dropped %.3f arrived in the same time with a quorum, %.3f without", before, after)
-	least := 0.9
-	if !isFull() {
-		least = 0.5 // the span is short, and other tests are running
-	}
-	if after < least*before {
+	if after < 0.9*before {
 		t.Errorf("without a quorum %.3f of the files arrived, before %.3f", after, before)
 	}
 	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503, "/readyz?noleader": 200} {
@@ -68,12 +62,9 @@ func TestFilesFlowWithoutQuorum(t *testing.T) {
 }
 
 func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	const filesLimit, leaderLimit = time.Second, 3 * time.Second
-	rounds := 2
-	if isFull() {
-		rounds = 5
-	}
+	const rounds = 5
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
@@ -111,11 +102,8 @@ func TestNetworkRecoversQuicklyAfterAllNodesAreKilled(t *testing.T) {
 
 // The test restarts the nodes one at a time, under load.
 func TestRollingRestartLosesNothing(t *testing.T) {
-	parallelUnlessFull(t)
-	restarts := 6
-	if isFull() {
-		restarts = 9
-	}
+	t.Parallel()
+	restarts := tier.Sample(t, 3, 9)
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)
@@ -144,8 +132,9 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 
 // A client node sends to members and collects from them while its servers are killed one at a time.
 func TestClientFollowsTheNetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
-	w := newWorld(t)
+	w := newRaceWorld(t)
 	nodes, _, ins := newTrio(w)
 	startAll(nodes...)
 	out, in := w.outbox("far", "c"), w.netInbox("far", "back")
@@ -187,6 +176,7 @@ func TestClientFollowsTheNetwork(t *testing.T) {
 
 // Files must wait for a client that is down, even though the cluster's other collector already has them.
 func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	home, out := w.member("home", w.netInbox("near", "c")), w.outbox("home", "c")
@@ -216,6 +206,7 @@ func TestRestartedClientReceivesQueuedFiles(t *testing.T) {
 
 // A node leaves, rejoins with a new identity, is killed, and is then removed by the operator.
 func TestLeaveRemovesANodePermanently(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)

@@ -5,16 +5,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The test suspends the leader and then n2 with SIGSTOP until they count as failed, and resumes
 // them. This simulates a machine that sleeps.
 func TestPausedNodeRejoins(t *testing.T) {
-	parallelUnlessFull(t)
-	pause := 4 * time.Second
-	if isFull() {
-		pause = 10 * time.Second
-	}
+	tier.Full(t)
+	t.Parallel()
+	const pause = 10 * time.Second
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	startAll(nodes...)

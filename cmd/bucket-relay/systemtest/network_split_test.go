@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Three nodes each form their own network, and are then configured to form one together. They must
 // report that they are stuck. The test then follows the remedy in their status: it wipes all nodes
 // but one.
 func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out := w.outbox("out", "unknown")
@@ -51,6 +53,7 @@ func TestNodesThatFormedTheirOwnNetworksAreStuck(t *testing.T) {
 }
 
 func TestNetworksWithDifferentKeysAreStuck(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes := []*node{w.member("n1"), w.member("n2")}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // idsOf lists the collectors of a cluster, as a node's table has them.
@@ -55,6 +56,7 @@ func (n *node) awaitCollectorsOf(other *node, count int) {
 // A node that restarts without its data directory keeps its collector IDs and misses no file of a
 // cluster of mode all.
 func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "c"), w.netInbox("", "c")
@@ -82,6 +84,7 @@ func TestWipedNodeTakesOverItsCollectors(t *testing.T) {
 
 // A client's name is not unique in the network, so its collector IDs also depend on its address.
 func TestWipedClientTakesOverItsCollector(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, near, in := w.outbox("out", "far"), w.netInbox("", "far"), w.netInbox("", "far")

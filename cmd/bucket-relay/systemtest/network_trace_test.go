@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // runCommand runs a client command against the node and returns its exit code and both outputs.
@@ -30,7 +30,7 @@ func (n *node) runCommand(args ...string) (code int, out, errText string) {
 func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 	n.w.t.Helper()
 	want := regexp.MustCompile(`^TIME .*\n` + strings.Join(lines, `\n`) + `\n$`)
-	nodetest.Within(n.w.t, waitLimit, "trace of "+name, func() (bool, string) {
+	pollCommand(n.w.t, "trace of "+name, func() (bool, string) {
 		code, out, err := n.runCommand("trace", name)
 		errText = err
 		return code == 0 && want.MatchString(out), out + err
@@ -40,6 +40,7 @@ func (n *node) awaitTrace(name string, lines ...string) (errText string) {
 
 // A file passes through three nodes, and each node can trace it. Then one node is killed.
 func TestTraceFollowsAFileAcrossNodes(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	first, mid, second, end := w.outbox("first", "mid"), w.netInbox("mid_1", "mid"), w.outbox("second", "end"), w.netInbox("end_1", "end")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // networkID asks with the command, which has the token that a member with a network key requires.
@@ -23,6 +24,7 @@ func (n *node) networkID() string {
 
 // The commands come from "Replace the only member" in the manual. No site is restarted.
 func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, adopt := range map[string][]string{"without a snapshot": {"--revoke", "stolen"}, "with a snapshot": {"--snapshot"}} {
 		t.Run(name, func(t *testing.T) {
@@ -111,6 +113,7 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 
 // A site of release 0.4.0 states its network only when it sends a file.
 func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in, out := w.netInbox("", "orders"), w.outbox("orders", "orders")
@@ -143,6 +146,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 
 // The member that was reset has no network.join, like the first member of most networks.
 func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub, second := w.member("hub"), w.member("second")

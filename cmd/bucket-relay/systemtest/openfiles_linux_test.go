@@ -4,15 +4,16 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Files above 64 KiB stay open during their transfer. However many outboxes have such files, both
 // nodes must keep descriptors free for other work.
 func TestNodesStayWithinALowLimitOfOpenFiles(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Full(t)
+	t.Parallel()
 	const limit, files = 512, 800
 	w, made := newWorld(t), newSamples(1)
 	in, outboxes := w.inbox("c1", "c"), outboxesOf(w, "c", 4)
@@ -24,7 +25,7 @@ func TestNodesStayWithinALowLimitOfOpenFiles(t *testing.T) {
 		n.wrap = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$@"`, limit), "sh"}
 		n.startReady()
 	}
-	nodetest.Within(t, 2*time.Minute, "all files", func() (bool, string) {
+	nodetest.Within(t, waitLimit, "all files", func() (bool, string) {
 		for _, n := range nodes {
 			if open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.cmd.Process.Pid)); err != nil || len(open) > limit*9/10 {
 				t.Fatalf("the %s has %d of %d files open (%v)", n.name, len(open), limit, err)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // watchRenames returns a function that lists the names that have been renamed into dir, in that order.
@@ -78,5 +79,6 @@ func TestOrderedOutboxDeliversInOrder(t *testing.T) {
 }
 
 func TestReleasedCollectorReceivesFilesInOrder(t *testing.T) {
+	tier.Full(t)
 	forEachRelease(t, func(t *testing.T, rel release) { deliverInOrder(t, rel.binary(t)) })
 }

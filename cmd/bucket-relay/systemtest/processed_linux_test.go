@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
@@ -97,10 +98,11 @@ func (c *chain) checkNoRepeat(files []int) {
 }
 
 func TestUnreadFilesSurviveTheLossOfAMember(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	replace := func(c *chain, _, lost *machine) { c.boot(lost) }
 	remove := func(c *chain, origin, lost *machine) {
-		nodetest.Within(c.t, waitLimit, "the removal of "+lost.name, func() (bool, string) {
+		pollCommand(c.t, "the removal of "+lost.name, func() (bool, string) {
 			text, err := origin.cli("remove", lost.name) // it fails until the member counts as failed
 			return err == nil, text
 		})
@@ -135,6 +137,7 @@ func TestUnreadFilesSurviveTheLossOfAMember(t *testing.T) {
 
 // The consumer is the test, which removes 600 of 1,000 files. Only the other 400 may arrive again.
 func TestReplacedMemberGetsOnlyItsUnreadFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	const files, read = 1000, 600
 	w := newWorld(t)
@@ -184,6 +187,7 @@ func isFlagged(t testing.TB, path string) bool {
 
 // The collector stays away until gossip has declared it failed, and much longer than failover_after.
 func TestUnreachableCollectorCausesNoRepeat(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for name, settings := range map[string]string{"one": modeOne, "key": modeKey} {
 		t.Run(name, func(t *testing.T) {
@@ -206,6 +210,7 @@ func TestUnreachableCollectorCausesNoRepeat(t *testing.T) {
 
 // Each crash leaves the directories intact. The sender loses its receipts, and must get them again.
 func TestRebootsCauseNoRepeat(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c, origin, end := newPairChain(t, nil, []string{acknowledgeProcessed})
 	c.start()
@@ -224,6 +229,7 @@ func TestRebootsCauseNoRepeat(t *testing.T) {
 // New files wait while the machine is missing. They must not reach the new inbox before the lost files.
 // Queries fail until then, so only the upload of a new file can reveal the loss.
 func TestOrderedConsumerSeesAnUnbrokenSequenceAfterAReplacement(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, name := range []string{"middle", "end"} {
 		t.Run(name, func(t *testing.T) {
@@ -294,6 +300,7 @@ func (m *machine) checkSequence() {
 
 // Both outboxes have an archive. The machine in the middle loses its archive too.
 func TestArchiveGetsAFileOnceWhenItIsProcessed(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := newChain(t)
 	first, second := c.mkdir("archive-origin"), c.mkdir("archive-middle")
@@ -333,6 +340,7 @@ func TestArchiveGetsAFileOnceWhenItIsProcessed(t *testing.T) {
 
 // Two senders use the same names. Each file must return to the directory of its sender.
 func TestInboxBySenderIsRefilled(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("in", "c", acknowledgeProcessed, "by_sender: true")
@@ -410,6 +418,7 @@ func TestFilesAreProtectedUntilThePartnerHasThem(t *testing.T) {
 // A second queue of the same sender retains one file after another. Its queries show that enough time has
 // passed for queries of the idle queue.
 func TestQueueWithoutRetainedFilesSendsNothing(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	idle, busy := w.inbox("idle", "idle", acknowledgeProcessed), w.inbox("busy", "busy", acknowledgeProcessed)
@@ -440,6 +449,7 @@ func TestQueueWithoutRetainedFilesSendsNothing(t *testing.T) {
 // The commands come from "Replace a device" in the manual. The new device has its inbox at another path,
 // and gets the setting from the invitation.
 func TestReplacedDeviceIsRefilledWithoutACommand(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	hosts := startTaskHosts(t, "broken", "new")
 	hub, broken, device := hosts["hub"], hosts["broken"], hosts["new"]

@@ -107,7 +107,7 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 
 // makeReleased makes a release store every kind of data, and writes the archive.
 func makeReleased(t *testing.T, rel release) {
-	r := newReleasedRelay(t, rel, func(id string) []string {
+	r := newReleasedRelay(newWorld(t), rel, func(id string) []string {
 		if id == "h2" || id == "h3" || id == "n1" {
 			return []string{"max_file_size: 100"}
 		}

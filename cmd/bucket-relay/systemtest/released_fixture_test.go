@@ -65,9 +65,9 @@ const releasedRules = `{ match: '^all-', cluster: all }, { match: '^one-', clust
 const oldRule = `{ match: '^old-', cluster: old }`
 
 // newReleasedRelay configures the relay's outboxes and inboxes, without nodes.
-func newReleasedRelay(t testing.TB, rel release, options func(id string) []string) *releasedRelay {
-	t.Helper()
-	r := &releasedRelay{world: newWorld(t), release: rel, ins: map[string]*inbox{}}
+func newReleasedRelay(w *world, rel release, options func(id string) []string) *releasedRelay {
+	w.t.Helper()
+	r := &releasedRelay{world: w, release: rel, ins: map[string]*inbox{}}
 	for _, c := range releasedClusters {
 		r.cluster(c.name, c.mode...)
 		for _, id := range c.members {
@@ -82,10 +82,10 @@ func newReleasedRelay(t testing.TB, rel release, options func(id string) []strin
 }
 
 // openReleasedRelay unpacks the relay.
-func openReleasedRelay(t testing.TB, rel release) *releasedRelay {
-	t.Helper()
-	r := newReleasedRelay(t, rel, func(string) []string { return nil })
-	unpackReleased(t, rel, r.dir)
+func openReleasedRelay(w *world, rel release) *releasedRelay {
+	w.t.Helper()
+	r := newReleasedRelay(w, rel, func(string) []string { return nil })
+	unpackReleased(w.t, rel, r.dir)
 	return r
 }
 

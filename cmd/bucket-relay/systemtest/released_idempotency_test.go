@@ -5,12 +5,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // In 0.3.0, all senders share one set of idempotency keys. In the current version, each token has
 // its own set. A file that 0.3.0 published must still be recognized when it is retried after the
 // upgrade.
 func TestReleasedIdempotencyKeySurvivesTheUpgrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	n := w.member("n1", w.netInbox("c1", "c"))

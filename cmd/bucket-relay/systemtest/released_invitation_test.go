@@ -7,11 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Release 0.4.0 is the first with invitations, and writes no checksum.
 func TestReleasedAndCurrentInvitationsAreInterchangeable(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	released, current, w := thirdRelease.binary(t), relayBinary(t), newWorld(t)
 	me, err := user.Current()
@@ -26,7 +27,7 @@ func TestReleasedAndCurrentInvitationsAreInterchangeable(t *testing.T) {
 	for _, bins := range [][2]string{{released, current}, {current, released}} {
 		for _, kind := range [][]string{{"--collect", "shop"}, {"--member", "--config", config}} {
 			var invitation []byte
-			nodetest.Within(t, waitLimit, "an invitation", func() (bool, string) {
+			pollCommand(t, "an invitation", func() (bool, string) {
 				var errs strings.Builder
 				invite := hub.cliCommand(append([]string{"invite", "shop"}, kind...)...)
 				invite.Path, invite.Stderr = bins[0], &errs

@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Networks are upgraded node by node, so released and current nodes must work together in any combination.
 
 // Three nodes of mixed versions form a network and send to each other in every mode.
 func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	// The remaining nodes run the current version.
 	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}, {thirdRelease, fourthRelease}} {
@@ -120,6 +122,7 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 
 // The test upgrades a released network node by node, while files flow in modes all and one.
 func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
+	tier.Full(t)
 	forEachRelease(t, func(t *testing.T, rel release) {
 		w := newWorld(t)
 		nodes, out, ins := newTrio(w)
@@ -164,6 +167,7 @@ func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 
 // A client and a member of different versions send to each other. Then the older node is upgraded.
 func TestReleasedAndCurrentClientAndMember(t *testing.T) {
+	tier.Full(t)
 	forEachRelease(t, func(t *testing.T, rel release) {
 		for _, behind := range []string{"client", "member"} {
 			t.Run("released "+behind, func(t *testing.T) {
@@ -211,6 +215,7 @@ func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 // chunk of a single file's request; the current uploader does not. A collector of any version must
 // not publish a file whose terminating chunk never arrives.
 func TestReleasedNodesAndSingleFiles(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
 		released := rel.binary(t)
 		for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {

@@ -70,7 +70,7 @@ func readStoredIdentity(t *testing.T, dir string) (id storedIdentity) {
 // identities, the table is unchanged, and the queued files arrive.
 func TestReleasedNetworkStateIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newWorld(t), rel)
 		member, client := r.releasedNetwork()
 		nodes := []*node{member, client}
 		var want []storedIdentity

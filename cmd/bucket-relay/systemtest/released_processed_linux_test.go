@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A sender before 0.5.0 ignores the collector's request to retain files.
 func TestReleasedSenderDeletesUnprocessedFiles(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, fourthRelease, func(t *testing.T, r release) {
 		c, origin, end := newPairChain(t, nil, []string{acknowledgeProcessed})
 		origin.bin = r.binary(t)
@@ -18,6 +20,7 @@ func TestReleasedSenderDeletesUnprocessedFiles(t *testing.T) {
 }
 
 func TestReleasedCollectorGivesFinalReceipts(t *testing.T) {
+	tier.Full(t)
 	forEachRelease(t, func(t *testing.T, r release) {
 		c, origin, end := newPairChain(t, nil, nil)
 		end.bin = r.binary(t)
@@ -51,6 +54,7 @@ func checkReceiptsAreFinal(c *chain, origin, end *machine) {
 // One side returns to 0.4.0 while the sender retains files. The sender gets the receipts again, and deletes
 // the files.
 func TestReleasedVersionTakesOverRetainedFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, side := range []string{"sender", "collector"} {
 		t.Run(side, func(t *testing.T) {
@@ -73,6 +77,7 @@ func TestReleasedVersionTakesOverRetainedFiles(t *testing.T) {
 
 // Each machine of a chain is upgraded from 0.5.0 and then downgraded, while files are retained on both hops.
 func TestReleasedChainChangesVersionWithRetainedFiles(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	old := fourthRelease.binary(t)
 	c := newChain(t)
@@ -104,6 +109,7 @@ func TestReleasedChainChangesVersionWithRetainedFiles(t *testing.T) {
 
 // Version 0.5.0 stores no digest of a retained file. Such a file must still refill a lost inbox.
 func TestReleasedRetainedFilesRefillAnInboxAfterTheUpgrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c, origin, end := newPairChain(t, nil, []string{acknowledgeProcessed})
 	origin.bin = fourthRelease.binary(t)

@@ -4,10 +4,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A released collector aborts a body that delivers less than 160 KiB in 10 s.
 func TestReleasedCollectorGetsAFileAtALowRate(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in, out := w.inbox("in", "c"), w.outbox("out", "c", "rate: 12KB/s")

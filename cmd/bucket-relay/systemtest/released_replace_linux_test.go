@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Version 0.4.0 cannot parse a tag with a sender's name, so a downgrade loses the version of the files in an inbox.
 func TestReleasedOlderFileReplacesANewerOneOnlyAfterADowngrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	released := thirdRelease.binary(t)
 	for name, c := range map[string]struct{ before, after, want string }{

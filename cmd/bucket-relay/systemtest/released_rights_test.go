@@ -9,10 +9,12 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Release 0.4.0 has sites, but neither renews their tokens nor changes their rights.
 func TestReleasedSiteIsManagedAfterARollingUpgrade(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	released, w := thirdRelease.binary(t), newWorld(t)
 	prices, sales := w.outbox("prices", "prices"), w.netInbox("sales", "sales")
@@ -47,7 +49,7 @@ func TestReleasedSiteIsManagedAfterARollingUpgrade(t *testing.T) {
 	set := []string{"sites", "set", "shop", "--renew", "--send", "alarms"}
 	upgrade(hub)
 	hub.awaitAlive(2)
-	nodetest.Within(t, waitLimit, "sites set to name the old member", func() (bool, string) {
+	pollCommand(t, "sites set to name the old member", func() (bool, string) {
 		text, err := hub.cli(set...)
 		if err == nil {
 			t.Fatalf("sites set succeeded beside an old member:\n%s", text)
@@ -57,7 +59,7 @@ func TestReleasedSiteIsManagedAfterARollingUpgrade(t *testing.T) {
 
 	upgrade(second)
 	hub.awaitSite("shop", "listed", func(s httpapi.Site) bool { return s.Token == id })
-	nodetest.Within(t, waitLimit, "sites set once the members are upgraded", func() (bool, string) {
+	pollCommand(t, "sites set once the members are upgraded", func() (bool, string) {
 		text, err := hub.cli(set...)
 		return err == nil, text
 	})

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // command runs a client command of the current version against the node and returns its standard output.
@@ -133,7 +134,7 @@ func awaitPending(t *testing.T, readers []recipient) {
 // collector must get its pending files once, and none that it already had.
 func TestReleasedOutboxIsDelivered(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newRaceWorld(t), rel)
 		up, online, offline := r.nodes()
 		startAll(online, offline)
 		up.startReady()
@@ -144,8 +145,9 @@ func TestReleasedOutboxIsDelivered(t *testing.T) {
 // The test repeatedly kills the current version while it opens the released outboxes: first with
 // some collectors down, then with all of them running.
 func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newWorld(t), rel)
 		up, online, offline := r.nodes()
 		online.startReady()
 		k := &killer{t: t, rng: rand.New(rand.NewPCG(seedOf(t), 2))}
@@ -166,9 +168,10 @@ func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 // A release starts on outboxes that the current version has opened. It must either deliver
 // everything or refuse to start, and never deliver only a part.
 func TestReleasedVersionAfterADowngrade(t *testing.T) {
+	tier.Full(t)
 	forEachRelease(t, func(t *testing.T, rel release) {
 		released := rel.binary(t)
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newWorld(t), rel)
 		up, online, offline := r.nodes()
 		online.startReady()
 		up.startReady()
@@ -200,8 +203,9 @@ func TestReleasedVersionAfterADowngrade(t *testing.T) {
 // With one request at a time, 0.2.0 and 0.3.0 sent claimed files before unclaimed files. The
 // current version must keep that order.
 func TestReleasedClaimsComeFirst(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newWorld(t), rel)
 		up, online, _ := r.nodes()
 		online.startReady()
 		claimed, later := storedOf("all-", "both-"), storedOf("all-new-", "both-new-")
@@ -386,7 +390,7 @@ func (in *inbox) request(method, name string, header map[string]string, body []b
 // The test resends items that a released collector had published, and completes a partial upload.
 func TestReleasedLedgerIsKept(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
-		r := openReleasedRelay(t, rel)
+		r := openReleasedRelay(newWorld(t), rel)
 		in := r.ins["l1"]
 		down := r.node("down", in)
 		for range 2 {
@@ -442,6 +446,7 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 // Release 0.2.0 removes the spare file without knowing about the row. The current version must not
 // conclude from this that the file was published.
 func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	released, w := releasedBinary(t), newWorld(t)
 	in := w.inbox("c1", "c")

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A node that runs 0.2.0 would stop at a token's log entry, so no token can be created until that
 // node is upgraded. A 0.2.0 node that joins later only follows the table and stays outside raft.
 func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes := []*node{w.member("n1", w.netInbox("c1", "c")), w.member("n2"), w.member("n3")}
@@ -25,12 +27,12 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	withKey(key, nodes[:2]...)
 	startAll(nodes...)
 	for _, leads := range []string{"n1", "n3"} {
-		nodetest.Within(t, waitLimit, leads+" to lead", func() (bool, string) {
+		pollCommand(t, leads+" to lead", func() (bool, string) {
 			text, err := nodes[0].cli("leader", "transfer", "--to", leads)
 			return err == nil || strings.Contains(text, "leads already"), text
 		})
 		for _, n := range nodes[:2] {
-			nodetest.Within(t, waitLimit, n.name+" to name the node that is old", func() (bool, string) {
+			pollCommand(t, n.name+" to name the node that is old", func() (bool, string) {
 				text, err := n.cli("token", "new", "--read")
 				if err == nil {
 					t.Fatalf("%s made a token beside an old node", n.name)
@@ -44,7 +46,7 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	old.bin = ""
 	withKey(key, old)
 	old.startReady()
-	nodetest.Within(t, waitLimit, "a token once all are upgraded", func() (bool, string) {
+	pollCommand(t, "a token once all are upgraded", func() (bool, string) {
 		text, err := old.cli("token", "new", "--read")
 		return err == nil, text
 	})
@@ -55,7 +57,7 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 	joinVia(nodes[0], late)
 	late.startReady()
 	late.awaitCollector("c1")
-	nodetest.Within(t, waitLimit, "the leader to say why n4 is outside of raft", func() (bool, string) {
+	pollCommand(t, "the leader to say why n4 is outside of raft", func() (bool, string) {
 		leader := awaitLeader(t, nodes...)
 		text, _ := leader.cli("members")
 		return strings.Contains(text, "n4: follows the table without raft: its version is too old"), text
@@ -75,6 +77,7 @@ func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
 // while files flow to and from a client. The client keeps its identity, valid tokens stay
 // valid, and a revoked token stays revoked.
 func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	members, out, ins := newTrio(w)

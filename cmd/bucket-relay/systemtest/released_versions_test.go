@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // release is the short commit ID of a released version.
@@ -20,10 +22,11 @@ const (
 
 var releases = []release{firstRelease, secondRelease, thirdRelease, fourthRelease}
 
-// binary returns the path of the release's binary, and skips the test if there is none.
+// binary returns the path of the release's binary. It skips the test outside a full run, or if there is no binary.
 // BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.
 func (r release) binary(t testing.TB) string {
 	t.Helper()
+	tier.Full(t)
 	first := os.Getenv("BUCKET_RELAY_RELEASED")
 	if first == "" {
 		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // newPair configures one outbox and one inbox with a node each, without starting them.
@@ -27,6 +28,7 @@ func newPair(t *testing.T) (w *world, up, down *node, out *outbox, in *inbox) {
 }
 
 func TestClaimsSurviveRestartsWhileCollectorIsDown(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	_, up, down, out, in := newPair(t)
 	s := newSamples(1)
@@ -142,6 +144,7 @@ func TestNameIsUsedAgainBeforeTheFirstFileIsDelivered(t *testing.T) {
 }
 
 func TestOneOfTwoCollectorsHasTheFilesWhenTheUploaderDies(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	first, second, out := w.inbox("c1", "json"), w.inbox("c2", "json"), w.outbox("out", "json")
@@ -211,6 +214,7 @@ func TestClonedOutbox(t *testing.T) {
 // collector that this epoch is finished, so the collector rejects the original's new files as
 // already settled. Those files become dead letters, so none is lost or duplicated.
 func TestOutboxClonedWhileItRuns(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w, up, down, out, in := newPair(t)
 	s := newSamples(7)
@@ -278,6 +282,7 @@ func checkDeadSettled(t *testing.T, n *node, o *outbox) (dead []deadFile) {
 }
 
 func TestRestoredOutboxMovesSettledFilesToDeadLetters(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w, up, down, out, in := newPair(t)
 	s := newSamples(6)

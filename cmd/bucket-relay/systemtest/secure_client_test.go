@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // token signs a token with the network key in the file key, and returns the path of the token file.
@@ -60,6 +61,7 @@ func startClosedTrio(w *world) (key string, nodes []*node, out *outbox, ins []*i
 // A closed network has a network key and rejects clients without a token. A client node sends and
 // receives in such a network while members fail, and receives with all members down.
 func TestClientNodeInAClosedNetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, nodes, out, ins := startClosedTrio(w)
@@ -143,6 +145,7 @@ func TestThreatTokenIsLimitedToItsCluster(t *testing.T) {
 
 // The node reports why its token is invalid, and a reload picks up a replacement.
 func TestClientNodeReloadsItsToken(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, foreign := w.networkKey("key"), w.networkKey("foreign")
@@ -186,6 +189,7 @@ func (n *node) cliWith(token string, args ...string) (out string, err error) {
 
 // Another node that takes over a client node's address gets none of its files, even with a valid token.
 func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, nodes, out, _ := startClosedTrio(w)
@@ -205,7 +209,7 @@ func TestThreatImpostorAtAClientNodesAddress(t *testing.T) {
 	})
 	s := newSamples(78)
 	newProducer(t, out.dir, s).drop(5)
-	nodetest.Within(t, waitLimit, "the sender sees another node there", func() (bool, string) {
+	pollCommand(t, "the sender sees another node there", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "the address now belongs to another node"), text
 	})
@@ -230,7 +234,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	far.startReady()
 	nodes[0].awaitListed("far")
 	mustRelay(t, out, append(ins, in), 10)
-	nodetest.Within(t, waitLimit, "the token to list its collector", func() (bool, string) {
+	pollCommand(t, "the token to list its collector", func() (bool, string) {
 		list, _ := nodes[1].cli("token", "ls")
 		return strings.Contains(list, "far"), list
 	})
@@ -245,7 +249,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 	s := newSamples(80)
 	newProducer(t, out.dir, s).drop(10)
 	readInbox(t, ins[0].dir, takeAll).await(waitLimit, s.made())
-	nodetest.Within(t, waitLimit, "the remedy", func() (bool, string) {
+	pollCommand(t, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "token was revoked") && strings.Contains(text, "bucket-relay token new --collect c"), text
 	})
@@ -265,6 +269,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 }
 
 func TestSendWithAToken(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, nodes, _, ins := startClosedTrio(w)
@@ -291,6 +296,7 @@ func TestSendWithAToken(t *testing.T) {
 
 // The Node.js programs keep working in a closed network if plain_from lists their addresses.
 func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	nodes, out, ins := newHeartbeatTrio(w)
@@ -303,7 +309,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].awaitListed("c1", "c2")
 	dir, p := o.collector(nodes[2].admin, "legacy", "* * * * * *", freePort(t))
 	awaitListening(t, p)
-	nodetest.Within(t, waitLimit, "its registration", func() (bool, string) {
+	pollCommand(t, "its registration", func() (bool, string) {
 		text, _ := nodes[0].cli("collectors")
 		return strings.Contains(text, "legacy"), text
 	})
@@ -319,7 +325,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 	nodes[0].net.plainFrom = ""
 	nodes[0].startReady()
 	dropNamed(t, out.dir, []string{"c"})
-	nodetest.Within(t, waitLimit, "the remedy", func() (bool, string) {
+	pollCommand(t, "the remedy", func() (bool, string) {
 		text, _ := nodes[0].cli("spools")
 		return strings.Contains(text, "plain_from"), text
 	})
@@ -328,6 +334,7 @@ func TestNodeJSProgramsInAClosedNetwork(t *testing.T) {
 
 // When a client node of an open network gets a token, its collectors keep their IDs and their queued files.
 func TestClientNodeKeepsItsCollectorsWhenTheNetworkIsClosed(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)

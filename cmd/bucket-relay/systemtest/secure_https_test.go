@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // writeSelfSigned writes a self-signed certificate and its private key.
@@ -71,6 +73,7 @@ func (n *node) browse(name, path, ca string) (status int, err error) {
 // A tool such as Certbot renews the certificate and reloads the node. An invalid file leaves the
 // old certificate in use.
 func TestReloadRenewsTheOperatorsCertificate(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	n := w.member("n1", w.netInbox("c1", "c"))

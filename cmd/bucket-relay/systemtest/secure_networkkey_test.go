@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // networkKey generates a network key and returns the path of its file.
@@ -57,7 +58,7 @@ func (n *node) cliCommand(args ...string) *exec.Cmd {
 // for a moment.
 func (n *node) awaitAlive(members int) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, n.name+" to list all members as alive", func() (bool, string) {
+	pollCommand(n.w.t, n.name+" to list all members as alive", func() (bool, string) {
 		text, err := n.cli("members")
 		return err == nil && strings.Count(text, "alive") == members, text
 	})
@@ -67,7 +68,7 @@ func (n *node) awaitAlive(members int) {
 // would not go to these collectors.
 func (n *node) awaitListed(ids ...string) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
+	pollCommand(n.w.t, n.name+" to know "+strings.Join(ids, ", "), func() (bool, string) {
 		text, _ := n.cli("collectors", "--json")
 		for _, id := range ids {
 			if !strings.Contains(text, `"`+id+`"`) {
@@ -88,7 +89,7 @@ func TestThreatNetworkKeyRejectsUnauthenticatedPeers(t *testing.T) {
 	mustRelay(t, out, ins, 20)
 
 	nodes[1].awaitAlive(3)
-	nodetest.Within(t, waitLimit, "a trace that covers all members", func() (bool, string) {
+	pollCommand(t, "a trace that covers all members", func() (bool, string) {
 		text, _ := nodes[1].cli("trace", "nobody's")
 		return strings.Count(text, " has history since ")+strings.Count(text, " has no history") == 3, text
 	})
@@ -132,17 +133,14 @@ func sendPlaintext(t *testing.T, address string) []byte {
 }
 
 // While files flow, a network gets a network key, starts to reject unencrypted connections, and
-// rotates the network key. The nodes start as 0.2.0 if that binary is available.
+// rotates the network key. The nodes start as 0.2.0.
 func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
-	if os.Getenv("BUCKET_RELAY_RELEASED") != "" {
-		for _, n := range nodes {
-			n.bin = releasedBinary(t)
-		}
-	}
 	for _, n := range nodes {
+		n.bin = releasedBinary(t)
 		n.net.insecure = true
 	}
 	startAll(nodes...)
@@ -195,7 +193,7 @@ func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 			flows()
 		}
 	}
-	nodetest.Within(t, waitLimit, "all nodes to have only the second network key", func() (bool, string) {
+	pollCommand(t, "all nodes to have only the second network key", func() (bool, string) {
 		text, err := nodes[1].cli("key", "status")
 		return err == nil && strings.Contains(text, "3 of 3 nodes") && strings.Count(text, "k:") == 1, text
 	})

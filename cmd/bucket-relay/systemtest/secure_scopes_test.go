@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A client node replaces its token for the clusters a and b with a token for a only, and must then
@@ -33,7 +34,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 	s := newSamples(81)
 	newProducer(t, toB.dir, s).drop(5)
 	mustRelay(t, toA, []*inbox{a}, 5)
-	nodetest.Within(t, waitLimit, "the sender to name the missing scope", func() (bool, string) {
+	pollCommand(t, "the sender to name the missing scope", func() (bool, string) {
 		for _, name := range listFiles(t, b.dir) {
 			if !strings.HasPrefix(name, ".") {
 				t.Fatalf("a node with a token for cluster a received %s of cluster b", name)
@@ -66,6 +67,7 @@ func TestNarrowedTokenStopsTheFilesOfTheDroppedCluster(t *testing.T) {
 
 // A client node knows a sender only by the certificate of the connection, which names the old token.
 func TestSenderReplacesItsTokenWhileConnectedToAClientNode(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, in := w.outbox("out", "a"), w.netInbox("in", "a")
@@ -99,6 +101,7 @@ func TestSenderReplacesItsTokenWhileConnectedToAClientNode(t *testing.T) {
 // A client node that may only collect sees only its own collector. Its files must wait for the complete
 // cluster, or they would go only to that collector once the token permits sending.
 func TestWiderTokenSendsWaitingFilesToAllCollectors(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, central, own := w.outbox("out", "c"), w.netInbox("central", "c"), w.netInbox("own", "c")

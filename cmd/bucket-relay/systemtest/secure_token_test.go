@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // mustChange runs a command that changes the network at this node.
@@ -30,7 +31,7 @@ func (n *node) mustChange(args ...string) (out, errText string) {
 // quorum, which can happen on a busy machine.
 func runUntilCommitted(t testing.TB, command func() *exec.Cmd) (out, errText string) {
 	t.Helper()
-	nodetest.Within(t, waitLimit, "a change of the network", func() (bool, string) {
+	pollCommand(t, "a change of the network", func() (bool, string) {
 		var stdout, stderr strings.Builder
 		cmd := command()
 		cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -95,7 +96,7 @@ func (n *node) https(path string) string {
 
 // The test uses four nodes. The last is outside raft and follows the table over HTTP.
 func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	w := newWorld(t)
 	in := w.netInbox("c1", "orders")
 	nodes := []*node{w.member("n1", in), w.member("n2"), w.member("n3")}
@@ -110,7 +111,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	startAll(nodes[:3]...)
 	startAll(late)
 	nodes[3].awaitListed("c1")
-	nodetest.Within(t, waitLimit, "n4 to follow", func() (bool, string) {
+	pollCommand(t, "n4 to follow", func() (bool, string) {
 		text, _ := late.cli("members")
 		return strings.Count(text, " follower ") == 1 && strings.Count(text, " voter ") == 2, text
 	})
@@ -170,7 +171,7 @@ func TestThreatRevokedTokenIsRejectedEverywhere(t *testing.T) {
 	if !strings.Contains(list, id) || !strings.Contains(list, other) || strings.Count(list, "revoked") != len(took) || strings.Contains(list, text) {
 		t.Errorf("token ls:\n%s", list)
 	}
-	nodetest.Within(t, waitLimit, "the revocation of an unknown token to fail", func() (bool, string) {
+	pollCommand(t, "the revocation of an unknown token to fail", func() (bool, string) {
 		out, err := late.cli("token", "revoke", "0000000000000000")
 		return err != nil && strings.Contains(out, "no record"), out
 	})
@@ -252,6 +253,7 @@ func startUpload(t *testing.T, client *http.Client, token, url string) <-chan er
 
 // The test runs the commands that 'token new' prints.
 func TestPrintedCurlCommandWorks(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, program := range []string{"curl", "sh"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -285,6 +287,7 @@ func TestPrintedCurlCommandWorks(t *testing.T) {
 
 // During a rotation, one node has both network keys and the other has only the old one.
 func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	ahead, behind := w.member("ahead", w.netInbox("c1", "orders")), w.member("behind")
@@ -308,7 +311,7 @@ func TestTokenCreatedDuringKeyRotationWorksEverywhere(t *testing.T) {
 	withKey(both, ahead)
 	withKey(before, behind)
 	startAll(ahead, behind)
-	nodetest.Within(t, waitLimit, "both nodes to report their network keys", func() (bool, string) {
+	pollCommand(t, "both nodes to report their network keys", func() (bool, string) {
 		text, _ := ahead.cli("key", "status")
 		return strings.Contains(text, "1 of 2 nodes; missing: behind") && strings.Contains(text, "2 of 2 nodes"), text
 	})

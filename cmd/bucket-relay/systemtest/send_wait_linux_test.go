@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // startConnectProxy starts an HTTP proxy that connects only to destination. It returns the proxy's URL
@@ -61,6 +62,7 @@ func (w *world) startSendWait(token, name string, in *inbox, args ...string) *pr
 
 // Queries take the same paths as files. A collector that restarts gets no file twice.
 func TestSendWaitsThroughTunnelsGatewaysAndProxies(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, atHub, atSite := w.networkKey("key"), w.netInbox("hub", "up", "acknowledge: processed"), w.netInbox("shop", "down", "acknowledge: processed")
@@ -125,6 +127,7 @@ func checkSendWaitIsDeclined(t *testing.T, n *node, dir string) {
 }
 
 func TestReleasedCollectorDeclinesQueries(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, fourthRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		in := w.netInbox("c1", "c")
@@ -137,6 +140,7 @@ func TestReleasedCollectorDeclinesQueries(t *testing.T) {
 }
 
 func TestNodeJSCollectorDeclinesQueries(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	o, w := newLegacyPrograms(t), newWorld(t)
 	dir, collector := o.collector(o.network(), "c", "", freePort(t))

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // awaitFrom waits until a file written by put is in the directory of a sender.
@@ -21,6 +22,7 @@ func (in *inbox) awaitFrom(sender, path string) {
 }
 
 func TestInboxHasADirectoryForEachAuthenticatedSender(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	fromHub, fromShop := w.outbox("hub", "prices"), w.outbox("shop", "sales", "subdirectories: true")
@@ -66,6 +68,7 @@ func TestInboxHasADirectoryForEachAuthenticatedSender(t *testing.T) {
 
 // Released members do not state their names.
 func TestReleasedSendersGetTheirDirectories(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.netInbox("sales_1", "sales", "by_sender: true")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // invitedToken runs invite, and returns the path of a file with the invitation's token.
@@ -33,6 +34,7 @@ func (n *node) invitedToken(args ...string) (path string) {
 // Files flow throughout. The cluster has a second collector, so a file would bypass the site if one table lacked
 // its collector. The commands and the devices use a follower, and each device has its inbox at another path.
 func TestReplacedSiteMissesNoFile(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	out, hq := w.outbox("out", "prices"), w.netInbox("hq", "prices")

@@ -21,7 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	relaynet "github.com/bucket-relay/bucket-relay/node/network"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // BenchmarkFleet measures one member process with idle sites. Each site has a token, a tunnel, the default
@@ -77,6 +77,7 @@ func BenchmarkRegistration(b *testing.B) {
 
 // TestSimulatedSitesReturnAfterARestart keeps the benchmark working.
 func TestSimulatedSitesReturnAfterARestart(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	f := startFleet(t, 5)
 	f.hub.kill()
@@ -119,7 +120,7 @@ func startFleet(t testing.TB, count int) *simulatedFleet {
 // awaitAll waits until every site has a tunnel and a collector, and has polled since the given time.
 func (f *simulatedFleet) awaitAll(since time.Time) {
 	f.t.Helper()
-	nodetest.Within(f.t, waitLimit, "all sites", func() (bool, string) {
+	pollCommand(f.t, "all sites", func() (bool, string) {
 		if i := slices.IndexFunc(f.sites, func(s *simulatedSite) bool { return s.tunnel.States()[0].Err != nil }); i >= 0 {
 			return false, fmt.Sprintf("the tunnel of site %d: %v", i, f.sites[i].tunnel.States()[0].Err)
 		}

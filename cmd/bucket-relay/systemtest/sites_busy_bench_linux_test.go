@@ -25,6 +25,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	spoolinbox "github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -68,6 +69,7 @@ func BenchmarkBusyFleet(b *testing.B) {
 
 // TestBusyFleetRelaysBothWays keeps the benchmark working.
 func TestBusyFleetRelaysBothWays(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	f := startBusyFleet(t, 2)
 	f.broadcast(2)

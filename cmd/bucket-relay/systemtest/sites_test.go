@@ -14,12 +14,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // awaitSite waits until a member lists a site in a state that ok accepts.
 func (n *node) awaitSite(name, state string, ok func(httpapi.Site) bool) (site httpapi.Site) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%s to list %s as %s", n.name, name, state), func() (bool, string) {
+	pollCommand(n.w.t, fmt.Sprintf("%s to list %s as %s", n.name, name, state), func() (bool, string) {
 		sites, text := n.sites()
 		i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.Name == name })
 		if i >= 0 {
@@ -44,7 +45,7 @@ func (n *node) sites() ([]httpapi.Site, string) {
 // awaitMatch waits until the output of a command matches all patterns.
 func (n *node) awaitMatch(command string, patterns ...string) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q at %s to match %q", command, n.name, patterns), func() (bool, string) {
+	pollCommand(n.w.t, fmt.Sprintf("%q at %s to match %q", command, n.name, patterns), func() (bool, string) {
 		text, _ := n.cli(strings.Fields(command)...)
 		return !slices.ContainsFunc(patterns, func(p string) bool { return !regexp.MustCompile(p).MatchString(text) }), text
 	})
@@ -68,6 +69,7 @@ func (w *world) siteToken(key, site string, scopes ...string) (path string) {
 
 // The sites use only n1, and the test queries the other members.
 func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, nodes, _, ins := startClosedTrio(w)
@@ -113,7 +115,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	if text, _ := nodes[1].mustChange("sites", "rm", "shop"); !strings.Contains(text, "token revoke") {
 		t.Errorf("the removal does not mention the token: %s", text)
 	}
-	nodetest.Within(t, waitLimit, "only the van to remain", func() (bool, string) {
+	pollCommand(t, "only the van to remain", func() (bool, string) {
 		sites, text := nodes[2].sites()
 		collectors, _ := nodes[2].cli("collectors")
 		return len(sites) == 1 && sites[0].Name == "van" && !strings.Contains(collectors, "shop"), text + collectors
@@ -122,6 +124,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 
 // The shop has a collector, and the van only sends. Each has delivered one file and has a backlog of three.
 func TestCommandsShowAllFiguresOfASite(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub := w.member("hub", w.netInbox("centre", "c"))
@@ -154,7 +157,7 @@ func TestCommandsShowAllFiguresOfASite(t *testing.T) {
 		{"van", "trace van.json", row},
 	} {
 		hub.awaitMatch(c.command, strings.Replace(c.pattern, "NAME", c.site, 1))
-		nodetest.Within(t, waitLimit, "the figures of "+c.site+" in the JSON of "+c.command, func() (bool, string) {
+		pollCommand(t, "the figures of "+c.site+" in the JSON of "+c.command, func() (bool, string) {
 			text, _ := hub.cli(append(strings.Fields(c.command), "--json")...)
 			return slices.ContainsFunc(sitesIn(text), func(s httpapi.Site) bool {
 				return s.Name == c.site && s.Version == version && !s.LastContact.IsZero() && s.Backlog == 3 && s.Oldest != nil &&
@@ -218,6 +221,7 @@ func (n *node) awaitAbsent(collector string, absent bool) {
 }
 
 func TestHeartbeatsOfSitesCauseNoRaftWrites(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, _, _ := newTrio(w)
@@ -237,6 +241,7 @@ func TestHeartbeatsOfSitesCauseNoRaftWrites(t *testing.T) {
 }
 
 func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	home := w.member("home")
@@ -258,6 +263,7 @@ func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
 // An older member learns of heartbeats only from raft. After its upgrade, not even the heartbeats of an
 // older client node go through raft.
 func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
+	tier.Full(t)
 	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
 		w := newWorld(t)
 		nodes, _, _ := newTrio(w)
@@ -291,6 +297,7 @@ func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
 
 // The heartbeat is longer than the test's limit.
 func TestStuckSiteDoesNotWaitForItsHeartbeat(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub, key, out := w.member("hub"), w.networkKey("key"), w.outbox("out", "forbidden")

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // One token is copied to more machines than the members keep records for. The test then follows the remedy.
 func TestEveryMachineWithASitesTokenIsListed(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub := w.member("hub")
@@ -25,7 +26,7 @@ func TestEveryMachineWithASitesTokenIsListed(t *testing.T) {
 	}
 	startAll(copies...)
 	var sites []httpapi.Site
-	nodetest.Within(t, waitLimit, "six sites with a problem", func() (ok bool, text string) {
+	pollCommand(t, "six sites with a problem", func() (ok bool, text string) {
 		sites, text = hub.sites()
 		return len(sites) == len(copies) && !slices.ContainsFunc(sites, func(s httpapi.Site) bool {
 			return !strings.HasPrefix(s.Name, "shop") || len(s.Collectors) != 1 || s.Status != httpapi.StatusStuck ||
@@ -47,6 +48,7 @@ func TestEveryMachineWithASitesTokenIsListed(t *testing.T) {
 // A missing scope is rejected like a collector above the token's limit. The collector gets no port, so its
 // inbox is never opened.
 func TestRejectedCollectorIsShownInSpoolsAndMetrics(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub := w.member("hub")

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // put writes a file and its parent directories into the outbox. The content is the path.
@@ -58,6 +59,7 @@ func (n *node) stuckFor(collector string) (remedy string) {
 // Files keep their relative paths. A collector that does not accept subdirectories gets only the
 // top-level files.
 func TestSubdirectoriesArePreserved(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	deep, flat := w.inbox("deep", "deep", "subdirectories: true"), w.inbox("flat", "flat")
@@ -91,7 +93,7 @@ func TestSubdirectoriesArePreserved(t *testing.T) {
 	if legacy.puts["legacy/x"] > 0 {
 		t.Error("the legacy collector was sent a file that it would lose")
 	}
-	nodetest.Within(t, waitLimit, "the receipt in the trace of "+files[0], func() (bool, string) {
+	pollCommand(t, "the receipt in the trace of "+files[0], func() (bool, string) {
 		got := string(up.command("trace", files[0]))
 		return strings.Contains(got, "was delivered to collector deep"), got
 	})
@@ -130,6 +132,7 @@ func TestLegacyUploaderSendsPaths(t *testing.T) {
 // A collector that runs 0.2.0 would reject paths permanently, so the files must wait for its
 // upgrade.
 func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	in := w.inbox("old", "json")
@@ -152,6 +155,7 @@ func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
 }
 
 func TestModeOnePicksACollectorThatAcceptsSubdirectories(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	deep, flat := w.netInbox("deep", "json", "subdirectories: true"), w.netInbox("flat", "json")

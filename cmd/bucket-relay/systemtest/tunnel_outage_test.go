@@ -3,11 +3,14 @@ package systemtest
 import (
 	"os"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // While its server rejects the token, a site stops the attempts of its tunnel and its queues, because each
 // costs a TLS handshake. The outage begins after half a minute.
 func TestSiteWithARevokedTokenStopsDialingUntilItHasANewOne(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	up, down := w.netInbox("up", "up"), w.netInbox("down", "down")

@@ -13,12 +13,13 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // A follower revokes the tokens. The site has tunnels at the two other members. The sender has a tunnel at
 // each member, so one of its tunnels passes through two members.
 func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
-	parallelUnlessFull(t)
+	tier.Measured(t)
 	w := newWorld(t)
 	down, in := w.outbox("down", "down"), w.netInbox("far", "down")
 	members := []*node{w.member("n1", down), w.member("n2"), w.member("n3")}
@@ -53,7 +54,7 @@ func TestThreatRevocationClosesTheTunnelsOfASite(t *testing.T) {
 func awaitFollower(t *testing.T, members []*node) *node {
 	t.Helper()
 	var st httpapi.Status
-	nodetest.Within(t, waitLimit, "a leader", func() (bool, string) {
+	pollCommand(t, "a leader", func() (bool, string) {
 		out, _ := members[0].cliCommand("status", "--json").Output() // the exit code reflects the node's condition
 		return json.Unmarshal(out, &st) == nil && st.Leader != "", string(out)
 	})
@@ -114,11 +115,10 @@ func (n *node) awaitTunnels(open int) time.Duration {
 	})
 }
 
-// wantClosedInTime enforces the limit only at full length, where the test has the machine to itself.
 func wantClosedInTime(t *testing.T, tunnels string, took time.Duration) {
 	t.Helper()
 	t.Logf("%s were closed after %v", tunnels, took)
-	if isFull() && took > time.Second {
+	if took > time.Second {
 		t.Errorf("%s were open for more than a second after the revocation", tunnels)
 	}
 }

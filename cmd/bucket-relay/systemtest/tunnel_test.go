@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // site adds a client node with a tunnel.
@@ -30,7 +31,7 @@ func (n *node) recordedToken(args ...string) (id, path string) {
 // awaitOutput waits until the output of a command at the node contains all parts.
 func (n *node) awaitOutput(args []string, parts ...string) {
 	n.w.t.Helper()
-	nodetest.Within(n.w.t, waitLimit, fmt.Sprintf("%q in %q at %s", parts, args, n.name), func() (bool, string) {
+	pollCommand(n.w.t, fmt.Sprintf("%q in %q at %s", parts, args, n.name), func() (bool, string) {
 		out, _ := n.cli(args...)
 		return hasAll(out, parts), out
 	})
@@ -57,6 +58,7 @@ func hasAll(text string, parts []string) bool {
 // The two sites have different servers, and neither is a server of the member that sends. Every file
 // therefore passes between members.
 func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, members, out, ins := startClosedTrio(w)
@@ -118,6 +120,7 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 // No member records a file that goes from site to site. A member does record a file that it receives, and
 // then queries the sending site, which must not list its own steps twice.
 func TestTraceAtASiteNamesOtherSites(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub, key := w.member("hub", w.netInbox("centre", "up")), w.networkKey("key")
@@ -145,6 +148,7 @@ func TestTraceAtASiteNamesOtherSites(t *testing.T) {
 
 // No member records a file that a site sends to itself.
 func TestThreatHistoryListsASiteUnderItsTokensName(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub := w.member("hub")

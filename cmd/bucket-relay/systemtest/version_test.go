@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // repoFile returns the content of a file of the repository.
@@ -39,6 +41,7 @@ func TestVersionsAgree(t *testing.T) {
 		}
 	})
 	t.Run("image", func(t *testing.T) {
+		tier.Full(t)
 		if _, err := exec.LookPath("make"); err != nil {
 			t.Skip(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The test runs all write patterns at once.
@@ -126,6 +127,7 @@ func writeInTwo(path string, body []byte) (late bool, err error) {
 // Writers close the file between writes, for longer than ready: auto would wait. The other modes
 // must still wait for the complete file.
 func TestOtherReadyModes(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	reopened := func(path string, body []byte) error {
 		return inChunks(body, func(_ int, chunk []byte) error {
@@ -206,6 +208,7 @@ func dyingWriter(t *testing.T, path string, half []byte) (kill func()) {
 // Afterwards, a partial file looks like a complete one. A producer that may die should therefore
 // use a temporary name or a done-file, and then the partial file is never claimed.
 func TestWriterKilledHalfway(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, test := range []struct {
 		mode, name string
