@@ -67,7 +67,7 @@ var crashCases = map[string]crashCase{
 
 // The test kills the process at each crash point and restarts it. No file may be lost, published
 // twice or visible while incomplete. The crash happens either the first time that the process
-// reaches the point or at a later time. The sample tries one of the two, and a full run both.
+// reaches the point or at a later time. The sample tries one of the two in every second case.
 func TestEveryCrashPoint(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
@@ -75,11 +75,17 @@ func TestEveryCrashPoint(t *testing.T) {
 	}
 	checkPoints(t, maps.Keys(crashCases))
 	seed := seedOf(t)
+	step := tier.Sample(t, 2, 1)
 	for i, name := range slices.Sorted(maps.Keys(crashCases)) {
+		if (i+1)%step != 0 {
+			continue
+		}
 		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		crossings := []int{1, 2 + rng.IntN(5)}
-		at := rng.IntN(2)
-		for _, nth := range tier.Sample(t, crossings[at:at+1], crossings) {
+		if step > 1 {
+			crossings = crossings[rng.IntN(2):][:1]
+		}
+		for _, nth := range crossings {
 			t.Run(fmt.Sprintf("%s:%d", name, nth), func(t *testing.T) {
 				t.Parallel()
 				runCrash(t, pointOf(name), nth, crashCases[name])
