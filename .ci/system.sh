@@ -15,19 +15,6 @@ copy_system() {
   ip link set lo up
 }
 
-# mount_cgroups DIR mounts the cgroup hierarchy that systemd uses, and prints its path.
-mount_cgroups() {
-  if [[ -e /sys/fs/cgroup/cgroup.controllers ]]; then
-    mount -t cgroup2 cgroup2 "$1"
-    echo "$1"
-  else
-    mount -t tmpfs tmpfs "$1"
-    mkdir "$1"/systemd
-    mount -t cgroup -o none,name=systemd cgroup "$1"/systemd
-    echo "$1/systemd"
-  fi
-}
-
 # boot ROOT UNIT replaces this process with systemd, which starts UNIT and none of this machine's
 # services. It also needs new IPC, UTS and cgroup namespaces. The copy shares this machine's kernel,
 # so its sysctls are read-only and its modprobe always fails.
@@ -36,7 +23,8 @@ boot() {
   mount -t sysfs -o ro sysfs "$root"/sys
   mount --bind -o ro "$root"/proc/sys "$root"/proc/sys
   ln -sf /bin/false "$root"/sbin/modprobe
-  mount_cgroups "$root"/sys/fs/cgroup >/dev/null
+  # With version 1, systemd would also use version 2, and share those cgroups with the other copies.
+  mount -t cgroup2 cgroup2 "$root"/sys/fs/cgroup
   rm -rf "$root"/etc/systemd/system/*.wants
   ln -s /dev/null "$root"/etc/systemd/system/systemd-tmpfiles-setup.service # it would empty /tmp, where the checkout may be
   exec env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$root" /lib/systemd/systemd --system --unit="$2"
