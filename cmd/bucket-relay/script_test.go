@@ -40,12 +40,14 @@ func TestMain(m *testing.M) {
 }
 
 // TestScripts runs testdata/script/*.txtar. The scripts can use scriptCommands in addition to the
-// built-in commands of testscript.
+// built-in commands of testscript, and the condition [race]. Under the race detector, every process of a
+// script has the detector and starts slowly, so scripts without concurrency skip themselves.
 func TestScripts(t *testing.T) { runScripts(t, "script") }
 
 // TestSlowScripts runs the scripts that are slow or need Node.js.
 func TestSlowScripts(t *testing.T) {
 	tier.Full(t)
+	tier.NoRace(t) // package bench runs the same code
 	runScripts(t, "slowscript")
 }
 
@@ -66,6 +68,12 @@ func runScripts(t *testing.T, dir string) {
 				}
 			})
 			return nil
+		},
+		Condition: func(name string) (bool, error) {
+			if name != "race" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return tier.UnderRace(), nil
 		},
 		Cmds:                scriptCommands,
 		RequireExplicitExec: true,
