@@ -59,7 +59,7 @@ func (c *containers) requireAuth(nodes []string) {
 	c.write("node.yaml", strings.Replace(string(config), "insecure: true", "plain_from: ["+services+"]", 1))
 	c.docker(append([]string{"kill", "--signal", "HUP"}, nodes...)...)
 	for _, n := range nodes {
-		await(c.t, awaitShort, func(context.Context) error {
+		c.await(awaitShort, func(context.Context) error {
 			if out, err := c.run([]string{"docker"}, "exec", n, "/bucket-relay", "status"); err != nil || strings.Contains(out, "insecure") {
 				return fmt.Errorf("%s still accepts unauthenticated clients: %w\n%s", n, err, out)
 			}
@@ -122,7 +122,7 @@ func (c *containers) testAuthentication(t *testing.T, nodes []string) {
 // awaitLog waits until a container has logged text, and returns the number of occurrences.
 func (c *containers) awaitLog(name, text string) (times int) {
 	c.t.Helper()
-	await(c.t, awaitShort, func(context.Context) error {
+	c.await(awaitShort, func(context.Context) error {
 		out, err := c.run([]string{"sh", "-c", `docker logs "$0" 2>&1`}, name)
 		if times = strings.Count(out, text); err == nil && times == 0 {
 			err = fmt.Errorf("%s has not logged %q yet:\n%s", name, text, out)

@@ -168,6 +168,19 @@ func (c *containers) step(name string, do func()) {
 	c.t.Logf("%-36s %5.1f s", name, time.Since(begin).Seconds())
 }
 
+// await is like the function await, with a pause after each failed check. Most checks start docker or
+// download the whole chart, which would take the processors from the containers.
+func (c *containers) await(limit time.Duration, check func(context.Context) error) {
+	c.t.Helper()
+	await(c.t, limit, func(ctx context.Context) error {
+		err := check(ctx)
+		if err != nil {
+			<-time.After(200 * time.Millisecond)
+		}
+		return err
+	})
+}
+
 func (c *containers) docker(args ...string) string {
 	c.t.Helper()
 	out, err := c.run([]string{"docker"}, args...)
@@ -227,7 +240,7 @@ func (c *containers) stopLoad() {
 func (c *containers) awaitChart(reports int) {
 	c.t.Helper()
 	from := time.Now()
-	await(c.t, time.Minute, func(ctx context.Context) error {
+	c.await(time.Minute, func(ctx context.Context) error {
 		points, err := chartPoints(ctx)
 		if err != nil {
 			return err
@@ -254,7 +267,7 @@ func (c *containers) exchangeWithSite(stopped string) {
 		sender = "n2"
 	}
 	c.docker("exec", sender, "/bucket-relay", "send", "--to", "truck", "/etc/bucket-relay/node.yaml")
-	await(c.t, time.Minute, func(ctx context.Context) error {
+	c.await(time.Minute, func(ctx context.Context) error {
 		points, err := chartPoints(ctx)
 		if !slices.ContainsFunc(points, func(p page.Report) bool { return p.Host == "truck" && p.Time.After(from) }) {
 			return cmp.Or(err, errors.New("the chart has no new report of the site"))
@@ -296,7 +309,7 @@ func chartPoints(ctx context.Context) ([]page.Report, error) {
 func (c *containers) awaitHealthy(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
-		await(c.t, time.Minute, func(context.Context) error {
+		c.await(time.Minute, func(context.Context) error {
 			out, err := c.run([]string{"docker"}, "inspect", "--format", "{{.State.Health.Status}}", name)
 			if health := strings.TrimSpace(out); err == nil && health != "healthy" {
 				err = fmt.Errorf("%s is %s", name, health)
@@ -310,7 +323,7 @@ func (c *containers) awaitHealthy(names ...string) {
 func (c *containers) leader() string {
 	c.t.Helper()
 	var name string
-	await(c.t, time.Minute, func(ctx context.Context) error {
+	c.await(time.Minute, func(ctx context.Context) error {
 		members, err := c.client.Members(ctx)
 		if i := slices.IndexFunc(members.Members, func(m httpapi.Member) bool { return m.Leader }); i >= 0 {
 			name = members.Members[i].Name
@@ -324,7 +337,7 @@ func (c *containers) leader() string {
 // awaitMember waits until n1 reports a member as alive, or as not alive.
 func (c *containers) awaitMember(name string, alive bool) {
 	c.t.Helper()
-	await(c.t, time.Minute, func(ctx context.Context) error {
+	c.await(time.Minute, func(ctx context.Context) error {
 		members, err := c.client.Members(ctx)
 		for _, m := range members.Members {
 			if m.Name == name && (m.State == "alive") == alive {
@@ -353,7 +366,7 @@ func (c *containers) awaitStored() {
 		c.t.Fatalf("the gateway accepted only %d generated reports", len(accepted[loadHost]))
 	}
 	var stored map[string]map[uint64]int
-	await(c.t, 90*time.Second, func(context.Context) error {
+	c.await(90*time.Second, func(context.Context) error {
 		if stored, err = c.stored(); err != nil {
 			return err
 		}
