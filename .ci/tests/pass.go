@@ -87,8 +87,8 @@ func (r *runner) plan(p pass) (plan, error) {
 		everything.flags = append(everything.flags, "-race", "-cpu", "1", "-shuffle", "on")
 		return everything, nil
 	case rootPass:
-		// The packages share the loop devices. Their parallel tests mostly wait for emulated links.
-		selected.flags = append(selected.flags, "-tags", "root", "-parallel", "8")
+		// The packages share the loop devices. The system tests limit themselves; see harness_slots_root_test.go.
+		selected.flags = append(selected.flags, "-tags", "root", "-parallel", "256")
 		selected.commands = selectTests(r.tests, func(t sourceTest) bool { return t.constraint == rootBuild })
 		return selected, nil
 	}
