@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,16 +19,19 @@ func TestRateLimitSlowsDeliveryAndIsReported(t *testing.T) {
 	n := mustOpen(t, cfg)
 	began := time.Now()
 	content := strings.Repeat("0123456789", 200_000)
-	nodetest.MustWrite(t, filepath.Join(dir, "new"), content)
-	if err := os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "out", "a")); err != nil {
-		t.Fatal(err)
-	}
-	nodetest.Eventually(t, "the rate limit is reported", func() (bool, string) {
-		s := n.Spools().Spools[0]
-		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "limited by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
-	})
-	awaitFile(t, n, filepath.Join(dir, "in", "a"), content)
+	mustDrop(t, dir, "0", content)
+	awaitFile(t, n, filepath.Join(dir, "in", "0"), content)
 	if took := time.Since(began); took < 800*time.Millisecond {
 		t.Errorf("2 MB at 2 MB/s took %s", took)
 	}
+	// The limit is reported only while it delays a file. A busy machine can miss that second, so files keep coming.
+	last := 0
+	nodetest.Eventually(t, "the rate limit is reported", func() (bool, string) {
+		if _, err := os.Stat(filepath.Join(dir, "in", strconv.Itoa(last))); err == nil {
+			last++
+			mustDrop(t, dir, strconv.Itoa(last), content)
+		}
+		s := n.Spools().Spools[0]
+		return s.Outbox.HeldByRate && strings.HasPrefix(strings.Join(s.Notes, "\n"), "limited by rate: 2 MB/s"), strings.Join(s.Notes, "\n")
+	})
 }
