@@ -49,7 +49,7 @@ func mustRunMember(t *testing.T) (url, dataDir string) {
 	})
 	nodetest.Eventually(t, "a ready member of a network", func() (bool, string) {
 		status := n.Status()
-		return status.Ready && status.NetworkID != "", status.Reason
+		return status.Ready, status.Reason
 	})
 	return "https://" + n.Addr(), dataDir
 }

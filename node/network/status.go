@@ -71,6 +71,9 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case m != nil:
 		peer := m.peer.Status()
 		st.Role, st.Leader, reason = httpapi.Role(peer.Role), m.leaderName(), m.reason(peer)
+		if reason == "" && st.NetworkID == "" {
+			reason = errNoNetworkID.Error()
+		}
 	case c != nil:
 		st.Role = httpapi.RoleClient
 		obstacle := c.follower.obstacle.get()
