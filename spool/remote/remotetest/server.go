@@ -121,7 +121,7 @@ func program(t testing.TB, variable string) string {
 	tier.NoRace(t) // the tests with fake servers give the detector the same code
 	path := os.Getenv(variable)
 	if path == "" {
-		t.Skipf("needs %s; run .ci/destinations", variable)
+		t.Skipf("needs %s; see .ci/with-programs", variable)
 	}
 	return path
 }
