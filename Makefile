@@ -66,7 +66,7 @@ root: ## run the root tier: power cuts, full disks and emulated links (needs roo
 	@$(TESTENV) .ci/with-programs $(TESTS) root
 
 .PHONY: release-check
-release-check: cross arm ## test what CI leaves to a release: 32-bit ARM, and the comparisons with other tools (needs root)
+release-check: cross arm ## test what CI leaves to a release: other platforms, and the comparisons with other tools (needs root)
 	$(MAKE) benchmarks BENCHPARTS=local BENCHMARKS= BENCHFLAGS="--scale 0.01 --runs 1"
 	$(MAKE) benchmarks BENCHPARTS=links BENCHMARKS= LINKFLAGS="--scale 0.01 --profiles lte --workloads readings,large,second,idle"
 

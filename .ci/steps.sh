@@ -1,12 +1,15 @@
 # Functions that run and time the steps of .ci/run.
 
 timings=()
+running=
 
 step() { # step NAME COMMAND…
   local name=$1 start=$SECONDS
   shift
   printf '\n=== %s\n' "$name"
+  running=$name
   "$@"
+  running=
   timings+=("$(printf '%5ds  %s' $((SECONDS - start)) "$name")")
 }
 
@@ -19,7 +22,16 @@ print_timings() {
 # Most tests spend much of their time waiting. Jobs that have no timeouts therefore run beside
 # them, with the lowest priority. `await` prints a job's output and returns its exit code.
 declare -A job_pid job_log
-trap 'for pid in "${job_pid[@]}"; do kill -- "-$pid"; done' EXIT
+trap finish EXIT
+
+finish() {
+  local status=$? pid
+  for pid in "${job_pid[@]}"; do kill -- "-$pid" || true; done
+  if ((status != 0)) && [[ -n $running ]]; then
+    print_timings
+    echo "run: the step \"$running\" failed" >&2
+  fi
+}
 
 background() { # background JOB COMMAND…
   local job=$1

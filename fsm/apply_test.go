@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestFirstNetworkIDWins(t *testing.T) {
@@ -259,6 +261,7 @@ func TestNodeDeleteRemovesItsCollectors(t *testing.T) {
 
 // Errors quote untrusted input, which can be long, and are stored in the state.
 func TestFailureMessagesAreBounded(t *testing.T) {
+	tier.NoRace(t)
 	long := strings.Repeat("\u2028\x01", 20000)
 	for _, b := range []Body{
 		NetworkInit{NetworkID: long}, ClusterPut{Name: ClusterName(long)}, ClusterPut{Name: "c", Mode: Mode(long)},

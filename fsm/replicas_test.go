@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The generators use few names, so that commands affect the same objects.
@@ -77,6 +79,7 @@ var anyCommand = rapid.Custom(func(t *rapid.T) Command {
 // from a snapshot of any replica. A view of the last one is taken after every command, which must
 // not affect its state.
 func TestReplicasAgree(t *testing.T) {
+	tier.NoRace(t)
 	busy := newReplica(t) // has a nearly full table of requests
 	for range maxRequests - 20 {
 		busy.must(Heartbeat{})

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestClientErrors(t *testing.T) {
@@ -71,6 +73,7 @@ func TestClientCompletesAnAddress(t *testing.T) {
 
 // The limit applies to the decompressed size.
 func TestClientLimitsResponseSize(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	var bomb bytes.Buffer
 	zw, _ := gzip.NewWriterLevel(&bomb, gzip.BestSpeed) // the level is valid

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/wiretest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // document is openapi.yaml without the paths of a collector's port.
@@ -21,6 +22,7 @@ var document = sync.OnceValue(func() *wiretest.API {
 // TestOpenAPISuitsClientGenerators checks for errors that are known to break generated clients. The
 // other tests check that no list in a response is null.
 func TestOpenAPISuitsClientGenerators(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	ids := map[string]string{}
 	for _, own := range []bool{false, true} {

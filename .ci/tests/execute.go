@@ -63,9 +63,9 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 
 // failure returns the error of a failed pass, with a command that repeats each failed test.
 func (r *runner) failure(p pass, results *passResults, cause error) error {
-	const full = "BUCKET_RELAY_FULL=1 go test"
+	const full = "BUCKET_RELAY_FULL=1 .ci/with-programs go test"
 	prefix := map[pass]string{
-		quickPass: "go test", fullPass: full, measuredPass: full, rootPass: full + " -tags root", racePass: "go test -race -cpu 1",
+		quickPass: "go test", fullPass: full, measuredPass: full, rootPass: "sudo " + full + " -tags root", racePass: "go test -race -cpu 1",
 	}[p]
 	var lines strings.Builder
 	for _, t := range r.tests {

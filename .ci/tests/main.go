@@ -27,6 +27,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -45,9 +47,17 @@ func main() {
 
 const usage = "the steps are quick, full, measured, root, race, summary, slowest and check"
 
+var filterFlag = regexp.MustCompile(`^--?(test\.)?(run|skip)(=|$)`)
+
 func run(ctx context.Context, r *runner, steps []string) (err error) {
 	if len(steps) == 0 {
 		return errors.New("no step given; " + usage)
+	}
+	// Later passes select their tests by what the quick pass has seen, and with a -run of their own.
+	selects := func(step string) bool { return slices.Contains([]pass{fullPass, measuredPass, rootPass}, pass(step)) }
+	if slices.ContainsFunc(steps, selects) && slices.ContainsFunc(r.flags, filterFlag.MatchString) {
+		return errors.New("-run and -skip work only with make test and make race; to run some tests in full, " +
+			"use BUCKET_RELAY_FULL=1 .ci/with-programs go test -run PATTERN PACKAGE")
 	}
 	if r.tests, err = findTests(r.root); err != nil {
 		return err

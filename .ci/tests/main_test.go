@@ -147,3 +147,10 @@ func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {
 	}
 	m.want("check", false, "TestBad failed", "TestDies failed", "TestBroken ran in no pass")
 }
+
+func TestFullPassRejectsAFilter(t *testing.T) {
+	r := &runner{root: t.TempDir(), flags: []string{"-skip", "TestSlow"}}
+	if err := run(t.Context(), r, []string{"quick", "full"}); err == nil || !strings.Contains(err.Error(), "-run and -skip") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The exit code stays 0, as in the released versions.
@@ -19,7 +20,7 @@ func TestCheckIsNotValidWithAnUnusableDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	args := []string{"check", "--config", file}
-	if os.Geteuid() == 0 {
+	if tier.IsRoot(t) {
 		args = append(args, "--user", "nobody")
 	}
 	var out, warnings bytes.Buffer

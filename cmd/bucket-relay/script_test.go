@@ -47,7 +47,6 @@ func TestScripts(t *testing.T) { runScripts(t, "script") }
 // TestSlowScripts runs the scripts that are slow or need Node.js.
 func TestSlowScripts(t *testing.T) {
 	tier.Full(t)
-	tier.NoRace(t) // package bench runs the same code
 	runScripts(t, "slowscript")
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 type countingWriter struct {
@@ -116,6 +117,7 @@ func TestSiteThatSeesEverythingGetsOnlyTheChange(t *testing.T) {
 }
 
 func TestChangesAddUpToTheView(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	for _, scopes := range [][]string{{"send:*"}, {"collect:shops", "send:a", "collect:b"}} {
 		f, c := newFleet(t, scopes...)

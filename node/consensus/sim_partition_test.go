@@ -138,25 +138,30 @@ func TestSimPartitionsHeal(t *testing.T) {
 				pause(t.Context(), 2*time.Second)
 				stop()
 
-				// The cost of a write grows with the table, so the long partition has a lower rate of writes.
-				stop = s.writersEvery(tier.Sample(t, 50*time.Millisecond, time.Second), "cut", ids5()...)
-				pause(t.Context(), tier.Sample(t, 3*time.Second, time.Minute))
-				count := stop()
-				for _, id := range writable {
-					if count[id] < 15 {
-						t.Errorf("%s has a majority but acknowledged only %d writes (%v)", id, count[id], count)
+				writeWhileCut := func(name string, interval, span time.Duration) {
+					stop := s.writersEvery(interval, name, ids5()...)
+					pause(t.Context(), span)
+					count := stop()
+					for _, id := range writable {
+						if count[id] < 15 {
+							t.Errorf("%s has a majority but acknowledged only %d writes (%v)", id, count[id], count)
+						}
+					}
+					for _, id := range silent {
+						if count[id] > 0 {
+							t.Errorf("%s has no majority but acknowledged %d writes", id, count[id])
+						}
 					}
 				}
-				for _, id := range silent {
-					if count[id] > 0 {
-						t.Errorf("%s has no majority but acknowledged %d writes", id, count[id])
-					}
+				writeWhileCut("cut", 50*time.Millisecond, 3*time.Second)
+				if isLong := tier.Sample(t, false, true); isLong {
+					writeWhileCut("long", time.Second, time.Minute) // a lower rate, because the cost of a write grows with the table
 				}
 				s.mustAgree()
 				stop = s.writers("healed", ids5()...)
 				s.mustHeal()
 				pause(t.Context(), 2*time.Second)
-				count = stop()
+				count := stop()
 				for _, id := range ids5() {
 					if count[id] == 0 {
 						t.Errorf("%s is reconnected but acknowledged no write: %v", id, count)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -83,7 +84,7 @@ func TestNoPathLeadsOutOfATree(t *testing.T) {
 func TestNewDirectoriesInheritModeAndGroup(t *testing.T) {
 	t.Parallel()
 	group := os.Getegid()
-	if os.Geteuid() == 0 { // root may assign any group
+	if tier.IsRoot(t) { // root may assign any group
 		group = 4321
 	}
 	for _, mode := range []fs.FileMode{fs.ModeDir | 0o773, fs.ModeDir | fs.ModeSetgid | 0o773} {

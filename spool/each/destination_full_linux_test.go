@@ -17,7 +17,7 @@ func TestDestinationHoldsFilesWhileItsDiskIsFull(t *testing.T) {
 	onSmallDisk := func(start startServer) startServer {
 		return func(t testing.TB, root string) *remotetest.Server {
 			if os.Geteuid() != 0 || os.Getenv("BUCKET_RELAY_SSHD") == "" {
-				t.Skip("needs root and the real servers; run .ci/destinations")
+				t.Skip("needs root and the real servers; see .ci/with-programs")
 			}
 			must(t, syscall.Mount("tmpfs", root, "tmpfs", 0, "size=2m"))
 			t.Cleanup(func() { must(t, syscall.Unmount(root, syscall.MNT_DETACH)) })

@@ -22,7 +22,7 @@ import (
 // name of the test.
 func everyStep(t *testing.T, atLeast, stride int, scenario func(t *testing.T, d *disktest.Disk, n int) (changes int)) {
 	previous := 0
-	for n := range disktest.Steps(t, math.MaxInt, stride, len(t.Name())) {
+	for n := range disktest.Steps(t, math.MaxInt, stride, len(t.Name())%atLeast) {
 		changes := 0
 		t.Run(fmt.Sprint(n), func(t *testing.T) { changes = scenario(t, disktest.New(t), n) })
 		if changes < n || t.Failed() {

@@ -163,7 +163,7 @@ func TestTimeoutErrorNamesTheFile(t *testing.T) {
 	mustWrite(t, js, "for (;;);")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	want := regexp.MustCompile(`x\.js: timed out after [1-9]\d?s;`) // the elapsed time, which is longer on a busy machine
+	want := regexp.MustCompile(`x\.js: timed out after 1?\ds;`) // the elapsed time, which is below timeLimit
 	if _, err := Import(ctx, []string{js}); err == nil || !want.MatchString(err.Error()) {
 		t.Errorf("got %v", err)
 	}

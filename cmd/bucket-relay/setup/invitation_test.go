@@ -11,9 +11,11 @@ import (
 	"unicode/utf16"
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 func TestEveryChangedCharacterIsDetected(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	member := Invitation{Name: "n2", Servers: []string{"https://n1:10088"}, Keys: keyring.NewKey(time.Now()).Secret(), Seeds: []string{"n1:10090"}}
 	for _, inv := range []Invitation{sitePlan("").Invitation, member} {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The test changes the process's umask, so it is not parallel. Only root can give files away.
@@ -16,7 +18,7 @@ func TestModesAndOwnersIgnoreTheUmask(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o077))
 	p := sitePlan(dir)
 	caller, node := os.Geteuid(), os.Geteuid()
-	if caller == 0 {
+	if tier.IsRoot(t) {
 		node = 4242
 		p.Owner = &Owner{UID: node, GID: node}
 	}

@@ -15,9 +15,10 @@ import (
 // replaces it as the manual says. No command refills an inbox. Every file that had a receipt must be
 // processed at the end of the chain, and every repeat must be flagged unless mayLackFlag allows it.
 //
-// The sample destroys only the depot, which both collects and sends. BUCKET_RELAY_SEED repeats the faults
+// BUCKET_RELAY_SEED repeats the faults
 // of a run, though not their exact timing.
 func TestChaosDestroysMachines(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := startChainChaos(t, acknowledgeProcessed)
 	for _, inject := range c.allFaults() {
@@ -86,7 +87,6 @@ func (c *chainChaos) allFaults() (faults []func()) {
 		faults = append(faults, func() { c.destroyFilled(m) })
 	}
 	faults = append(faults, c.destroyAtFullSpeed, c.destroyAtFullSpeed, c.destroyAndRebootSender, c.reboot)
-	faults = tier.Sample(c.t, faults[2:3], faults)
 	c.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	return faults
 }

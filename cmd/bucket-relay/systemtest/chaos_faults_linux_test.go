@@ -11,7 +11,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // Upper limits for the length of an outage. They count the files that are produced for each cluster
@@ -25,10 +24,10 @@ const (
 // Its token is either wide, for all clusters, or narrow, without the restricted cluster. Faults
 // that need a token, or a wide token, issue it themselves, so any order is valid.
 func (c *chaos) allFaults() []func() {
-	faults := tier.Sample(c.t, []func(){c.killNodes, c.narrowToken}, []func(){
+	faults := []func(){
 		c.killNodes, c.partition, c.replaceMember, c.narrowToken, c.replaceSite,
 		c.killNodes, c.killNodes, c.killNodes, c.partition, c.partition, c.replaceSite, c.wipeSender, c.widenToken,
-	})
+	}
 	c.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	return faults
 }

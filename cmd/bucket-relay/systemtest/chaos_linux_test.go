@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // The chaos tests are in these files:
@@ -30,9 +31,9 @@ import (
 // A collector without the right for its cluster must receive nothing. The history must list
 // each file that arrived, with its sender, or report a gap.
 //
-// The sample kills nodes and narrows a token. A full run injects every kind of fault.
 // BUCKET_RELAY_SEED repeats the faults of a run, though not their exact timing.
 func TestChaos(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	c := newChaos(t)
 	c.partition = c.pause

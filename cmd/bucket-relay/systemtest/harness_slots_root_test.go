@@ -4,9 +4,9 @@ package systemtest
 
 import "testing"
 
-// All root tests are parallel, because Go finishes the serial tests before it starts a parallel one.
-// Run them with -parallel 256, so that only these slots limit them. A test that takes about a minute
-// or more takes no slot, and therefore starts at once.
+// A root test is parallel unless it needs the processors to itself, because Go finishes the serial tests
+// before it starts a parallel one. Run them with -parallel 256, so that only these slots limit them.
+// A test that takes about a minute or more takes no slot, and therefore starts at once.
 var (
 	busySlots    = make(slots, 3) // for tests that keep a processor or the disk busy
 	waitingSlots = make(slots, 6) // for tests that mostly wait for a link or a timeout

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,6 +27,7 @@ func manualPage(t *testing.T, name string) string {
 
 // Every message that the manual quotes must occur in the source code.
 func TestManualQuotesRealMessages(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	var code strings.Builder
 	for _, dir := range []string{"cmd", "httpapi", "membership", "node", "spool"} {
@@ -170,9 +172,11 @@ func documents(t *testing.T) []string {
 // Every relative link in the README, the manual and the design documents must point to an existing
 // file and heading.
 func TestManualLinksResolve(t *testing.T) {
+	tier.NoRace(t)
 	t.Parallel()
 	link, heading := regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`), regexp.MustCompile(`(?m)^#+ (.*)$`)
 	noAnchor := regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+	anchors := map[string][]string{} // by page
 	for _, page := range documents(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
@@ -187,14 +191,13 @@ func TestManualLinksResolve(t *testing.T) {
 				t.Errorf("%s: %v", page, err)
 				continue
 			}
-			found := l[2] == ""
-			if !found {
+			if l[2] != "" && anchors[target] == nil {
 				targetText, _ := os.ReadFile(target)
 				for _, h := range heading.FindAllStringSubmatch(string(targetText), -1) {
-					found = found || "#"+strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == l[2]
+					anchors[target] = append(anchors[target], "#"+strings.ReplaceAll(noAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))
 				}
 			}
-			if !found {
+			if l[2] != "" && !slices.Contains(anchors[target], l[2]) {
 				t.Errorf("%s: %s has no heading for %s", page, target, l[2])
 			}
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 // oddNames are valid file names that are easy to mangle in transit.
@@ -28,7 +30,7 @@ func TestFilesArriveUnchanged(t *testing.T) {
 	if groups, err := os.Getgroups(); err == nil && len(groups) > 0 {
 		group = groups[len(groups)-1]
 	}
-	if os.Geteuid() == 0 {
+	if tier.IsRoot(t) {
 		group = 1
 	}
 	options := []string{`file_mode: "0604"`}

@@ -269,7 +269,6 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 }
 
 func TestSendWithAToken(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	key, nodes, _, ins := startClosedTrio(w)

@@ -132,15 +132,23 @@ func sendPlaintext(t *testing.T, address string) []byte {
 	return response
 }
 
-// While files flow, a network gets a network key, starts to reject unencrypted connections, and
-// rotates the network key. The nodes start as 0.2.0.
+func TestNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
+	addAndRotateANetworkKey(t, relayBinary)
+}
+
 func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
+	addAndRotateANetworkKey(t, releasedBinary)
+}
+
+// While files flow, a network gets a network key, starts to reject unencrypted connections, and
+// rotates the network key. The nodes start as the given version.
+func addAndRotateANetworkKey(t *testing.T, binary func(testing.TB) string) {
 	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	for _, n := range nodes {
-		n.bin = releasedBinary(t)
+		n.bin = binary(t)
 		n.net.insecure = true
 	}
 	startAll(nodes...)

@@ -25,9 +25,8 @@ func newSlowLink(t testing.TB, roundTrip time.Duration, loss float64) *slowLink 
 
 // With a round trip of 200 ms and 1 % loss, one TCP connection carries about 100 KB/s regardless of
 // bandwidth. By default, the number of concurrent requests grows up to max_conn. The second outbox,
-// with one request at a time, is the baseline.
+// with one request at a time, is the baseline. The test is serial, because the faster outbox needs the processors.
 func TestConcurrencyGrowsOnALossyLink(t *testing.T) {
-	busySlots.parallel(t)
 	many, one := newSlowLink(t, 200*time.Millisecond, 0.01).measure(24_000, 4_000)
 	if many < 4*one {
 		t.Errorf("%.0f files/s, and %.0f with one request at a time", many, one)

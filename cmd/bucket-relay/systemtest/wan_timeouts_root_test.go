@@ -207,7 +207,7 @@ func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 		w.deliver(out, in, wan.Readings(i, 1)...)
 	}
 	// The last watermark follows its file, and on a busy machine it does so late.
-	nodetest.Within(t, waitLimit, "five seconds without traffic", func() (bool, string) {
+	nodetest.Within(t, 15*time.Second, "five seconds without traffic", func() (bool, string) {
 		w.link.ResetCounts()
 		<-time.After(5 * time.Second)
 		counts := w.link.Counts()

@@ -1,7 +1,7 @@
 // Package tier lets a test declare when it runs. A test that declares nothing is quick.
 //
 //	quick     runs in plain go test and in make test, as any user and on a busy machine
-//	full      is slow, or needs a program other than Go; see [Full]
+//	full      is slow, or needs a program other than Go; see [Full]. It may also skip itself without root
 //	measured  enforces a limit on time or cost, and needs an idle machine; see [Measured]
 //	root      mounts file systems or creates network namespaces; its file has the build tag root
 //
@@ -75,6 +75,13 @@ func Sample[T any](t testing.TB, quick, full T) T {
 	}
 	t.Attr(SampledKey, "true")
 	return quick
+}
+
+// IsRoot reports whether root runs t, for a test that checks more in that case. Outside a full run it also
+// records t as sampled, so that CI repeats t as root.
+func IsRoot(t testing.TB) bool {
+	t.Helper()
+	return Sample(t, true, true) && os.Geteuid() == 0
 }
 
 // NoRace skips t under the race detector. It is for a slow test whose code runs on one goroutine, or

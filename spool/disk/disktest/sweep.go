@@ -11,14 +11,14 @@ import (
 // step. Any other run gets every stride-th step, and is recorded as a sample unless stride is 1.
 //
 // The sample begins at step 1 + offset%stride, so that the variants of a sweep can take different
-// steps. A sweep that finds its end while it runs passes math.MaxInt as last.
+// steps. It is never empty. A sweep that finds its end while it runs passes math.MaxInt as last.
 func Steps(t testing.TB, last, stride, offset int) iter.Seq[int] {
 	t.Helper()
 	if stride > 1 {
 		stride = tier.Sample(t, stride, 1)
 	}
 	return func(yield func(int) bool) {
-		for n := 1 + offset%stride; n <= last; n += stride {
+		for n := 1 + offset%max(1, min(stride, last)); n <= last; n += stride {
 			if !yield(n) {
 				return
 			}
