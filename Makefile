@@ -13,10 +13,10 @@ LDFLAGS  := -s -w
 # GOARM applies only to 32-bit ARM. ARMv6 binaries also run on ARMv7 and on the Raspberry Pi Zero.
 GOBUILD  := CGO_ENABLED=0 GOARM=6 go build -trimpath -ldflags '$(LDFLAGS)'
 FUZZRUNS ?= 100000x
-export TESTFLAGS ?=
+TESTFLAGS ?=
 # The tests are built like the program, so that both share the build cache.
 TESTENV  := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath"
-TESTS    := go run ./.ci/tests -flags "$$TESTFLAGS"
+TESTS    := go run ./.ci/tests
 BIN      := bin/
 export BENCHFLAGS ?=
 TARGETS  := linux/amd64 linux/arm64 linux/arm darwin/arm64 windows/amd64
@@ -31,15 +31,15 @@ build: ## build the static binaries bin/bucket-relay and bin/bucket-demo
 
 .PHONY: test
 test: ## run the quick tier of the tests; an ordinary user and Go are enough
-	@$(TESTENV) $(TESTS) quick summary
+	@$(TESTENV) $(TESTS) quick summary -- $(TESTFLAGS)
 
 .PHONY: test-all
 test-all: ## run every test that an ordinary user can, in its full form; needs an idle machine
-	@$(TESTENV) .ci/with-programs $(TESTS) quick measured full $(if $(shell type -P $${CC:-gcc}),race) summary
+	@$(TESTENV) .ci/with-programs $(TESTS) quick measured full $(if $(shell type -P $${CC:-gcc}),race) summary -- $(TESTFLAGS)
 
 .PHONY: race
 race: ## run the quick and full tiers under the race detector, in random order (needs a C compiler)
-	@$(TESTENV) $(TESTS) race
+	@$(TESTENV) $(TESTS) race -- $(TESTFLAGS)
 
 .PHONY: lint
 lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
@@ -63,7 +63,7 @@ microbench: ## time publishing and claiming on this disk, beside a plain durable
 
 .PHONY: root
 root: ## run the root tier: power cuts, full disks and emulated links (needs root)
-	@$(TESTENV) .ci/with-programs $(TESTS) root
+	@$(TESTENV) .ci/with-programs $(TESTS) root -- $(TESTFLAGS)
 
 .PHONY: release-check
 release-check: cross arm ## test what CI leaves to a release: other platforms, and the comparisons with other tools (needs root)

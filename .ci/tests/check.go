@@ -45,11 +45,11 @@ type gap struct {
 
 func (g gap) String() string {
 	return g.test.String() + " " + map[gapKind]string{
-		notRun:    "ran in no pass; check the name and build constraint of its file",
+		notRun:    "did not run; check that its package compiles, and the name and build constraint of its file",
 		failed:    "failed",
 		skipped:   fmt.Sprintf("was skipped: %q; install what it needs, or list the reason in .ci/tests/skips.txt", g.reason),
 		sampled:   "ran only sampled; it needs the full pass",
-		disturbed: "was measured beside other tests; call tier.Measured before anything that can skip, in a file without the tag root",
+		disturbed: "declares the measured tier too late; call tier.Measured before anything that can skip, in a file without the tag root",
 	}[g.kind]
 }
 
@@ -98,11 +98,11 @@ func (r *runner) check(rec *record) error {
 		}
 	}
 	if incomplete > 0 {
-		return fmt.Errorf("%s did not pass in full", count(incomplete, "test"))
+		return fmt.Errorf("%s did not pass completely", count(incomplete, "test"))
 	}
 	fmt.Fprintf(r.out, "All %d tests for this system passed in their full form, or were skipped for a listed reason.\n", len(r.tests)-elsewhere)
 	for _, p := range allPasses {
-		if results := rec.passes[p]; results != nil {
+		if results := rec.passes[p]; results != nil && len(results.okLines) > 0 {
 			fmt.Fprintf(r.out, "# %s pass\n%s", p, strings.Join(results.okLines, ""))
 		}
 	}

@@ -25,7 +25,7 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 	var (
 		mu      sync.Mutex // guards the following
 		saved   = bufio.NewWriter(file)
-		printer = newPrinter(r.out)
+		printer = newPrinter(r.out, slices.Contains(r.flags, "-v"))
 		results = newPassResults()
 		errs    []error
 	)
@@ -52,16 +52,20 @@ func (r *runner) execute(ctx context.Context, p pass, pl plan) error {
 		})
 	}
 	wg.Wait()
-	if err := errors.Join(ctx.Err(), saved.Flush(), file.Close()); err != nil {
+	if err := errors.Join(saved.Flush(), file.Close()); err != nil {
 		return err
 	}
-	if err := errors.Join(errs...); err != nil {
-		return r.failure(p, results, err)
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
 	}
-	return nil
+	if len(results.tests) == 0 && len(pl.commands) > 0 && errors.Join(errs...) == nil {
+		return errors.New("no test ran; check TESTFLAGS")
+	}
+	return r.failure(p, results, errors.Join(errs...))
 }
 
-// failure returns the error of a failed pass, with a command that repeats each failed test.
+// failure returns the error of a failed pass, with a command that repeats each failed test. It returns nil
+// if go test succeeded and no test failed. A TestMain can hide a failure from go test.
 func (r *runner) failure(p pass, results *passResults, cause error) error {
 	const full = "BUCKET_RELAY_FULL=1 .ci/with-programs go test"
 	prefix := map[pass]string{
@@ -72,6 +76,9 @@ func (r *runner) failure(p pass, results *passResults, cause error) error {
 		if res := results.tests[t.testID]; res != nil && res.failed {
 			fmt.Fprintf(&lines, "\n  %s -run '^%s$' %s", prefix, t.name, t.dir)
 		}
+	}
+	if lines.Len() == 0 && cause == nil {
+		return nil
 	}
 	if lines.Len() == 0 {
 		return fmt.Errorf("the %s pass failed; see the output above (%w)", p, cause)

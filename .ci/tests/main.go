@@ -1,9 +1,9 @@
 // Command tests runs the project's tests tier by tier, and checks that none was left out. Run it in the
 // root of the repository, or use make.
 //
-//	go run ./.ci/tests [-results DIR] [-flags 'GO TEST FLAGS'] STEP…
+//	go run ./.ci/tests STEP… [-- FLAGS FOR GO TEST]
 //
-// These steps are passes. Each saves the output of go test -json in DIR/STEP.json.
+// These steps are passes. Each saves the output of go test -json in dist/tests/STEP.json.
 //
 //	quick     runs all tests in the quick tier, and deletes earlier results
 //	full      runs each test that the quick pass skipped or sampled, in its full form
@@ -11,7 +11,7 @@
 //	root      runs the tests in files with the build tag root
 //	race      runs the quick and full tiers under the race detector, sampled and in random order
 //
-// These steps read the saved results.
+// These steps read the saved results, and run no test.
 //
 //	summary   says which tests have not run in their full form
 //	slowest   lists the slowest packages and tests
@@ -23,22 +23,21 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/signal"
 	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 )
 
 func main() {
-	dir := flag.String("results", "dist/tests", "the `directory` for the results")
-	flags := flag.String("flags", "", "additional `flags` for go test")
-	flag.Parse()
+	r, steps := &runner{root: ".", dir: "dist/tests", out: os.Stdout}, os.Args[1:]
+	if i := slices.Index(steps, "--"); i >= 0 {
+		steps, r.flags = steps[:i], steps[i+1:]
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, &runner{root: ".", dir: *dir, flags: strings.Fields(*flags), out: os.Stdout}, flag.Args())
+	err := run(ctx, r, steps)
 	if stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "tests:", err)
 		os.Exit(1)

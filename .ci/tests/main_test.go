@@ -99,7 +99,7 @@ func TestEachTestRunsOnceInItsFullForm(t *testing.T) {
 		func TestSlowTimed(t *testing.T) { tier.Measured(t); ran(t) }
 		func TestListed(t *testing.T) { t.Log("earlier"); t.Skip("` + listedReasons()[0] + `") }`)
 
-	m.want("quick summary", true, "ok m/a", "2 tests passed in full",
+	m.want("quick summary", true, "ok m/a", "2 tests passed.",
 		"2 in the full tier make test-all", "1 in the measured tier make test-all", "1 ran only a sample make test-all")
 	m.wantRan("TestQuick[] TestSweep/part[7]")
 	m.want("check", false, "TestSweep ran only sampled", "TestSlow was skipped", "TestSlowPart/part was skipped", "4 tests did not pass")
@@ -129,8 +129,9 @@ func TestCheckFindsForgottenTests(t *testing.T) {
 	m.write("a/root_test.go", "//go:build root\n\n"+test+"Root(*testing.T) {}")
 	m.write("a/_ignored_test.go", test+"Ignored(*testing.T) {}")
 	m.want("quick full measured summary check", false, "1 in the root tier sudo make root",
-		`TestSkipped/part was skipped: "needs a tool"`, `TestSilent was skipped: ""`, "TestLate was measured beside other tests",
-		"TestMisspelled ran in no pass", "TestRoot ran in no pass", "TestIgnored ran in no pass", "6 tests did not pass")
+		"1 skipped needs a tool (m/a TestSkipped/part)", `TestSkipped/part was skipped: "needs a tool"`,
+		`TestSilent was skipped: ""`, "TestLate declares the measured tier too late",
+		"TestMisspelled did not run", "TestRoot did not run", "TestIgnored did not run", "6 tests did not pass")
 }
 
 func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {
@@ -145,7 +146,7 @@ func TestFailuresShowOnlyTheirOwnOutput(t *testing.T) {
 	if strings.Contains(output, "chatter") {
 		t.Errorf("the output has the log of a test that passed: %s", output)
 	}
-	m.want("check", false, "TestBad failed", "TestDies failed", "TestBroken ran in no pass")
+	m.want("check", false, "TestBad failed", "TestDies failed", "TestBroken did not run")
 }
 
 func TestFullPassRejectsAFilter(t *testing.T) {
@@ -153,4 +154,16 @@ func TestFullPassRejectsAFilter(t *testing.T) {
 	if err := run(t.Context(), r, []string{"quick", "full"}); err == nil || !strings.Contains(err.Error(), "-run and -skip") {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestSuccessNeedsATestAndNoFailure(t *testing.T) {
+	m := newModule(t)
+	m.writeTests(`
+		func TestMain(m *testing.M) { m.Run(); os.Exit(0) }
+		func TestBad(t *testing.T) { t.Error("wrong result") }`)
+	m.want("quick", false, "go test -run '^TestBad$' ./a")
+	m.writeTests(`
+		func TestMain(m *testing.M) {}
+		func TestGood(t *testing.T) {}`)
+	m.want("quick", false, "no test ran")
 }

@@ -9,18 +9,19 @@ import (
 // of failed tests.
 type printer struct {
 	out     io.Writer
+	verbose bool               // print all output, as go test -v does
 	pending map[string][]event // by package: output that is printed if its test or package fails
 	ended   map[testID]bool    // tests and subtests that passed or were skipped
 }
 
-func newPrinter(out io.Writer) *printer {
-	return &printer{out: out, pending: map[string][]event{}, ended: map[testID]bool{}}
+func newPrinter(out io.Writer, verbose bool) *printer {
+	return &printer{out: out, verbose: verbose, pending: map[string][]event{}, ended: map[testID]bool{}}
 }
 
 func (p *printer) add(e event) {
 	isEnd := e.Action == "pass" || e.Action == "skip" || e.Action == "fail"
 	switch {
-	case e.Package == "" || strings.HasPrefix(e.Output, "ok  \t") && e.Test == "":
+	case p.verbose || e.Package == "" || strings.HasPrefix(e.Output, "ok  \t") && e.Test == "":
 		_, _ = io.WriteString(p.out, e.Output)
 	case e.Action == "output" && !framing.MatchString(e.Output):
 		p.pending[e.Package] = append(p.pending[e.Package], e)

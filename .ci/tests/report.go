@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
@@ -12,18 +13,20 @@ import (
 
 // summary says how many tests have not run in their full form, and how to run them.
 func (r *runner) summary(rec *record) error {
-	complete, leftOut := 0, map[string]int{} // by the rest of the line
+	complete, leftOut := 0, map[string][]testID{} // by the rest of the line
 	for _, t := range r.tests {
 		if gaps := rec.gapsOf(t); len(gaps) > 0 {
-			leftOut[rec.describeGap(t, gaps[0])]++
+			line := rec.describeGap(t, gaps[0])
+			leftOut[line] = append(leftOut[line], gaps[0].test)
 		} else if t.constraint != otherSystem {
 			complete++
 		}
 	}
-	fmt.Fprintf(r.out, "\n%s passed in full. Left out:\n", count(complete, "test"))
+	fmt.Fprintf(r.out, "\n%s passed. Left out:\n", count(complete, "test"))
 	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	for _, line := range slices.Sorted(maps.Keys(leftOut)) {
-		fmt.Fprintf(w, "%6d\t%s\n", leftOut[line], line)
+		ids := leftOut[line]
+		fmt.Fprintf(w, "%6d\t%s\n", len(ids), strings.Replace(line, example, ids[0].String(), 1))
 	}
 	if rec.passes[racePass] == nil {
 		fmt.Fprint(w, "\tthe race detector\tmake race\n")
@@ -32,21 +35,26 @@ func (r *runner) summary(rec *record) error {
 	return w.Flush()
 }
 
+// example stands for the name of one test in a line of the summary.
+const example = "{test}"
+
 // describeGap returns what was left out and how to run it, separated by a tab.
 func (rec *record) describeGap(t sourceTest, g gap) string {
 	switch declared := rec.tierOf(t); {
 	case g.kind == failed:
-		return "failed\tsee above"
+		return "failed\tsuch as " + example
+	case g.kind == disturbed:
+		return "not measured\tcall tier.Measured first in " + example
 	case declared == tier.RootTier && g.kind == notRun:
 		return "in the root tier\tsudo make root"
 	case g.kind == notRun:
-		return "ran in no pass\tcheck TESTFLAGS and the build constraints"
+		return "did not run\tsuch as " + example + "; check TESTFLAGS and its build constraint"
 	case declared == tier.MeasuredTier && rec.passes[measuredPass] == nil, declared == tier.FullTier && rec.passes[fullPass] == nil:
 		return fmt.Sprintf("in the %s tier\tmake test-all", declared)
 	case g.kind == sampled:
 		return "ran only a sample\tmake test-all"
 	}
-	return "skipped\t" + g.reason
+	return "skipped\t" + g.reason + " (" + example + ")"
 }
 
 // slowestCount is the number of packages, and of tests, that slowest lists.

@@ -77,6 +77,9 @@ func OpenSSHWith(t testing.TB, root, lines string) *Server {
 	path, keys := program(t, "BUCKET_RELAY_SSHD"), newSSHKeys(t)
 	me, err := user.Current()
 	must(t, err)
+	if me.Username == "nobody" {
+		t.Skip("needs an account that can log in")
+	}
 	// sshd reads this file as the user who logs in.
 	public, err := os.CreateTemp("", "authorized_keys")
 	must(t, err)
@@ -107,6 +110,9 @@ const passwordHash = "$6$relay$tNLt8hZxu3DipwKQOyIH5E9HlcpglqbB2QeXv31R4ayjGg.ck
 func ProFTPDWith(t testing.TB, root, lines string) *Server {
 	t.Helper()
 	path, keys := program(t, "BUCKET_RELAY_PROFTPD"), newSSHKeys(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
 	log := filepath.Join(keys.dir, "log")
 	authorized := mustWrite(t, keys.dir, "authorized_keys", "---- BEGIN SSH2 PUBLIC KEY ----",
 		base64.StdEncoding.EncodeToString(keys.client.PublicKey().Marshal()), "---- END SSH2 PUBLIC KEY ----")
