@@ -38,7 +38,7 @@ func (p *printer) add(e event) {
 	}
 }
 
-// printFailure prints the output of each test that failed or did not end, and then that of the package.
+// printFailure prints the output of each test that failed or did not end, and then the package's output.
 func (p *printer) printFailure(pkg string) {
 	var order []string
 	output := map[string]*strings.Builder{"": {}}

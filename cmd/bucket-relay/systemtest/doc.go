@@ -49,7 +49,7 @@
 //   - Quick tests cover the main job (failover_test.go), authorization, the data that each release stored
 //     (testdata/released), and a sample of the crash points and of the random kills. They need
 //     only Go. A new test is quick if it costs less than about a second of CPU time.
-//   - tier.Full marks the slower tests and those that need another program. BUCKET_RELAY_FULL=1 enables them,
+//   - tier.Full marks tests that are slower or need another program. BUCKET_RELAY_FULL=1 enables them,
 //     and replaces each sample by its full form. BUCKET_RELAY_SEED repeats the random choices of a logged seed.
 //   - tier.Measured marks the tests that enforce a limit on time or cost. They need an idle machine.
 //   - The build tag root adds the tests that mount file systems and create network namespaces.
