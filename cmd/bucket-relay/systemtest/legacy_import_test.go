@@ -3,6 +3,7 @@ package systemtest
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -30,8 +31,10 @@ func TestNodeJSConfigurationsAreImported(t *testing.T) {
 			for file := range strings.FieldsSeq(test.files) {
 				args = append(args, filepath.Join(demo, file))
 			}
+			// The demo's containers may be using the default port.
+			env := []string{"BUCKET_RELAY_DATA_DIR=" + t.TempDir(), "BUCKET_RELAY_HTTP=127.0.0.1:" + strconv.Itoa(freePort(t))}
 			for _, args := range [][]string{args, {"check", "--config", yaml}} {
-				p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), []string{"BUCKET_RELAY_DATA_DIR=" + t.TempDir()}, args...)
+				p := startProcess(t, filepath.Join(t.TempDir(), "log"), relayBinary(t), env, args...)
 				if code := p.awaitEnd(waitLimit).ExitCode(); code != 0 {
 					t.Fatalf("%s: exit code %d\n%s", args[0], code, p.output())
 				}
