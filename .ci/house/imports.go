@@ -14,19 +14,18 @@ const module = "github.com/bucket-relay/bucket-relay"
 // includes its subpackages unless it starts with "=". A new entry is a design decision: explain it
 // in the area's DESIGN.md.
 var allowedImports = map[string][]string{
-	"cmd":        {"node", "httpapi", "link", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
-	"node":       {"httpapi", "link", "membership", "spool", "fsm"},
+	"cmd":        {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote"},
+	"node":       {"httpapi", "membership", "spool", "fsm"},
 	"httpapi":    {"fsm", "=spool"},
-	"link":       {"=spool", "fsm"},
 	"membership": {},
 	"spool":      {},
 	"fsm":        {},
 	"retry":      {},
 
 	"cmd/bucket-relay/console":    {},
-	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "link", "fsm"}, // simulated sites implement network.Host, and send and receive files
+	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
 	"cmd/bucket-relay/bench":      {"=node", "node/keyring", "spool/disk", "spool/outbox/intake"},
-	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "link", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
+	"cmd/bucket-relay/send":       {"node/config", "node/httplink", "node/routing", "httpapi", "=spool", "spool/disk", "spool/inbox", "fsm"}, // only a test imports spool/inbox
 	"cmd/bucket-relay/setup":      {"node/config", "node/datadir", "node/keyring", "fsm"},
 	"cmd/bucket-relay/importer":   {"node/config", "node/routing", "=spool", "fsm"},
 
@@ -39,10 +38,10 @@ var allowedImports = map[string][]string{
 	"node/history":           {"=spool", "=spool/disk", "=spool/outbox"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
-	"node/httplink":          {"link", "node/linktest", "httpapi", "spool"},
-	"node/linktest":          {"link", "httpapi", "spool"},
+	"node/httplink":          {"node/linktest", "httpapi", "spool"},
+	"node/linktest":          {"httpapi", "spool"},
 	"node/delivery/schedule": {},
-	"node/delivery":          {"node/sendwindow", "node/history", "link", "node/routing", "spool", "fsm"},
+	"node/delivery":          {"node/sendwindow", "node/history", "httpapi/link", "node/routing", "spool", "fsm"},
 	"node/consensus/voters":  {"fsm"},
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},
@@ -59,7 +58,7 @@ var allowedImports = map[string][]string{
 	"node/query":             {"node/history", "node/network", "node/trace", "httpapi", "=spool"},
 	"node/expect":            {"node/sendwindow", "node/config", "node/health", "node/history", "node/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
 	"node/sending": {
-		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "link", "node/httplink",
+		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/httplink",
 		"node/network", "node/routing", "node/site", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/receiving": {
@@ -88,7 +87,8 @@ var allowedImports = map[string][]string{
 
 	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
-	"httpapi/transfer": {"httpapi", "link", "=spool", "fsm"}, // see link/DESIGN.md
+	"httpapi/link":     {"=spool", "fsm"},
+	"httpapi/transfer": {"httpapi", "=spool", "fsm"}, // see httpapi/link/DESIGN.md
 	"httpapi/wiretest": {},
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 )
 
 // Two client nodes may use the same address one after the other. A request for the second node must

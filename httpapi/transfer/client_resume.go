@@ -6,7 +6,7 @@ import (
 	"net/http/httptrace"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 )
 
 // rereadQuickly is the size in bytes of a partial upload that a collector rereads well within the

@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

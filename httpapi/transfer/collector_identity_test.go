@@ -3,7 +3,7 @@ package transfer
 import (
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 )
 
 // A collector that has taken over an address must reject the files for the previous collector.

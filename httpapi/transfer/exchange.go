@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

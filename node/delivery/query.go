@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 )

@@ -11,7 +11,7 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/linktest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

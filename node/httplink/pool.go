@@ -1,8 +1,8 @@
 package httplink
 
 import (
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
-	"github.com/bucket-relay/bucket-relay/link"
 )
 
 // Config configures a [Pool]. The zero value is usable.

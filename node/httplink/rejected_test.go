@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 )
 
 func TestFileIsNotSentAgainWhileTheTokenIsRejected(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 )
 
 // nodeMethods lists the common methods that the HTTP parser of Node.js accepts.

@@ -3,7 +3,7 @@ package linktest
 import (
 	"fmt"
 
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/compress"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"

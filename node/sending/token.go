@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/link"
+	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
