@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // Join timing. Each node retries one missing node at a time, and the interval grows with the member

@@ -12,7 +12,7 @@ import (
 var delayName = regexp.MustCompile(`(?i)(delay|backoff|pause|interval|wait|retry)$`)
 
 // mustUseRetry reports whether a file has to take its growing delays from package retry.
-func mustUseRetry(file string) bool { return !within(file, "retry") && !supportsTests(file) }
+func mustUseRetry(file string) bool { return !within(file, "spool/retry") && !supportsTests(file) }
 
 // doubledDelay returns the delay that n doubles, or nil. It recognizes delay *= 2, delay <<= 1,
 // delay = …2*delay… and delay<<n with a variable n.

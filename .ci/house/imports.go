@@ -20,7 +20,6 @@ var allowedImports = map[string][]string{
 	"membership": {},
 	"spool":      {},
 	"fsm":        {},
-	"retry":      {},
 
 	"cmd/bucket-relay/console":    {},
 	"cmd/bucket-relay/systemtest": {"node", "httpapi", "=spool", "spool/bucket", "spool/each", "spool/fetch", "spool/remote", "spool/inbox", "fsm"}, // simulated sites implement network.Host, and send and receive files
@@ -70,6 +69,7 @@ var allowedImports = map[string][]string{
 		"node/sending", "node/diskguard", "httpapi", "spool", "fsm",
 	},
 
+	"spool/retry":           {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
 	"spool/outbox":          {"=spool", "spool/disk"},
@@ -123,7 +123,7 @@ func areaOf(file string) string {
 // badImport returns why an area may not import a package, or "" if it may.
 func badImport(area, imported string) string {
 	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
-		if ours == "retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
+		if ours == "spool/retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
 			return ""
 		}
 		if within(ours, area) || slices.ContainsFunc(allowedImports[area], func(allowed string) bool {

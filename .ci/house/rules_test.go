@@ -85,7 +85,7 @@ func TestCheckAcceptsAllowedCode(t *testing.T) {
 		"cmd/x/main.go":                   {Data: []byte(`package main; import "os"; import _ "github.com/bucket-relay/bucket-relay/node"; var f = os.Exit`)},
 		"node/a.go":                       {Data: []byte(`package node; import "time"; import _ "github.com/bucket-relay/bucket-relay/spool"; var f = time.Sleep`)},
 		"spool/b_test.go":                 {Data: []byte(`package spool; import ("testing/synctest"; "time"); var f, g = synctest.Test, time.Sleep`)},
-		"retry/a.go":                      {Data: []byte(`package retry; func f() { delay *= 2 }`)},
+		"spool/retry/a.go":                {Data: []byte(`package retry; func f() { delay *= 2 }`)},
 		"node/b.go":                       {Data: []byte(`package node; func f() { size *= 2; wait = 2 * interval; pause *= time.Second }`)},
 		"spool/testdata/x.go":             {Data: []byte(`not go at all`)},
 		".ci/x.go":                        {Data: []byte(`not go at all`)},

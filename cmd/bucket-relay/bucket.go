@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/bucket"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 func newBucket() *cobra.Command {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // pollUntil calls check immediately and then repeatedly until it reports done or fails. If the

@@ -1,6 +1,6 @@
 package dial
 
-import "github.com/bucket-relay/bucket-relay/retry"
+import "github.com/bucket-relay/bucket-relay/spool/retry"
 
 // RetryPolicy returns the policy for a request that has failed over a link that may be metered. The
 // policy depends on whether the attempt has cost a handshake; see [Connected].

@@ -6,9 +6,9 @@ import (
 	"unique"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // holder lists the retained files of a queue that one collector has. That is the queue's own collector or a

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // A holder is asked in rounds. The first query of a round is a sample of its files. Each further query follows

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // MaxRetained is the most files that a queue retains. A queue with that many sends no further files.

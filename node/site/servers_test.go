@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 var errRefused = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // Maker collects entries and writes one file for each time slice that has entries. Create it with

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // slice holds the entries of one slot. While entries are added, Maker.mu guards it. After it has

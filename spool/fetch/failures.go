@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 const (

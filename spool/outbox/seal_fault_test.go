@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // openWithUnsyncedFiles opens an outbox on a simulated disk and claims files that their writer did not sync.

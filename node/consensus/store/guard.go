@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // ErrDisk means that a write has failed, so the disk may have lost data.

@@ -3,7 +3,7 @@ package schedule
 import (
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // State says what a collector gets.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 func TestBreakerDelay(t *testing.T) {

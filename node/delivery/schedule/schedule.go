@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // File is the schedule's view of a queued file. The results of its methods must not change while

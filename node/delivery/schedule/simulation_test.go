@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/retry"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // simulation plays the owner of a schedule and a collector that fails at random. Like a real owner,
