@@ -46,7 +46,7 @@ var vocabularies = []vocabulary{
 		sections: []string{"glossary.md#Columns"},
 	},
 	{dir: "httpapi", declarations: `^Step[A-Z]`, sections: codeSections},
-	{dir: "link", declarations: `^Code[A-Z]`, sections: codeSections},
+	{dir: "httpapi/link", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "node/delivery", declarations: `^code[A-Z]`, sections: codeSections},
 	{dir: "spool/fetch", declarations: `^Outcome$`, sections: codeSections},
 	{dir: "spool/outbox", declarations: `^Code[A-Z]`, sections: codeSections},
