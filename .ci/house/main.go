@@ -1,6 +1,6 @@
-// Command house checks the rules of this project that general linters do not know: which package
-// may import which, and which calls are forbidden where. It reads every Go file below the working
-// directory, prints one line per violation, and exits with 1 if there are any.
+// Command house checks the rules of this project that general linters do not know: which top-level
+// directories exist, which package may import which, and which calls are forbidden where. It reads every
+// Go file below the working directory, prints one line per violation, and exits with 1 if there are any.
 package main
 
 import (
@@ -8,7 +8,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+)
+
+var (
+	// topLevel lists all directories in the root of the repository, except hidden ones.
+	topLevel = []string{"cmd", "deploy", "fsm", "httpapi", "membership", "node", "spool"}
+	// buildOutput lists the directories of .gitignore.
+	buildOutput = []string{"bin", "build", "dist"}
 )
 
 func main() {
@@ -34,6 +42,13 @@ func check(tree fs.FS) ([]string, error) {
 		}
 		base := filepath.Base(path)
 		if d.IsDir() && path != "." && (strings.HasPrefix(base, ".") || base == "testdata") {
+			return fs.SkipDir
+		}
+		if d.IsDir() && path != "." && path == base && !slices.Contains(topLevel, path) {
+			if !slices.Contains(buildOutput, path) {
+				findings = append(findings, fmt.Sprintf("%s: %q is not a known top-level directory; move it into one of {%s}",
+					path, path, strings.Join(topLevel, ", ")))
+			}
 			return fs.SkipDir
 		}
 		if d.IsDir() || !strings.HasSuffix(path, ".go") {

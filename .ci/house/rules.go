@@ -85,7 +85,7 @@ func checkFile(file string, src []byte) ([]string, error) {
 	}
 	area := areaOf(file)
 	if _, ok := allowedImports[area]; !ok {
-		report(parsed.Package, "%q is not a known top-level directory", area)
+		report(parsed.Package, "%q may not contain Go code", area)
 		return findings, nil
 	}
 	locals := make(map[string]string) // name in this file → import path

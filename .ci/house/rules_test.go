@@ -29,7 +29,7 @@ func TestCheckFindsViolations(t *testing.T) {
 		"a part imports the node": {"node/sending/a.go",
 			`package sending; import _ "github.com/bucket-relay/bucket-relay/node"`, "node/sending may not import node"},
 		"a clock in the schedule": {"node/delivery/schedule/a.go", `package schedule; import "time"; var f = time.Now`, "time.Now"},
-		"new top-level directory": {"util/a.go", `package util`, `"util" is not a known top-level directory`},
+		"a Go package in deploy":  {"deploy/a.go", `package deploy`, `"deploy" may not contain Go code`},
 		"raft in httpapi": {"httpapi/a.go",
 			`package httpapi; import _ "github.com/hashicorp/raft"`, "may not import github.com/hashicorp/raft"},
 		"HTTP in the spool": {"spool/a.go", `package spool; import _ "net/http/httptest"`, "may not import net/http/httptest"},
