@@ -80,3 +80,13 @@ func NewTransport(cfg DialConfig) *http.Transport {
 		Protocols:              protocols,
 	}
 }
+
+// WithResponseTimeout is [context.WithTimeout] for requests that may cross a slow link. The context
+// ends when the connection of its current request has made no progress for timeout, or for longer if
+// the round trip is long. [context.Cause] then returns [context.DeadlineExceeded].
+//
+// The requests must use a [Client] or a transport from [NewTransport], one at a time. The timeout does
+// not run during name lookup and the TCP handshake, which have their own limits.
+func WithResponseTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return dial.WithResponseTimeout(ctx, timeout)
+}

@@ -14,6 +14,24 @@ var (
 	ErrShort = spool.ErrShort
 	// ErrUnavailable is returned while a component is opening or closing. It is worth retrying.
 	ErrUnavailable = spool.ErrUnavailable
+	// ErrBadName is returned when a file name is invalid. It is final.
+	ErrBadName = spool.ErrName
+	// ErrDigest is returned when the content does not match its digest.
+	ErrDigest = spool.ErrDigest
+	// ErrDigestConflict is returned when an idempotency key was already used for a different file.
+	ErrDigestConflict = spool.ErrDigestConflict
+	// ErrNameTaken is returned when the inbox already has a file of the same name.
+	ErrNameTaken = spool.ErrNameTaken
+	// ErrFull is returned when a disk of the node is full. It is worth retrying.
+	ErrFull = spool.ErrFull
+	// ErrUnderWay is returned when an upload with the same idempotency key is in progress.
+	ErrUnderWay = spool.ErrInFlight
+	// ErrIO is returned when a disk operation has failed on the node.
+	ErrIO = spool.ErrIO
+	// ErrInDoubt is returned when a file may or may not have been published.
+	ErrInDoubt = spool.ErrInDoubt
+	// ErrUnknownUpload is returned when the inbox has no record of an upload.
+	ErrUnknownUpload = spool.ErrUnknown
 )
 
 // Errors that are detected before a request reaches an inbox or a node.

@@ -230,3 +230,9 @@ func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
 
 // DeliveryTimes is a histogram of the time from a file's claim to its receipt.
 type DeliveryTimes = spool.DeliveryTimes
+
+// DeliveryTimesOf returns the histogram with the given counts. counts has one bucket per bound, not
+// cumulative, and then the overflow bucket. sum is the total time in seconds.
+func DeliveryTimesOf(counts [13]uint64, sum float64) DeliveryTimes {
+	return spool.DeliveryTimesOf(counts, sum)
+}

@@ -14,6 +14,12 @@ type DeliveryTimes struct {
 	sum   float64                         // in seconds
 }
 
+// DeliveryTimesOf returns the histogram with the given counts, which are not cumulative, and their total time
+// in seconds.
+func DeliveryTimesOf(counts [len(deliveryBounds) + 1]uint64, sum float64) DeliveryTimes {
+	return DeliveryTimes{files: counts, sum: sum}
+}
+
 // Add counts a file. A negative duration, caused by a clock adjustment, counts as 0.
 func (t *DeliveryTimes) Add(took time.Duration) {
 	s := max(0, took.Seconds())
