@@ -45,7 +45,7 @@ type gap struct {
 
 func (g gap) String() string {
 	return g.test.String() + " " + map[gapKind]string{
-		notRun:    "did not run; check that its package compiles, and the name and build constraint of its file",
+		notRun:    "did not run; check that its package compiles, the name and build constraint of its file, and that an example has an output comment",
 		failed:    "failed",
 		skipped:   fmt.Sprintf("was skipped: %q; install what it needs, or list the reason in .ci/tests/skips.txt", g.reason),
 		sampled:   "ran only sampled; it needs the full pass",

@@ -167,3 +167,14 @@ func TestSuccessNeedsATestAndNoFailure(t *testing.T) {
 		func TestGood(t *testing.T) {}`)
 	m.want("quick", false, "no test ran")
 }
+
+func TestExamplesCountAsTests(t *testing.T) {
+	m := newModule(t)
+	m.writeTests(`
+		func Example() {
+			fmt.Println("shown")
+			// Output: shown
+		}
+		func Example_unchecked() {}`)
+	m.want("quick summary check", false, "1 test passed.", "Example_unchecked did not run", "1 test did not pass")
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/build"
+	"go/doc"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -39,7 +40,7 @@ const (
 	noBuild                // has a build constraint that no pass satisfies
 )
 
-// sourceTest is a test function in the source.
+// sourceTest is a test, fuzz target or example in the source.
 type sourceTest struct {
 	testID
 	dir        string // relative to the root, as an argument for go test
@@ -80,7 +81,7 @@ func findTests(root string) ([]sourceTest, error) {
 }
 
 func testsInFile(file string) ([]string, error) {
-	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
+	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution|parser.ParseComments)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +90,10 @@ func testsInFile(file string) ([]string, error) {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name) {
 			names = append(names, f.Name.Name)
 		}
+	}
+	// go test only compiles an example without an output comment, so the step check reports it.
+	for _, example := range doc.Examples(parsed) {
+		names = append(names, "Example"+example.Name)
 	}
 	return names, nil
 }
