@@ -45,6 +45,10 @@ race: ## run the quick and full tiers under the race detector, in random order (
 lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, gofmt, house rules
 	.ci/lint
 
+.PHONY: api
+api: ## compare the stable Go API with every release (needs the git history)
+	@$(TESTENV) go run ./.ci/api $$(.ci/released --list)
+
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZRUNS inputs (100000x)
 	.ci/fuzz $(FUZZRUNS)

@@ -59,4 +59,9 @@
 // [EncodeTable] produces the copy of the table that a node stores so that it can start while all
 // other nodes are down. It is one line of JSON, {"version":1,"sha256":"…","table":{…}}. The digest
 // covers the exact bytes of the "table" value.
+//
+// # Stability
+//
+// The Go API of this package may change in any release, except for the types that the client in package
+// httpapi exposes.
 package fsm

@@ -24,4 +24,20 @@
 //
 // The package does not deal with directories, routing rules or raft. It does not locate the leader either:
 // [Forward] marks a request that a node forwards, and [Forwarded] lets the recipient detect that.
+//
+// # Stability
+//
+// The client keeps working in every later release. It consists of:
+//
+//   - [Client] with all its methods, [NewClient], [NewClientWith] and [NewPeerClient]
+//   - the options [WithResponseTime] and [WithResponseTimeout]
+//   - [Problem], and the variables whose names begin with Err
+//   - the types that these reach through parameters, results and exported fields, and [DeliveryTimesOf]
+//   - the methods of those types in this package, unless a signature has one of its unstable types
+//   - [DefaultPort], [AllSites], [AnyOutcome], [CodeNoProblem], and the constants whose names begin with
+//     Expect, Kind, Managed, Outcome, Pause, Rights, Role, Source, Status, Step or Target
+//
+// Structs may gain fields, so use field names in literals, and do not compare structs with ==. The text of a
+// reason, remedy or error may be reworded. The rest of this package serves the node and the commands. It may
+// change in any release, as may all packages below this one.
 package httpapi

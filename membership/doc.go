@@ -30,4 +30,8 @@
 //	53      1  length of the name, 1 to 64, and the name
 //	 …      1  length of advertise, 0 to 253, and the host
 //	 …      1  revision 1: length of the network keys' public names (4 bytes each), and the names
+//
+// # Stability
+//
+// The Go API of this package may change in any release.
 package membership

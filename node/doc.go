@@ -33,4 +33,16 @@
 // This package only constructs, starts, reloads and closes the parts; DESIGN.md has their map and
 // order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers
 // for the admin API, and admin.go combines them.
+//
+// # Stability
+//
+// These names keep working in every later release:
+//
+//   - [Load] and [Open]
+//   - [Node] with its methods Addr, Close, Failed, Gone, Spools and Status
+//   - [Overrides], [Problems] and [Problem]
+//   - [Config] with its fields File, Name, DataDir, HTTP and Warnings. Pass it from Load to Open unchanged.
+//
+// Structs may gain fields, so use field names in literals, and do not compare structs with ==. The rest of this
+// package, and all packages below it, may change in any release.
 package node

@@ -16,4 +16,9 @@
 // <uuid>.<epoch, 16 hex digits>.<seq, hex>.
 //
 // An item is settled when its sender has finished with it and will never send it again.
+//
+// # Stability
+//
+// Only spool/bucket is a stable Go API. This package and its other subpackages may change in any release,
+// except for the types that the client in package httpapi exposes.
 package spool

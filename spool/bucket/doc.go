@@ -34,4 +34,9 @@
 // At startup, recovery removes .new files and takes each .whole file through steps 4 to 6. A
 // .journal without a .whole file is read and its slice is written again. The entries of a slice
 // are thus always in a .journal or a .whole file until an atomic rename publishes them.
+//
+// # Stability
+//
+// Every exported name of this package keeps working in every later release. [Config] may gain fields, so use
+// field names in its literals.
 package bucket
