@@ -19,7 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/query"
 )
 
@@ -63,25 +63,17 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
-	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.network.RecordContact, NodeNames: n.network.CollectorNodes, CheckSite: n.checkSite})
+	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.recordContact, NodeNames: n.network.CollectorNodes, CheckSite: n.checkSite})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
+	var sites admin.Handlers
 	if !static {
-		scraped.Polls = table.Waiting
+		scraped.Polls, sites = table.Waiting, fleet.Handlers(n.fleetAdmin)
 	}
 	return []admin.Handlers{
-		table.Handlers(), n.network.Handlers(n.expected.MarkLate), n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens(n.network).Handlers(),
-		access.Invitations{Tokens: n.access.Tokens(n.network), Network: n.network}.Handlers(),
+		table.Handlers(), n.network.Handlers(), sites, n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens().Handlers(),
+		access.Invitations{Tokens: n.access.Tokens(), Network: n.network}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
-}
-
-// checkSite passes the poll of a site with a token to the network.
-func (n *Node) checkSite(r *http.Request, networkID string, isLongPoll bool) error {
-	token, grant := n.access.RecordsFor(r)
-	if token.ID == "" {
-		return nil
-	}
-	return n.network.CheckVisit(network.Visit{Token: token, Grant: grant, Address: httpapi.RemoteIP(r), Network: networkID, IsLongPoll: isLongPoll})
 }
 
 // publicAddress returns the host:port at which other machines reach a listener, or "" if there is none.

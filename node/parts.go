@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -80,7 +78,6 @@ func (n *Node) openParts() (err error) {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.OnSuccession(n.history.Succeed)
-	n.network.IssueWith(n.access.Tokens(n.network))
 	if n.mounts, err = diskguard.OpenMounts(dir); err != nil {
 		return err
 	}
@@ -89,7 +86,7 @@ func (n *Node) openParts() (err error) {
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.RecordMemberName,
-		OnOtherNetwork: func(r *http.Request, id string) { n.network.RecordOtherNetwork(n.access.Sender(r).Token, id) },
+		OnOtherNetwork: n.recordOtherNetwork,
 	}); err != nil {
 		return err
 	}
@@ -167,22 +164,6 @@ func (n *Node) collectorNames() httpapi.CollectorNames {
 	former := n.network.FormerCollectors()
 	maps.Copy(former, n.outboxes.FormerCollectors()) // a queue has the current name of a node that is still listed
 	return httpapi.NewCollectorNames(table, n.allNodeNames()).WithFormer(former)
-}
-
-// recordTransfers passes the deliveries from and to other nodes to the list of sites.
-func (n *Node) recordTransfers(events []history.Event) {
-	for i := range events {
-		switch e := &events[i]; e.Kind {
-		case history.Received:
-			n.network.RecordTransfer(e.Peer, e.At, time.Time{})
-		case history.Delivered:
-			at := e.At
-			if e.Retained && e.Repeated { // a restarted sender has asked for the receipt of an earlier delivery
-				at = e.Taken
-			}
-			n.network.RecordTransfer(e.Peer, time.Time{}, at)
-		}
-	}
 }
 
 // siteSource adapts the node's sampler to site.Source.

@@ -14,9 +14,11 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -192,7 +194,7 @@ func TestSiteWithAnOlderTokenIsSwitchedToRenewal(t *testing.T) {
 	h, now := mustOpenRightsHub(t), time.Now().Truncate(time.Second)
 	old := keyring.Token{Holder: "shop-1", Scopes: []string{"send:sales"}, Made: now, Expires: now.Add(time.Hour)}
 	text := h.access.Guard().Ring().Sign(&old, keyring.KeyID{})
-	if err := h.network.PutToken(t.Context(), httpapi.Token{ID: old.ID, Scopes: old.Scopes, Made: old.Made, Expires: old.Expires}); err != nil {
+	if err := access.NewRecords(mustMember(t, h.network)).PutToken(t.Context(), httpapi.Token{ID: old.ID, Scopes: old.Scopes, Made: old.Made, Expires: old.Expires}); err != nil {
 		t.Fatal(err)
 	}
 	h.mustStartSite(h.mustPrepareSite(text, ""))
@@ -249,7 +251,7 @@ func TestTokenRenewsItselfWithoutRaftWrites(t *testing.T) {
 func (h *rightsHub) mustApplied() uint64 {
 	h.t.Helper()
 	var snapshot bytes.Buffer
-	if err := h.network.SaveSnapshot(h.t.Context(), &snapshot); err != nil {
+	if err := mustMember(h.t, h.network).SaveSnapshot(h.t.Context(), &snapshot); err != nil {
 		h.t.Fatal(err)
 	}
 	view, _, err := fsm.ReadSnapshot(&snapshot)
@@ -257,4 +259,13 @@ func (h *rightsHub) mustApplied() uint64 {
 		h.t.Fatal(err)
 	}
 	return view.Applied
+}
+
+func mustMember(t *testing.T, n *network.Network) *network.Member {
+	t.Helper()
+	m, err := n.Member()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
 }

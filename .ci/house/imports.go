@@ -45,10 +45,11 @@ var allowedImports = map[string][]string{
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},
 	"node/consensus":         {"fsm"},
-	"node/access":            {"node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
-	"node/fleet":             {"node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
+	"node/internal/apierror": {"=node/consensus", "=httpapi", "fsm"},
+	"node/access":            {"node/internal/apierror", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
+	"node/fleet":             {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
 	"node/site":              {"node/access", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir
-	"node/network":           {"node/config", "node/consensus", "node/datadir", "node/fleet", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
+	"node/network":           {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/fleet", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
 	"node/diskguard":         {"node/datadir", "node/health", "=spool", "spool/disk"},
 	"node/deadletter":        {"node/history", "httpapi", "spool"},

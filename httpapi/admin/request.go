@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -108,4 +109,15 @@ func (r *Request) Flag(key string) (bool, error) {
 // BadQuery returns the problem for a malformed parameter.
 func BadQuery(format string, args ...any) error {
 	return httpapi.Problemf(httpapi.ErrBadQuery, format, args...)
+}
+
+// CheckIdents validates the path values that name a resource to be created. A new name must be easy
+// to type and safe in a URL.
+func (r *Request) CheckIdents(keys ...string) error {
+	for _, key := range keys {
+		if err := fsm.CheckIdent(r.PathValue(key)); err != nil {
+			return httpapi.Problemf(httpapi.ErrInvalid, "%s %v", key, err)
+		}
+	}
+	return nil
 }

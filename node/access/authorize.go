@@ -164,11 +164,17 @@ func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token
 // errRevoked is returned for a revoked token.
 var errRevoked = errors.New("the token was revoked")
 
+// isRevoked reports whether the node's table lists a token as revoked.
+func (c *Control) isRevoked(id string) bool {
+	table, _ := c.network.Table()
+	return table.IsRevoked(id)
+}
+
 // admitToken rejects a revoked token. It tracks the request first, so that either the checks see a
 // concurrent revocation or withdrawal, or TokenLoop sees the request.
 func (c *Control) admitToken(r *http.Request, open openRequest) error {
 	c.requests.add(r, open)
-	if c.network.IsRevoked(open.token) {
+	if c.isRevoked(open.token) {
 		return fmt.Errorf("%w: %s", errRevoked, open.token)
 	}
 	return nil

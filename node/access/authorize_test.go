@@ -30,9 +30,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type emptyNetwork struct{}
 
 func (emptyNetwork) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
-func (emptyNetwork) IsRevoked(string) bool               { return false }
-func (emptyNetwork) TokenScopes(string) []string         { return nil }
 func (emptyNetwork) Reconnect()                          {}
+func (emptyNetwork) Records() (Records, error)           { return Records{}, httpapi.ErrNotInNetwork }
 func (emptyNetwork) TellKeys()                           {}
 
 // mustOpenMember returns the Control of a node with a network key.

@@ -48,9 +48,8 @@ func (s Settings) rules() keyring.Rules {
 type Network interface {
 	// Table returns the table, and a channel that is closed when it changes.
 	Table() (fsm.Table, <-chan struct{})
-	IsRevoked(tokenID string) bool
-	// TokenScopes returns the recorded scopes of a token.
-	TokenScopes(tokenID string) []string
+	// Records returns an error unless the node is a running member.
+	Records() (Records, error)
 	// TellKeys announces the ids of the node's network keys to the other members.
 	TellKeys()
 	// Reconnect ends the backoffs of requests to the network, and repeats them with the current credentials.
@@ -188,7 +187,7 @@ func (c *Control) TokenLoop(ctx context.Context) {
 		if !slices.Equal(table.Revoked, revoked) {
 			revoked = table.Revoked
 			c.guard.Cut()
-			c.requests.abort(func(_ *http.Request, open openRequest) bool { return c.network.IsRevoked(open.token) })
+			c.requests.abort(func(_ *http.Request, open openRequest) bool { return c.isRevoked(open.token) })
 		}
 		if !slices.EqualFunc(table.Grants, grants, fsm.Grant.Equal) {
 			grants = table.Grants
@@ -206,8 +205,7 @@ func (c *Control) TokenLoop(ctx context.Context) {
 
 // newGuard returns the guard that authenticates the connections of a node with identity i.
 func (c *Control) newGuard(i *keyring.Identity) *keyring.Guard {
-	revoked := func(token string) bool { return c.network.IsRevoked(token) } // Attach precedes the first connection
-	return keyring.NewGuard(i, c.cfg.Settings.rules(), revoked, c.log.With("component", "security"))
+	return keyring.NewGuard(i, c.cfg.Settings.rules(), c.isRevoked, c.log.With("component", "security")) // Attach precedes the first connection
 }
 
 const (

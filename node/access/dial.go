@@ -75,11 +75,20 @@ func (c *Control) checkReceiver(conn net.Conn, node, hostPort string) error {
 			if grant, found := table.Grant(keyring.PeerToken(conn)); found && !grant.Allows(keyring.ScopeCollect+string(cluster.Name)) {
 				return fmt.Errorf("%w: %w: the right was withdrawn", httpapi.ErrTokenOver, keyring.ErrScope) // its registration overtook the withdrawal
 			}
-			if err := keyring.CheckCollector(conn, string(cluster.Name), c.network.TokenScopes); err != nil {
+			if err := keyring.CheckCollector(conn, string(cluster.Name), c.recordedScopes); err != nil {
 				return fmt.Errorf("%w: %w", httpapi.ErrTokenOver, err)
 			}
 			return nil
 		}
 	}
 	return fmt.Errorf("the table no longer lists the collector at %s", hostPort)
+}
+
+// recordedScopes is like [Records.TokenScopes], but returns nil on a node without records.
+func (c *Control) recordedScopes(id string) []string {
+	records, err := c.network.Records()
+	if err != nil {
+		return nil
+	}
+	return records.TokenScopes(id)
 }

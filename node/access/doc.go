@@ -14,5 +14,8 @@
 // its right to deliver is withdrawn or its network key is removed.
 // [Control.Outgoing] secures requests to other nodes, and [Tokens] implements the token API.
 //
-// The cryptography is in package keyring, and the token records are in package network.
+// [Records] exists only on a member. It keeps the records of tokens, their revocations and the grants of sites in the
+// replicated state.
+//
+// The cryptography is in package keyring.
 package access

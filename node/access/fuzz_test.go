@@ -39,7 +39,7 @@ func FuzzCertificateRequest(f *testing.F) {
 	ring := keyring.NewRing(keyring.NewKey(time.Now()))
 	token := keyring.Token{ID: "0011223344556677", Scopes: []string{"collect:c"}, Expires: time.Now().Add(time.Hour)}
 	guard := keyring.NewGuard(keyring.NewMember(ring, keyring.Hosts{}), keyring.Rules{}, nil, slog.New(slog.DiscardHandler))
-	h := admin.New(admin.Config{}, Tokens{guard: guard}.Handlers())
+	h := admin.New(admin.Config{}, Tokens{guard: guard, network: emptyNetwork{}}.Handlers())
 	valid, err := json.Marshal(map[string][]byte{"key": keyring.NewClientKey().Public()})
 	if err != nil {
 		f.Fatal(err)

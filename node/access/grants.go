@@ -108,19 +108,19 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 
 // nextToken returns the token that a site should have instead of current, if there is one. It asks the leader
 // first, because a member that has missed a revocation could otherwise keep a token alive beyond its record.
-func (t Tokens) nextToken(ctx context.Context, current keyring.Token) (next keyring.Token, due bool) {
+func (rs Records) nextToken(ctx context.Context, current keyring.Token) (next keyring.Token, due bool) {
 	if current.Holder == "" {
 		return current, false
 	}
-	table, _ := t.records.Table()
+	table, _ := rs.member.Table()
 	if _, due := successor(current, table, time.Now()); !due {
 		return current, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	if t.records.Confirm(ctx) != nil {
+	if rs.member.Confirm(ctx) != nil {
 		return current, false // the site asks again
 	}
-	table, _ = t.records.Table()
+	table, _ = rs.member.Table()
 	return successor(current, table, time.Now())
 }

@@ -28,13 +28,21 @@ import (
 // grantedNetwork has one grant. Confirm returns confirmErr.
 type grantedNetwork struct {
 	emptyNetwork
-	Records
 	table      fsm.Table
 	confirmErr error
 }
 
 func (n *grantedNetwork) Table() (fsm.Table, <-chan struct{}) { return n.table, nil }
-func (n *grantedNetwork) Confirm(context.Context) error       { return n.confirmErr }
+func (n *grantedNetwork) records() Records                    { return NewRecords(grantedMember{network: n}) }
+
+// grantedMember is the member of a grantedNetwork.
+type grantedMember struct {
+	Member
+	network *grantedNetwork
+}
+
+func (m grantedMember) Table() (fsm.Table, <-chan struct{}) { return m.network.Table() }
+func (m grantedMember) Confirm(context.Context) error       { return m.network.confirmErr }
 
 func tableWith(g fsm.Grant) fsm.Table { return fsm.Table{Grants: []fsm.Grant{g}} }
 
@@ -141,7 +149,7 @@ func TestMemberIssuesTheNextToken(t *testing.T) {
 		"revoked":                   {grantedNetwork{table: fsm.Table{Grants: []fsm.Grant{renews}, Revoked: []string{"t"}}}, day, 0},
 		"no leader":                 {grantedNetwork{table: tableWith(renews), confirmErr: httpapi.ErrNoLeader}, day, 0},
 	} {
-		next, due := Tokens{records: &c.network}.nextToken(t.Context(), keyring.Token{ID: "t", Holder: "shop", Scopes: scopes, Expires: now.Add(c.left)})
+		next, due := c.network.records().nextToken(t.Context(), keyring.Token{ID: "t", Holder: "shop", Scopes: scopes, Expires: now.Add(c.left)})
 		if due != (c.want > 0) || due && (next.ID != "t" || next.Expires.Sub(now).Round(time.Hour) != c.want) {
 			t.Errorf("%s: due %v, %+v", name, due, next)
 		}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -8,16 +9,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
 
-// Handlers returns the handlers of the admin API for tokens and certificates.
+// Handlers returns the handlers of the admin API for tokens, grants and certificates.
 func (t Tokens) Handlers() admin.Handlers {
-	return admin.Handlers{
+	handlers := admin.Handlers{
 		"GET /v1/ca":               t.serveCA,
-		"GET /v1/tokens":           t.serveList,
+		"GET /v1/tokens":           admin.On(t.records, Records.serveList),
 		"POST /v1/tokens":          t.serveNew,
-		"DELETE /v1/tokens/{id}":   t.serveRevoke,
-		"POST /v1/internal/tokens": t.servePut,
+		"DELETE /v1/tokens/{id}":   admin.On(t.records, Records.serveRevoke),
+		"POST /v1/internal/tokens": admin.OnParsed(t.records, t.parseRecord, Records.servePut),
 		"POST /v1/certificate":     t.serveCertificate,
 	}
+	if !t.static {
+		handlers["POST /v1/internal/grants"] = admin.OnParsed(t.records, admin.Body, Records.servePutGrants)
+	}
+	return handlers
 }
 
 func (t Tokens) serveCA(w http.ResponseWriter, _ *admin.Request) error {
@@ -43,19 +48,32 @@ func (t Tokens) serveNew(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, made)
 }
 
-func (t Tokens) servePut(w http.ResponseWriter, r *admin.Request) error {
-	var record httpapi.Token
-	if err := r.Decode(&record); err != nil {
-		return err
+// parseRecord reads the record of a token that another member has created.
+func (t Tokens) parseRecord(r *admin.Request) (httpapi.Token, error) {
+	record, err := admin.Body[httpapi.Token](r)
+	if err != nil {
+		return record, err
 	}
-	if err := t.PutToken(r.Context(), record); err != nil {
+	_, err = recordOf(record)
+	return record, cmp.Or(t.requireRecords(), err)
+}
+
+func (rs Records) servePut(w http.ResponseWriter, r *admin.Request, record httpapi.Token) error {
+	if err := rs.PutToken(r.Context(), record); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "token recorded", record.ID)
 }
 
-func (t Tokens) serveList(w http.ResponseWriter, r *admin.Request) error {
-	all, err := t.Tokens(r.Context())
+func (rs Records) servePutGrants(w http.ResponseWriter, r *admin.Request, list httpapi.GrantList) error {
+	if err := rs.writeGrants(r.Context(), list.Grants); err != nil {
+		return err
+	}
+	return admin.Changed(w, r, "rights of sites recorded", "")
+}
+
+func (rs Records) serveList(w http.ResponseWriter, r *admin.Request) error {
+	all, err := rs.Tokens(r.Context())
 	if err != nil {
 		return err
 	}
@@ -65,8 +83,8 @@ func (t Tokens) serveList(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, all)
 }
 
-func (t Tokens) serveRevoke(w http.ResponseWriter, r *admin.Request) error {
-	if err := t.RevokeToken(r.Context(), r.PathValue("id")); err != nil {
+func (rs Records) serveRevoke(w http.ResponseWriter, r *admin.Request) error {
+	if err := rs.RevokeToken(r.Context(), r.PathValue("id")); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "token revoked", r.PathValue("id"))
@@ -87,8 +105,10 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 		return httpapi.Problemf(httpapi.ErrInvalid, "a certificate request requires a token")
 	}
 	var out Certified
-	if next, due := t.nextToken(r.Context(), token); due {
-		token, out.Token = next, ring.SignAgain(next, next.Key)
+	if records, err := t.records(); err == nil { // a starting member renews nothing, and the site asks again
+		if next, due := records.nextToken(r.Context(), token); due {
+			token, out.Token = next, ring.SignAgain(next, next.Key)
+		}
 	}
 	if out.Credentials, err = ring.Issue(req.Key, token, time.Now()); err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)

@@ -13,33 +13,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Records stores the records of tokens in the network.
-type Records interface {
-	PutToken(ctx context.Context, t httpapi.Token) error
-	Tokens(ctx context.Context) (httpapi.TokenList, error)
-	RevokeToken(ctx context.Context, id string) error
-	// Members lists the members with the ids of their network keys.
-	Members() (httpapi.Members, error)
-
-	// CheckGrantLevel returns an error while the network cannot record the rights of sites.
-	CheckGrantLevel() error
-	PutGrants(ctx context.Context, grants []fsm.Grant) error
-	Table() (fsm.Table, <-chan struct{})
-	// Confirm waits until the table has all acknowledged changes.
-	Confirm(ctx context.Context) error
-}
-
-// Tokens creates, lists and revokes tokens.
+// Tokens signs tokens and certificates, and serves the token API on every kind of node.
 type Tokens struct {
 	guard   *keyring.Guard // nil in an open network
-	records Records
+	network Network
 	static  bool
 	servers []string
 }
 
-// Tokens returns the token API of the node.
-func (c *Control) Tokens(records Records) Tokens {
-	return Tokens{guard: c.guard, records: records, static: c.cfg.Static, servers: c.cfg.Servers}
+// Tokens returns the token API of the node. Call it after Attach.
+func (c *Control) Tokens() Tokens {
+	return Tokens{guard: c.guard, network: c.network, static: c.cfg.Static, servers: c.cfg.Servers}
 }
 
 var errNoKey = fmt.Errorf("%w: this node has no network key, which tokens require; see `bucket-relay key --help`", httpapi.ErrNotFound)
@@ -91,19 +75,30 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	}
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
 	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid.Truncate(time.Second)), Holder: req.Site}
-	hasGrant := req.Site != "" && !t.static && t.records.CheckGrantLevel() == nil
+	if t.static {
+		text := ring.Sign(&token, commonKey(ring, nil))
+		return httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller, Text: text}, nil
+	}
+	records, err := t.records()
+	if err != nil {
+		return out, err
+	}
+	return records.issue(ctx, ring, token, req)
+}
+
+// issue signs a new token, and stores its record and a site's grant.
+func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.Token, req httpapi.TokenRequest) (httpapi.Token, error) {
+	hasGrant := req.Site != "" && rs.CheckGrantLevel() == nil
 	if hasGrant {
 		token.Renews, token.Options, token.Subdirectories = req.Renew, fsm.InboxOptions{}.Edited(req.Options, nil), req.Subdirectories
 	}
-	text := ring.Sign(&token, t.commonKey(ring))
-	out = httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller}
-	if !t.static {
-		if err := t.records.PutToken(ctx, out); err != nil {
-			return httpapi.Token{}, err
-		}
+	text := ring.Sign(&token, commonKey(ring, rs.member.Members().Members))
+	out := httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: peerOf(ctx).caller}
+	if err := rs.PutToken(ctx, out); err != nil {
+		return httpapi.Token{}, err
 	}
 	if hasGrant {
-		if err := t.records.PutGrants(ctx, []fsm.Grant{firstGrant(token)}); err != nil {
+		if err := rs.PutGrants(ctx, []fsm.Grant{firstGrant(token)}); err != nil {
 			return httpapi.Token{}, err
 		}
 		out.Site, out.Renews = req.Site, req.Renew
@@ -137,10 +132,9 @@ func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
 
 // commonKey returns the newest network key that all members have. During a rotation, members that
 // lack the new network key would reject tokens signed with it.
-func (t Tokens) commonKey(ring *keyring.Ring) keyring.KeyID {
-	all, _ := t.records.Members() // there are none in a static network
+func commonKey(ring *keyring.Ring, members []httpapi.Member) keyring.KeyID {
 	for _, id := range ring.IDs() {
-		if !slices.ContainsFunc(all.Members, func(m httpapi.Member) bool { return len(m.Keys) > 0 && !slices.Contains(m.Keys, id.String()) }) {
+		if !slices.ContainsFunc(members, func(m httpapi.Member) bool { return len(m.Keys) > 0 && !slices.Contains(m.Keys, id.String()) }) {
 			return id
 		}
 	}
@@ -186,26 +180,10 @@ func (t Tokens) requireRecords() error {
 	return nil
 }
 
-// PutToken stores the record of a token that another node created.
-func (t Tokens) PutToken(ctx context.Context, record httpapi.Token) error {
+// records returns the network's records, or why this node has none.
+func (t Tokens) records() (Records, error) {
 	if err := t.requireRecords(); err != nil {
-		return err
+		return Records{}, err
 	}
-	return t.records.PutToken(ctx, record)
-}
-
-// Tokens lists the records, sorted by id.
-func (t Tokens) Tokens(ctx context.Context) (httpapi.TokenList, error) {
-	if err := t.requireRecords(); err != nil {
-		return httpapi.TokenList{}, err
-	}
-	return t.records.Tokens(ctx)
-}
-
-// RevokeToken makes all nodes reject a token. It returns ErrNotFound if the token has no record.
-func (t Tokens) RevokeToken(ctx context.Context, id string) error {
-	if err := t.requireRecords(); err != nil {
-		return err
-	}
-	return t.records.RevokeToken(ctx, id)
+	return t.network.Records()
 }

@@ -17,66 +17,44 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-// Grants reads and changes the rights of sites through the leader.
-type Grants interface {
-	// CheckGrantLevel returns ErrOutdated while a member is too old for the rights of sites.
-	CheckGrantLevel() error
-	// Confirm waits until this node's table has all acknowledged changes.
-	Confirm(ctx context.Context) error
-	Tokens(ctx context.Context) (httpapi.TokenList, error)
-	PutGrants(ctx context.Context, grants []fsm.Grant) error
+func (a Admin) serveRights(w http.ResponseWriter, r *admin.Request, change httpapi.SiteChange) error {
+	done, err := a.setRights(r.Context(), change)
+	if err != nil {
+		return err
+	}
+	for _, site := range done.Sites {
+		if site.Changed && !done.DryRun {
+			r.ChangeLog().Info("rights of site changed by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
+				"options", site.After.Options, "renews", site.After.Renews)
+		}
+	}
+	return admin.WriteLarge(w, r, done)
 }
 
-// RightsHandlers returns the handler of the admin API that changes the rights of sites. tracker returns an error
-// unless the node is a running member.
-func RightsHandlers(tracker func() (*Tracker, error), network Grants) admin.Handlers {
-	return admin.Handlers{"POST /v1/sites/rights": func(w http.ResponseWriter, r *admin.Request) error {
-		var change httpapi.SiteChange
-		if err := r.Decode(&change); err != nil {
-			return err
-		}
-		t, err := tracker()
-		if err != nil {
-			return err
-		}
-		done, err := t.setRights(r.Context(), network, change)
-		if err != nil {
-			return err
-		}
-		for _, site := range done.Sites {
-			if site.Changed && !done.DryRun {
-				r.ChangeLog().Info("rights of site changed by request", "site", site.Name, "send", site.After.Send, "collect", site.After.Collect,
-					"options", site.After.Options, "renews", site.After.Renews)
-			}
-		}
-		return admin.WriteLarge(w, r, done)
-	}}
-}
-
-func (t *Tracker) setRights(ctx context.Context, network Grants, req httpapi.SiteChange) (none httpapi.SitesChanged, err error) {
+func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none httpapi.SitesChanged, err error) {
 	change, err := parseRightsChange(req)
 	if err != nil {
 		return none, err
 	}
-	if err := network.CheckGrantLevel(); err != nil {
+	if err := a.Records.CheckGrantLevel(); err != nil {
 		return none, err
 	}
-	if err := network.Confirm(ctx); err != nil {
+	if err := a.Member.Confirm(ctx); err != nil {
 		return none, err
 	}
-	records, err := network.Tokens(ctx)
+	records, err := a.Records.Tokens(ctx)
 	if err != nil {
 		return none, err
 	}
-	table, _ := t.cfg.Table()
-	done, grants, err := change.plan(rightsHolders(t.List(), table, records.Tokens), table, time.Now())
+	table, _ := a.Sites.cfg.Table()
+	done, grants, err := change.plan(rightsHolders(a.Sites.List(), table, records.Tokens), table, time.Now())
 	if err != nil || req.DryRun || len(grants) == 0 {
 		return done, err
 	}
-	if err := network.PutGrants(ctx, grants); err != nil {
+	if err := a.Records.PutGrants(ctx, grants); err != nil {
 		return none, fmt.Errorf("%w; some sites may have been changed, and it is safe to repeat the change", err)
 	}
-	_ = network.Confirm(ctx) // after an error, this member enforces the change as soon as it arrives
+	_ = a.Member.Confirm(ctx) // after an error, this member enforces the change as soon as it arrives
 	return done, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/access"
 )
 
 // Collectors changes the table through the leader.
@@ -21,76 +22,86 @@ type Collectors interface {
 	Confirm(ctx context.Context) error
 }
 
-// siteRoutes serves the sites in the admin API.
-type siteRoutes struct {
-	tracker  func() (*Tracker, error)
-	network  Collectors
-	markLate func([]httpapi.Site)
+// Admin serves the routes for sites in the admin API. Only a running member has an Admin. All fields are required.
+type Admin struct {
+	Member   Collectors
+	Sites    *Tracker
+	Orphans  *Orphans
+	Records  access.Records
+	Tokens   access.Tokens        // creates the tokens of replaced sites
+	MarkLate func([]httpapi.Site) // sets the field Late in the list
 }
 
-// Handlers returns the handlers of the admin API for sites. tracker returns an error unless the node is a
-// running member. markLate sets the field Late in the list.
-func Handlers(tracker func() (*Tracker, error), network Collectors, markLate func([]httpapi.Site)) admin.Handlers {
-	s := siteRoutes{tracker, network, markLate}
+// Handlers returns the handlers of the admin API for sites. Unless the node is a running member, find returns the
+// error for the response.
+func Handlers(find func() (Admin, error)) admin.Handlers {
 	return admin.Handlers{
-		"GET /v1/sites":               s.serveSites,
-		"DELETE /v1/sites/{site}":     s.serveRemoveSite,
-		"POST /v1/sites/{site}/leave": s.serveLeaveSite,
-		"POST /v1/internal/sites":     s.serveMergeSites,
+		"GET /v1/sites":                 admin.On(find, Admin.serveSites),
+		"DELETE /v1/sites/{site}":       admin.OnParsed(find, admin.Flag("force"), Admin.serveRemoveSite),
+		"POST /v1/sites/{site}/leave":   admin.OnParsed(find, parseLeavingSite, Admin.serveLeaveSite),
+		"POST /v1/sites/{site}/replace": admin.OnParsed(find, parseReplacement, Admin.serveReplaceSite),
+		"POST /v1/sites/rights":         admin.OnParsed(find, admin.Body, Admin.serveRights),
+		"POST /v1/sites/revoke":         admin.OnParsed(find, admin.Body, Admin.serveRevokeSites),
+		"POST /v1/sites/adopt":          admin.OnParsed(find, admin.Body, Admin.serveAdopt),
+		"POST /v1/internal/sites":       admin.OnParsed(find, parseRecords, Admin.serveMergeSites),
+
+		"GET /v1/clusters/{name}/inheritance": admin.On(find, Admin.serveInheritance),
 	}
 }
 
-func (s siteRoutes) serveSites(w http.ResponseWriter, r *admin.Request) error {
-	t, err := s.tracker()
-	if err != nil {
-		return err
-	}
-	sites := append([]httpapi.Site{}, t.List()...)
-	s.markLate(sites)
+func (a Admin) serveSites(w http.ResponseWriter, r *admin.Request) error {
+	sites := append([]httpapi.Site{}, a.Sites.List()...)
+	a.MarkLate(sites)
 	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: sites})
 }
 
-func (s siteRoutes) serveRemoveSite(w http.ResponseWriter, r *admin.Request) error {
-	force, err := r.Flag("force")
-	if err != nil {
-		return err
-	}
-	t, err := s.tracker()
-	if err != nil {
-		return err
-	}
-	if err := t.remove(r.Context(), s.network, r.PathValue("site"), force); err != nil {
+func (a Admin) serveRemoveSite(w http.ResponseWriter, r *admin.Request, force bool) error {
+	if err := a.Sites.remove(r.Context(), a.Member, r.PathValue("site"), force); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "site removed", r.PathValue("site"))
 }
 
-// serveLeaveSite lets a site that leaves the network remove itself from the list.
-func (s siteRoutes) serveLeaveSite(w http.ResponseWriter, r *admin.Request) error {
+// parseLeavingSite returns the node id in the path, which must be the caller's own.
+func parseLeavingSite(r *admin.Request) (string, error) {
 	id := r.PathValue("site")
 	if r.Authorize(httpapi.RightNode, id) != nil {
-		return httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
+		return "", httpapi.Problemf(httpapi.ErrForbidden, "only node %.100q may announce that it leaves; if the site is gone, run `bucket-relay sites rm`", id)
 	}
-	t, err := s.tracker()
-	if err != nil {
-		return err
-	}
-	t.removeDevice(id)
+	return id, nil
+}
+
+// serveLeaveSite lets a site that leaves the network remove itself from the list.
+func (a Admin) serveLeaveSite(w http.ResponseWriter, r *admin.Request, id string) error {
+	a.Sites.removeDevice(id)
 	return admin.Changed(w, r, "site left", id)
 }
 
-func (s siteRoutes) serveMergeSites(w http.ResponseWriter, r *admin.Request) error {
-	var records httpapi.SiteRecords
-	if _, err := r.DecodeLenient(&records); err != nil {
-		return err
-	}
-	t, err := s.tracker()
-	if err != nil {
-		return err
-	}
-	t.book.Merge(records.Sites)
+// parseRecords ignores unknown fields, which a newer member may send.
+func parseRecords(r *admin.Request) (records httpapi.SiteRecords, err error) {
+	_, err = r.DecodeLenient(&records)
+	return records, err
+}
+
+func (a Admin) serveMergeSites(w http.ResponseWriter, _ *admin.Request, records httpapi.SiteRecords) error {
+	a.Sites.book.Merge(records.Sites)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// serveInheritance lists the collectors of a cluster that a site's new device may take over.
+func (a Admin) serveInheritance(w http.ResponseWriter, r *admin.Request) error {
+	out := httpapi.Inheritance{Collectors: []fsm.CollectorID{}}
+	if caller := r.Caller(); caller.Site != "" {
+		// A table without the revocation would make the device register a second collector beside the old one.
+		if err := a.Member.Confirm(r.Context()); err != nil {
+			return err
+		}
+		table, _ := a.Sites.cfg.Table()
+		heir := Heir{Site: caller.Site, Token: caller.Token}
+		out.Collectors = append(out.Collectors, a.Sites.Inheritance(table, fsm.ClusterName(r.PathValue("name")), heir)...)
+	}
+	return admin.WriteJSON(w, out)
 }
 
 // remove removes a site by its name or node id. It removes the collectors first, so that a failed removal can

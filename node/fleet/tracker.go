@@ -21,6 +21,8 @@ type TrackerConfig struct {
 	Identity      *datadir.Keeper
 	Raft          *consensus.Peer
 	Gossip        *membership.Pool
+	// NetworkID returns the id of the network, even before Identity has stored it, or "".
+	NetworkID func() string
 	// Leader returns the leader, if gossip can reach it.
 	Leader func() (membership.Member, bool)
 	Table  func() (fsm.Table, <-chan struct{})

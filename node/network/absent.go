@@ -104,7 +104,7 @@ func (w *heartbeatWatch) check(now time.Time, term uint64, beats map[fsm.Collect
 
 // absentLoop reports absent collectors to the table store while this node is a raft member. Other
 // nodes learn of them from the servers that they follow.
-func (m *member) absentLoop() {
+func (m *Member) absentLoop() {
 	var w heartbeatWatch
 	for {
 		peer, table := m.peer.Changed(), m.peer.FSM().Changed()
@@ -155,7 +155,7 @@ func probeReachable(ctx context.Context, before map[fsm.CollectorID]time.Time, t
 }
 
 // probeLoop periodically probes the collectors without an interval.
-func (m *member) probeLoop() {
+func (m *Member) probeLoop() {
 	var answered map[fsm.CollectorID]time.Time
 	for {
 		if sleep(m.ctx, probeInterval); m.ctx.Err() != nil {

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,73 +12,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
-const (
-	ownNetwork   = "00000000-0000-4000-8000-000000000001"
-	lostNetwork  = "00000000-0000-4000-8000-000000000002"
-	thirdNetwork = "00000000-0000-4000-8000-000000000003"
-)
-
-func visitOf(name, network string) Visit {
-	return Visit{Token: fsm.Token{ID: name, Scopes: []string{"send:c"}, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: name}, Network: network}
-}
-
-func TestVisitsShowTheNetworkOfASite(t *testing.T) {
-	first, stated, long := visitOf("a", ""), visitOf("a", lostNetwork), visitOf("a", "")
-	long.IsLongPoll = true
-	for name, tc := range map[string]struct {
-		visits []Visit
-		want   string
-	}{
-		"a new site accepts the table":            {[]Visit{first, long}, ownNetwork},
-		"an older site rejects it":                {[]Visit{first, first}, ""},
-		"long polls were meant for a lost member": {[]Visit{long, long}, ""},
-		"a site states its network":               {[]Visit{long, stated}, lostNetwork},
-		"a site was reset":                        {[]Visit{stated, first, long}, ownNetwork},
-	} {
-		var vs visitors
-		now, all := time.Now(), func(visitor) bool { return true }
-		for _, visit := range tc.visits {
-			vs.record(visit, ownNetwork, now)
-		}
-		if got := vs.recent(now, all); len(got) != 1 || got[0].Network != tc.want {
-			t.Errorf("%s: got %+v, want the network %q", name, got, tc.want)
-		}
-		if got := vs.recent(now.Add(visitLifetime), all); len(got) != 0 {
-			t.Errorf("%s: the visit has not expired", name)
-		}
-	}
-}
-
-func TestAdoptionNeverGuessesTheNetwork(t *testing.T) {
-	for name, tc := range map[string]struct {
-		req    httpapi.SiteAdoption
-		stated []string
-		want   string
-		err    error
-	}{
-		"no site":                {want: ownNetwork},
-		"one site states it":     {stated: []string{"", lostNetwork}, want: lostNetwork},
-		"a late site":            {stated: []string{ownNetwork}, want: ownNetwork},
-		"only older sites":       {stated: []string{""}, err: httpapi.ErrConflict},
-		"two networks":           {stated: []string{lostNetwork, thirdNetwork}, err: httpapi.ErrConflict},
-		"the operator chooses":   {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{lostNetwork, thirdNetwork}, want: thirdNetwork},
-		"a wrong snapshot":       {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{"", lostNetwork}, err: httpapi.ErrConflict},
-		"the operator insists":   {req: httpapi.SiteAdoption{Network: thirdNetwork, Force: true}, stated: []string{lostNetwork}, want: thirdNetwork},
-		"a malformed id":         {req: httpapi.SiteAdoption{Network: "hub"}, err: httpapi.ErrInvalid},
-		"revoke an unknown site": {req: httpapi.SiteAdoption{Revoke: []string{"b"}}, stated: []string{lostNetwork}, err: httpapi.ErrNotFound},
-	} {
-		var orphans []visitor
-		for _, network := range tc.stated {
-			orphans = append(orphans, visitor{Visit: visitOf("a", network)})
-		}
-		got, err := planAdoption(tc.req, orphans, ownNetwork)
-		if !errors.Is(err, tc.err) || err == nil && (got.Network != tc.want || (got.Replaces != "") != (tc.want != ownNetwork)) {
-			t.Errorf("%s: got %+v, %v; want %q, %v", name, got, err, tc.want, tc.err)
-		}
-	}
-}
+const lostNetwork = "00000000-0000-4000-8000-000000000002"
 
 // wantAdoption checks the response to a dry run that would give n the id of the lost network.
 func wantAdoption(t *testing.T, n *testNode, force bool, status int, text string) {
@@ -99,13 +35,14 @@ func TestMemberWithSitesAdoptsOnlyByForce(t *testing.T) {
 	wantAdoption(t, n, false, http.StatusOK, lostNetwork)
 
 	// The member lists the site, but has seen no poll, as after a restart.
-	if err := n.PutToken(t.Context(), httpapi.Token{ID: token, Scopes: []string{"send:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}); err != nil {
+	if err := n.mustRecords().PutToken(t.Context(), httpapi.Token{ID: token, Scopes: []string{"send:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	n.RecordContact(httpapi.SiteContact{NodeID: "offline", Proven: true, Caller: httpapi.Caller{Token: token}, Every: time.Minute})
 	wantAdoption(t, n, false, http.StatusConflict, "afterwards: offline;")
 
-	if err := n.CheckVisit(visitOf("online", n.ID())); err != nil {
+	visit := fleet.Visit{Token: fsm.Token{ID: "online", Scopes: []string{"send:c"}, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: "online"}, Network: n.ID()}
+	if err := n.mustMember().Orphans().CheckVisit(visit); err != nil {
 		t.Fatal(err)
 	}
 	wantAdoption(t, n, false, http.StatusConflict, "afterwards: online, offline;")

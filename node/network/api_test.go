@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
 
 func (f *threeNodes) testRegistrations(t *testing.T) {
@@ -96,7 +97,7 @@ func (f *threeNodes) testIndexOfChanges(t *testing.T) {
 func TestAPIErrorKeepsTheInternalMessage(t *testing.T) {
 	t.Parallel()
 	inner := fmt.Errorf("%w: no cluster", fsm.ErrNotFound)
-	if err := apiError(inner); err.Error() != inner.Error() || !errors.Is(err, httpapi.ErrNotFound) || !errors.Is(err, fsm.ErrNotFound) {
+	if err := apierror.From(inner); err.Error() != inner.Error() || !errors.Is(err, httpapi.ErrNotFound) || !errors.Is(err, fsm.ErrNotFound) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/site"
@@ -316,7 +317,7 @@ collectors:
 	if request := <-got; request != "PUT /v1/clusters/c/collectors/c1" {
 		t.Fatal(request)
 	}
-	if _, err := n.Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
+	if _, err := apitest.NewClient(t, n.server.Handler).Health(t.Context()); !errors.Is(err, httpapi.ErrClientOnly) || !strings.Contains(err.Error(), server.url) {
 		t.Errorf("health: %v", err)
 	}
 	was := n.Status().NodeID

@@ -44,11 +44,11 @@ func (n *Network) Fault() spool.Condition {
 			return spool.Stuck(r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	return spool.Worst(m.splitFault(), m.keyFault(), m.orphanFault())
+	return spool.Worst(m.splitFault(), m.keyFault(), m.orphans.Fault())
 }
 
 // keyFault reports that a member of a network is alone, and has found only nodes with another network key.
-func (m *member) keyFault() spool.Condition {
+func (m *Member) keyFault() spool.Condition {
 	alone := m.pool.Reason() // memberlist keeps only the text of an error
 	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
 		return spool.Condition{}
@@ -59,7 +59,7 @@ func (m *member) keyFault() spool.Condition {
 
 // splitFault reports that network.join names members of another network. The larger side is
 // healthy, so only a side that is no larger than the other reports it.
-func (m *member) splitFault() spool.Condition {
+func (m *Member) splitFault() spool.Condition {
 	foreign := m.pool.ForeignSeeds()
 	if len(foreign) == 0 {
 		return spool.Condition{}
@@ -164,6 +164,21 @@ func (l LoopbackCheck) GatewayRemedy() string {
 		return ""
 	}
 	return "if this persists, check this node's servers and the link to them, because all its files pass through a server"
+}
+
+// AdoptionRemedy returns the remedy for a queue of an unknown collector while sites wait for an adoption.
+// Otherwise it returns "".
+func (l LoopbackCheck) AdoptionRemedy() string {
+	if !l.adoption() {
+		return ""
+	}
+	return "the files are kept; if this node replaces the only member of the collector's network, run `bucket-relay sites adopt`"
+}
+
+// awaitsAdoption reports whether sites of another network contact this member.
+func (n *Network) awaitsAdoption() bool {
+	m, _ := n.parts()
+	return m != nil && m.orphans.HasForeign()
 }
 
 func loopbackFault(c fsm.Collector, owner string) spool.Condition {

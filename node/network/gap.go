@@ -69,7 +69,7 @@ func isReplaying(current fsm.Table, view fsm.View, self string) bool {
 }
 
 // hasOlderMembers reports whether some member may hand a collector over in two steps.
-func (m *member) hasOlderMembers() bool {
+func (m *Member) hasOlderMembers() bool {
 	return len(m.peer.Outdated(fsm.LevelHandover)) > 0 || slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool {
 		return one.Reachable() && one.Level < fsm.LevelHandover
 	})

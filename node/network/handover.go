@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -107,7 +108,7 @@ func (c *contenders) forget(id fsm.CollectorID) {
 // propose commits a command on the leader. It turns two commands into a handover: the
 // registration of a collector's successor, and the deletion of a collector whose id another
 // node is waiting for. Deleting first would let files bypass the collector until it is back.
-func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+func (m *Member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	switch b := cmd.Body.(type) {
 	case fsm.CollectorPut:
 		done, err := m.quota.admit(m.peer.FSM(), b, httpapi.SiteOf(ctx))
@@ -132,23 +133,23 @@ func (m *member) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, erro
 // the leader calls it. An older leader sends no Retry-After, and needs the registration every few seconds.
 func withRetryAfter(body fsm.Body, err error) error {
 	put, _ := body.(fsm.CollectorPut)
-	if !put.External || !errors.Is(apiError(err), httpapi.ErrConflict) {
+	if !put.External || !errors.Is(apierror.From(err), httpapi.ErrConflict) {
 		return err
 	}
-	p := httpapi.ProblemOf(apiError(err))
+	p := httpapi.ProblemOf(apierror.From(err))
 	p.RetryAfter = retry.Unavailable.Limit()
 	return p
 }
 
 // inheritContenders makes sure that a young leader has applied the log of earlier terms.
-func (m *member) inheritContenders(ctx context.Context) error {
+func (m *Member) inheritContenders(ctx context.Context) error {
 	if !m.contenders.lead(m.peer.Status().Term, time.Now()) {
 		return nil
 	}
 	return m.peer.Confirm(ctx)
 }
 
-func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
+func (m *Member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.CollectorPut) (fsm.Result, error) {
 	if put.ID == "" || put.Node == "" {
 		return m.peer.Propose(ctx, cmd)
 	}
@@ -165,7 +166,7 @@ func (m *member) proposePut(ctx context.Context, cmd fsm.Command, put fsm.Collec
 // succeeds reports whether a registration takes over a collector of another node without an
 // operator's consent. That is so for a member that replaces a dead member of the same name, for
 // a client node's first token, and for a wiped client node without a token.
-func (m *member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
+func (m *Member) succeeds(put fsm.CollectorPut, old fsm.Collector) bool {
 	if !old.External {
 		return !put.External && m.peer.Successor(old.Node) == put.Node
 	}
@@ -190,20 +191,20 @@ func isFirstToken(put fsm.CollectorPut, old fsm.Collector) bool {
 }
 
 // successorOf returns the waiting registration that would succeed if a collector were deleted.
-func (m *member) successorOf(old fsm.Collector) (fsm.CollectorPut, bool) {
+func (m *Member) successorOf(old fsm.Collector) (fsm.CollectorPut, bool) {
 	put, waiting := m.contenders.pending(old, time.Now())
 	return put, waiting && !m.portTaken(put, old) && !m.tables.isRevoked(put.Token)
 }
 
 // portTaken reports whether a third collector has the port that a successor requests.
-func (m *member) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
+func (m *Member) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
 	other, found := m.peer.FSM().CollectorAt(put.Address, put.Port)
 	return found && other.ID != old.ID
 }
 
 // handOver replaces a collector by its successor, under the request id of cmd. While a server
 // does not know that command, it appends a deletion and a registration to the log back to back.
-func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
+func (m *Member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
 	cmd.Body = fsm.CollectorReplace{ID: old.ID, Node: old.Node, Successor: put}
 	res, err := m.peer.Propose(ctx, cmd)
 	if errors.Is(err, consensus.ErrOutdated) {
@@ -220,7 +221,7 @@ func (m *member) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collecto
 
 // handOverContested hands over those collectors of a node that other nodes are waiting for. The
 // leader calls it before it removes the node.
-func (m *member) handOverContested(ctx context.Context, node string) error {
+func (m *Member) handOverContested(ctx context.Context, node string) error {
 	if err := m.inheritContenders(ctx); err != nil {
 		return err
 	}

@@ -19,17 +19,18 @@ import (
 // Members merges the members known from gossip, the catalogue and
 // raft's configuration, and sorts them by name.
 func (n *Network) Members() (httpapi.Members, error) {
-	m, err := n.asMember()
+	m, err := n.Member()
 	if errors.Is(err, httpapi.ErrNotInNetwork) {
 		return httpapi.Members{}, nil // no members are known yet
 	}
 	if err != nil {
 		return httpapi.Members{}, err
 	}
-	return m.members(), nil
+	return m.Members(), nil
 }
 
-func (m *member) members() httpapi.Members {
+// Members is like [Network.Members].
+func (m *Member) Members() httpapi.Members {
 	by := map[string]*httpapi.Member{}
 	for _, n := range m.peer.FSM().View().Nodes { // the catalogue may list nodes that this node has never seen
 		by[n.ID] = &httpapi.Member{NodeID: n.ID, Name: n.Name, HTTP: n.HTTP, State: string(membership.StateFailed), Role: httpapi.RoleFollower}
@@ -74,7 +75,7 @@ func keyNames(packed string) (names []string) {
 
 // raftRoles overrides the gossiped roles with raft's configuration, if this node has it. Gossip is
 // never more recent than raft, and is often older.
-func (m *member) raftRoles(by map[string]*httpapi.Member) {
+func (m *Member) raftRoles(by map[string]*httpapi.Member) {
 	st := m.peer.Status()
 	known := st.Role.InRaft()
 	listed := map[string]bool{}
@@ -113,13 +114,9 @@ func (m *member) raftRoles(by map[string]*httpapi.Member) {
 
 // Health returns the leader's report, or this node's own view if no
 // leader is reachable.
-func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
-	m, err := n.asMember()
-	if err != nil {
-		return httpapi.Health{}, err
-	}
+func (m *Member) Health(ctx context.Context) (httpapi.Health, error) {
 	var out httpapi.Health
-	err = m.atLeader(ctx, datadir.NewID(),
+	err := m.atLeader(ctx, datadir.NewID(),
 		func(context.Context) error {
 			raft, err := m.peer.Health()
 			out = m.health(raft)
@@ -131,7 +128,7 @@ func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
 		})
 	if err != nil && ctx.Err() == nil {
 		out = m.health(consensus.Health{})
-		out.Healthy, out.Leader, out.Warnings = false, "", append([]string{err.Error()}, n.host.Flowing()...)
+		out.Healthy, out.Leader, out.Warnings = false, "", append([]string{err.Error()}, m.host.Flowing()...)
 		return out, nil
 	}
 	return out, err
@@ -139,7 +136,7 @@ func (n *Network) Health(ctx context.Context) (httpapi.Health, error) {
 
 // health builds a report from this node's view of the members. raft holds the health of the raft
 // servers, which only the leader knows.
-func (m *member) health(raft consensus.Health) httpapi.Health {
+func (m *Member) health(raft consensus.Health) httpapi.Health {
 	of := map[string]consensus.ServerHealth{}
 	for _, s := range raft.Servers {
 		of[s.ID] = s
@@ -149,7 +146,7 @@ func (m *member) health(raft consensus.Health) httpapi.Health {
 		Nodes: []httpapi.NodeHealth{},
 	}
 	left := m.left()
-	for _, one := range m.members().Members {
+	for _, one := range m.Members().Members {
 		if left[one.NodeID] {
 			continue
 		}
@@ -203,7 +200,7 @@ func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
 		TableIndex: m.tables.index(), Raft: st.Role.InRaft(), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
 	}
-	for _, one := range m.members().Members {
+	for _, one := range m.Members().Members {
 		out.Members[one.State]++
 		if nodeHealth(one).Voter {
 			out.Voters++

@@ -3,38 +3,17 @@ package network
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
-// serveInheritance lists the collectors of a cluster that a site's new device may take over.
-func (n *Network) serveInheritance(w http.ResponseWriter, r *admin.Request) error {
-	t, err := n.tracker()
-	if err != nil {
-		return err
-	}
-	out := httpapi.Inheritance{Collectors: []fsm.CollectorID{}}
-	if caller := r.Caller(); caller.Site != "" {
-		// A table without the revocation would make the device register a second collector beside the old one.
-		if err := n.Confirm(r.Context()); err != nil {
-			return err
-		}
-		table, _ := n.tables.get()
-		heir := fleet.Heir{Site: caller.Site, Token: caller.Token}
-		out.Collectors = append(out.Collectors, t.Inheritance(table, fsm.ClusterName(r.PathValue("name")), heir)...)
-	}
-	return admin.WriteJSON(w, out)
-}
-
 // inherits reports whether a registration comes from the new device of the site that owns a collector.
-func (m *member) inherits(ctx context.Context, put fsm.CollectorPut, old fsm.Collector) bool {
+func (m *Member) inherits(ctx context.Context, put fsm.CollectorPut, old fsm.Collector) bool {
 	return put.External && keyring.IsClient(put.Node) && put.Cluster == old.Cluster &&
 		m.sites.Inherits(m.peer.FSM().View().Table, old, fleet.Heir{Site: httpapi.SiteOf(ctx), Token: put.Token})
 }

@@ -20,8 +20,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/legacy"
 	"github.com/bucket-relay/bucket-relay/httpapi/tables"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -88,27 +90,41 @@ func statusAndTable(status func() httpapi.Status, cfg tables.Config) admin.Handl
 	return handlers
 }
 
+func (n *testNode) mustMember() *Member {
+	n.t.Helper()
+	m, err := n.Member()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return m
+}
+
+func (n *testNode) mustRecords() access.Records { return access.NewRecords(n.mustMember()) }
+
+func (n *testNode) RecordContact(c httpapi.SiteContact) bool {
+	m, err := n.Member()
+	return err == nil && m.Sites().RecordContact(c)
+}
+
+// siteHandlers returns the handlers for sites. They cannot create tokens.
+func (n *testNode) siteHandlers() admin.Handlers {
+	if n.isStatic() {
+		return nil
+	}
+	return fleet.Handlers(func() (fleet.Admin, error) {
+		m, err := n.Member()
+		if err != nil {
+			return fleet.Admin{}, err
+		}
+		return fleet.Admin{Member: m, Sites: m.Sites(), Orphans: m.Orphans(), Records: access.NewRecords(m), MarkLate: func([]httpapi.Site) {}}, nil
+	})
+}
+
 // tokenRecords returns the handlers to which members forward changes of token records.
 func tokenRecords(n *Network) admin.Handlers {
-	return admin.Handlers{
-		"POST /v1/internal/tokens": func(_ http.ResponseWriter, r *admin.Request) error {
-			var record httpapi.Token
-			if err := r.Decode(&record); err != nil {
-				return err
-			}
-			return n.PutToken(r.Context(), record)
-		},
-		"DELETE /v1/tokens/{id}": func(_ http.ResponseWriter, r *admin.Request) error {
-			return n.RevokeToken(r.Context(), r.PathValue("id"))
-		},
-		"GET /v1/tokens": func(w http.ResponseWriter, r *admin.Request) error {
-			all, err := n.Tokens(r.Context())
-			if err != nil {
-				return err
-			}
-			return admin.WriteJSON(w, all)
-		},
-	}
+	open := new(access.Control)
+	open.Attach(n)
+	return open.Tokens().Handlers()
 }
 
 // mustOpen opens a node and closes it when the test ends.
@@ -134,7 +150,7 @@ func mustOpen(t *testing.T, cfg config.Config, logs ...*slog.Logger) *testNode {
 	must(err)
 	n.addr = ln.Addr().String()
 	n.server = &http.Server{Handler: admin.New(admin.Config{Logger: log, Reject: legacy.Reject},
-		n.Handlers(func([]httpapi.Site) {}), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),
+		n.Handlers(), n.siteHandlers(), legacy.Handlers(n, n.isStatic()), tokenRecords(n.Network), statusAndTable(n.Status, tables.Config{Network: n, Static: n.isStatic(), RecordContact: n.RecordContact}),
 	)}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = n.server.Serve(ln) })

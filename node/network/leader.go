@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
 
 const (
@@ -23,15 +24,11 @@ const (
 	leaderCheckInterval = 25 * time.Millisecond
 )
 
-// write submits one command to the leader. If another node is the leader, call forwards the command
-// to it. A forwarded request is not forwarded again. write waits up to writeBudget for a leader. It
+// Write submits one command to the leader. If another node is the leader, call forwards the command
+// to it. A forwarded request is not forwarded again. Write waits up to writeBudget for a leader. It
 // retries an attempt with an unknown outcome under the same request ID, so the command is applied
 // at most once.
-func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) (res fsm.Result, err error) {
-	m, err := n.asMember()
-	if err != nil {
-		return res, err
-	}
+func (m *Member) Write(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) (res fsm.Result, err error) {
 	id := httpapi.RequestID(ctx)
 	if id == "" {
 		id = datadir.NewID()
@@ -46,7 +43,7 @@ func (n *Network) write(ctx context.Context, body fsm.Body, call func(context.Co
 
 // longAtLeader is like atLeader for slow operations. Once a leader is found, only ctx bounds the
 // operation.
-func (m *member) longAtLeader(ctx context.Context, here func(context.Context) error, call func(context.Context, *httpapi.Client) error) error {
+func (m *Member) longAtLeader(ctx context.Context, here func(context.Context) error, call func(context.Context, *httpapi.Client) error) error {
 	return m.atLeader(context.WithoutCancel(ctx), datadir.NewID(),
 		func(context.Context) error { return here(ctx) },
 		func(_ context.Context, c *httpapi.Client) error {
@@ -56,7 +53,7 @@ func (m *member) longAtLeader(ctx context.Context, here func(context.Context) er
 
 // atLeader runs here(ctx) if this node is the leader, and otherwise call(ctx, client) with a client
 // for the leader. It retries for up to writeBudget.
-func (m *member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
+func (m *Member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	limit, cancel := context.WithTimeout(ctx, m.peer.ScaleCommit(writeBudget))
 	defer cancel()
@@ -67,7 +64,7 @@ func (m *member) atLeader(ctx context.Context, requestID string, here func(conte
 	for {
 		err := m.tryLeader(limit, requestID, here, call)
 		if err == nil || !isRetryable(err) {
-			return apiError(err)
+			return apierror.From(err)
 		}
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {
 			last = err
@@ -86,7 +83,7 @@ var errNoLeader = errors.New("no leader is known")
 // empty until then, because followers need to know which network a table belongs to.
 var errNoNetworkID = errors.New("the network has no id yet")
 
-func (m *member) tryLeader(ctx context.Context, requestID string, here func(context.Context) error,
+func (m *Member) tryLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	if st := m.peer.Status(); st.Role == consensus.RoleLeader {
 		if st.NetworkID == "" {
@@ -115,7 +112,7 @@ func (m *member) tryLeader(ctx context.Context, requestID string, here func(cont
 }
 
 // leaderClient returns a client for the leader's admin API, if another node is the leader.
-func (m *member) leaderClient() (*httpapi.Client, error) {
+func (m *Member) leaderClient() (*httpapi.Client, error) {
 	leader, ok := m.leader()
 	if !ok || leader.NodeID == m.id.Get().NodeID {
 		return nil, errNoLeader
@@ -132,7 +129,7 @@ func isRetryable(err error) bool {
 }
 
 // noLeader returns the error for a write that no leader has confirmed. inDoubt says that a leader may have received it.
-func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
+func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -159,44 +156,4 @@ func (m *member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 		return fmt.Errorf("%w: %w; %s", httpapi.ErrNoQuorum, last, outcome)
 	}
 	return fmt.Errorf("%w: %w; %s", httpapi.ErrNoLeader, last, outcome)
-}
-
-// apiErrors maps the errors of fsm and consensus to those of the admin API.
-var apiErrors = []struct{ inner, api error }{
-	{fsm.ErrInvalid, httpapi.ErrInvalid},
-	{fsm.ErrNotFound, httpapi.ErrNotFound},
-	{fsm.ErrTaken, httpapi.ErrConflict},
-	{fsm.ErrInUse, httpapi.ErrConflict},
-	{fsm.ErrNoPort, httpapi.ErrNoPort},
-	{fsm.ErrBadSnapshot, httpapi.ErrBadSnapshot},
-	{consensus.ErrOutdated, httpapi.ErrOutdated},
-	{consensus.ErrQuorum, httpapi.ErrQuorumRisk},
-	{consensus.ErrUnknownServer, httpapi.ErrNotFound},
-	{consensus.ErrWrongNetwork, httpapi.ErrWrongNetwork},
-	{consensus.ErrTooLarge, httpapi.ErrBadSnapshot},
-	{consensus.ErrNoState, httpapi.ErrNotInNetwork},
-	{consensus.ErrUnavailable, httpapi.ErrNoQuorum},
-	{consensus.ErrClosed, httpapi.ErrUnavailable},
-}
-
-// mappedError is an internal error that also matches an API error. It keeps the internal message,
-// because both errors mean the same.
-type mappedError struct {
-	error
-	api error
-}
-
-// Unwrap returns the API error and the internal error.
-func (r mappedError) Unwrap() []error { return []error{r.api, r.error} }
-
-func apiError(err error) error {
-	for _, e := range apiErrors {
-		if errors.Is(err, e.inner) {
-			return mappedError{rewordStored(err), e.api}
-		}
-	}
-	if _, ok := errors.AsType[*consensus.NotLeaderError](err); ok {
-		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, err)
-	}
-	return err
 }

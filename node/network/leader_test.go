@@ -44,7 +44,10 @@ func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
 	n := mustOpen(t, cfg)
 	for round := range 6 {
 		token := httpapi.Token{ID: fmt.Sprintf("%016x", round), Scopes: []string{"read"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
-		eventually(t, "the token's record", func() (bool, string) { err := n.PutToken(t.Context(), token); return err == nil, fmt.Sprint(err) })
+		eventually(t, "the token's record", func() (bool, string) {
+			err := n.mustRecords().PutToken(t.Context(), token)
+			return err == nil, fmt.Sprint(err)
+		})
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +56,7 @@ func TestNewLeaderAnswersFromItsWholeLog(t *testing.T) {
 		for changed := m.peer.Changed(); m.peer.Status().Role != consensus.RoleLeader; changed = m.peer.Changed() {
 			<-changed
 		}
-		request := func() error { return n.RevokeToken(t.Context(), token.ID) }
+		request := func() error { return n.mustRecords().RevokeToken(t.Context(), token.ID) }
 		if round%2 == 1 {
 			request = func() error {
 				return m.atLeader(t.Context(), "read", func(context.Context) error {

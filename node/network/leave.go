@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -19,10 +20,10 @@ import (
 const leaveTime = 15 * time.Second
 
 // resolve finds a node by its id or its name.
-func (m *member) resolve(node string) (string, error) {
+func (m *Member) resolve(node string) (string, error) {
 	left := m.left() // the names of these nodes can be reused
 	var found []string
-	for _, one := range m.members().Members {
+	for _, one := range m.Members().Members {
 		if one.NodeID == node {
 			return node, nil
 		}
@@ -42,11 +43,7 @@ func (m *member) resolve(node string) (string, error) {
 
 // RemoveMember removes a node that will not return. It rejects the
 // removal of a live node unless that node is leaving.
-func (n *Network) RemoveMember(ctx context.Context, node string) error {
-	m, err := n.asMember()
-	if err != nil {
-		return err
-	}
+func (m *Member) RemoveMember(ctx context.Context, node string) error {
 	id, err := m.resolve(node)
 	if err != nil {
 		return err
@@ -75,7 +72,7 @@ func (n *Network) RemoveMember(ctx context.Context, node string) error {
 // leave permanently removes this node from the network. It first announces the intent by gossip, so
 // that the leader does not add the node again, and then asks the leader to remove it. The local
 // state is deleted only afterwards. After an error the node is still a member.
-func (m *member) leave(ctx context.Context) error {
+func (m *Member) leave(ctx context.Context) error {
 	self := m.id.Get().NodeID
 	if !slices.ContainsFunc(m.pool.Members(), func(one membership.Member) bool { return one.NodeID != self && one.Reachable() }) {
 		return fmt.Errorf("%w: no other member is reachable to take over the network", httpapi.ErrQuorumRisk)
@@ -99,7 +96,7 @@ func (m *member) leave(ctx context.Context) error {
 }
 
 // awaitRemoval asks the leader to remove this node. A leader first transfers its leadership.
-func (m *member) awaitRemoval(ctx context.Context, self string) error {
+func (m *Member) awaitRemoval(ctx context.Context, self string) error {
 	var last error
 	var backoff retry.Backoff
 	for {
@@ -120,10 +117,10 @@ func (m *member) awaitRemoval(ctx context.Context, self string) error {
 	}
 }
 
-func (m *member) requestRemoval(ctx context.Context, self string) error {
+func (m *Member) requestRemoval(ctx context.Context, self string) error {
 	if m.peer.Status().Role == consensus.RoleLeader {
 		if err := m.peer.Transfer(ctx, ""); err != nil {
-			return apiError(err)
+			return apierror.From(err)
 		}
 	}
 	c, err := m.leaderClient()

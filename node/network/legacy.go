@@ -24,7 +24,7 @@ import (
 
 // Register handles a start or a heartbeat of a legacy collector.
 func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (out httpapi.Registered, err error) {
-	m, err := n.asMember()
+	m, err := n.Member()
 	if err != nil {
 		return out, err
 	}
@@ -32,7 +32,7 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 		ID: fsm.CollectorID(o.ID), Cluster: fsm.ClusterName(o.Cluster), Address: o.Address, Port: o.Port,
 		PortStart: n.cfg.Network.PortStart, External: true, EveryMS: noBeat.Milliseconds(),
 	}
-	if err := n.checkCluster(put); err != nil {
+	if err := m.checkCluster(put); err != nil {
 		return out, err
 	}
 	request := cmp.Or(httpapi.RequestID(ctx), datadir.NewID())
@@ -56,7 +56,7 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 }
 
 // registerLegacy runs on the leader.
-func (m *member) registerLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+func (m *Member) registerLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
 	if put.ID != "" {
 		return m.putLegacy(ctx, request, m.measured(put))
 	}
@@ -81,13 +81,13 @@ func (m *member) registerLegacy(ctx context.Context, request string, put fsm.Col
 }
 
 // putLegacy commits a registration. An empty request id is generated.
-func (m *member) putLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
+func (m *Member) putLegacy(ctx context.Context, request string, put fsm.CollectorPut) (httpapi.Registered, error) {
 	res, err := m.peer.Propose(ctx, fsm.Command{ReqID: request, Body: put})
 	return httpapi.Registered{ID: string(res.Collector.ID), Port: res.Collector.Port, Index: res.Index}, err
 }
 
 // measured returns the registration as a heartbeat, with the interval measured so far.
-func (m *member) measured(put fsm.CollectorPut) fsm.CollectorPut {
+func (m *Member) measured(put fsm.CollectorPut) fsm.CollectorPut {
 	if beat, known := m.peer.FSM().Beats()[put.ID]; known {
 		put.EveryMS = interval(beat, time.Now(), m.cfg.Network.Heartbeat).Milliseconds()
 	}
@@ -96,7 +96,7 @@ func (m *member) measured(put fsm.CollectorPut) fsm.CollectorPut {
 
 // Unregister removes a legacy collector by the id that Register returned.
 func (n *Network) Unregister(ctx context.Context, id string) error {
-	m, err := n.asMember()
+	m, err := n.Member()
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (n *Network) Unregister(ctx context.Context, id string) error {
 
 // removeLegacy runs on the leader. If id is a host alias, the collector that sent the request is among
 // those that still listen, because it exits only after the response.
-func (m *member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
+func (m *Member) removeLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
 	switch running := probeHost(ctx, resolveAlias(m.peer.FSM().View().Table, id)).listening; {
 	case len(running) == 1:
 		id = running[0].ID

@@ -106,7 +106,7 @@ func (o *portOffers) reserved(address string) []int {
 // already listens. The request is either that collector's heartbeat or the start of another one.
 // A heartbeat ignores the port in the response, so offerPort offers an unused port, and registers
 // a collector only if that port opens.
-func (m *member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostProbe) (_ httpapi.Registered, err error) {
+func (m *Member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostProbe) (_ httpapi.Registered, err error) {
 	release := func() {}
 	if len(host.stopped) > 0 { // not reserved: a heartbeat must not keep a restarting collector from its queue
 		put.ID, put.Port = host.stopped[0].ID, host.stopped[0].Port
@@ -130,7 +130,7 @@ func (m *member) offerPort(ctx context.Context, put fsm.CollectorPut, host hostP
 }
 
 // reserveFreePort reserves the lowest port that is not in the table, not on offer and not open.
-func (m *member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int, error) {
+func (m *Member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int, error) {
 	tries := 0
 	for port := cmp.Or(put.PortStart, fsm.DefaultPortStart); port <= 65535 && tries < maxOfferTries; port++ {
 		if _, listed := m.peer.FSM().CollectorAt(put.Address, port); listed || !m.offers.reserve(put.Address, port) {
@@ -147,7 +147,7 @@ func (m *member) reserveFreePort(ctx context.Context, put fsm.CollectorPut) (int
 }
 
 // watchOffer registers the collector of put if its port opens. Otherwise it records a heartbeat.
-func (m *member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
+func (m *Member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 	offered := fsm.Collector{Address: put.Address, Port: put.Port}
 	opened := func() bool { return dial.Dialer{Timeout: probeTime}.Check(ctx, offered.HostPort()) == nil }
 	if !poll(ctx, listenTime, opened) {
@@ -161,7 +161,7 @@ func (m *member) watchOffer(ctx context.Context, put fsm.CollectorPut) error {
 }
 
 // recordHostBeat records a heartbeat that some collector of a cluster and host sent without a port.
-func (m *member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error {
+func (m *Member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error {
 	put.Port = 0
 	host := probeHost(ctx, legacyAt(m.peer.FSM().View().Table, put))
 	beats := m.peer.FSM().Beats()
@@ -192,7 +192,7 @@ func (m *member) recordHostBeat(ctx context.Context, put fsm.CollectorPut) error
 }
 
 // refreshLegacy commits a registration, unless the collector was removed while its port was probed.
-func (m *member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
+func (m *Member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error {
 	m.offers.turn.Lock()
 	defer m.offers.turn.Unlock()
 	if _, found := m.peer.FSM().Collector(put.ID); !found {
@@ -203,7 +203,7 @@ func (m *member) refreshLegacy(ctx context.Context, put fsm.CollectorPut) error 
 }
 
 // deleteLegacy commits the removal of a collector. An empty request id is generated.
-func (m *member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
+func (m *Member) deleteLegacy(ctx context.Context, request string, id fsm.CollectorID) error {
 	m.offers.turn.Lock()
 	defer m.offers.turn.Unlock()
 	_, err := m.propose(ctx, fsm.Command{ReqID: request, Body: fsm.CollectorDelete{ID: id}})
@@ -211,7 +211,7 @@ func (m *member) deleteLegacy(ctx context.Context, request string, id fsm.Collec
 }
 
 // removeWhenStopped removes the first of the collectors that stops listening.
-func (m *member) removeWhenStopped(ctx context.Context, collectors []fsm.Collector) {
+func (m *Member) removeWhenStopped(ctx context.Context, collectors []fsm.Collector) {
 	var stopped []fsm.Collector
 	if !poll(ctx, watchTime, func() bool { stopped = probeHost(ctx, collectors).stopped; return len(stopped) > 0 }) {
 		return

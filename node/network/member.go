@@ -38,14 +38,15 @@ const probeVersion = 1
 // announceTimeout bounds how long gossip may take to announce that the node is stopping.
 const announceTimeout = 2 * time.Second
 
-// member connects a full node to its network. It owns raft and gossip, and passes state between
-// them and the node. Neither raft nor gossip depends on the other or on the node.
+// Member connects a full node to its network. It owns raft and gossip, and passes state between
+// them and the node. Neither raft nor gossip depends on the other or on the node. A Member exists only
+// once both are open; see [Network.Member]. Safe for concurrent use.
 //
 // It runs these goroutines: stateLoop passes raft's state to gossip and the node. reachLoop reports
 // unreachable nodes to the uploaders. followLoop polls the table while the node is outside raft.
 // absentLoop watches the heartbeats. probeLoop probes collectors that send no heartbeats.
 // offers.loop watches the ports offered to legacy collectors. sites.Loop saves and shares the sites.
-type member struct {
+type Member struct {
 	deps
 	peer        *consensus.Peer
 	pool        *membership.Pool
@@ -53,11 +54,11 @@ type member struct {
 
 	follower   *follower      // polls the table while this node is outside raft
 	sites      *fleet.Tracker // the client nodes
+	orphans    *fleet.Orphans // the client nodes that wait for an adoption
 	offers     *portOffers    // used while this node is the leader
 	contenders contenders     // recorded by every raft member, used by the leader
 	quota      quota          // used while this node is the leader
-	visitors   visitors
-	gaps       gapFilter // owned by stateLoop
+	gaps       gapFilter      // owned by stateLoop
 
 	ctx  context.Context // ends when close begins
 	stop context.CancelFunc
@@ -67,10 +68,10 @@ type member struct {
 // openMember opens raft, then gossip, and starts the member's loops. Raft opens first, so that the
 // first gossip message says whether this node has raft state. http is the host:port of the admin
 // API.
-func openMember(ctx context.Context, s deps, http string) (_ *member, err error) {
+func openMember(ctx context.Context, s deps, http string) (_ *Member, err error) {
 	log := s.log
 	s.log = log.With("component", "network")
-	m := &member{deps: s, offers: newPortOffers()}
+	m := &Member{deps: s, offers: newPortOffers()}
 	m.follower = newFollower(s, m.tableServers, m.checkNetwork)
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	defer func() {
@@ -95,6 +96,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *member, err error)
 	}
 	view.attach(m.pool)
 	m.sites = m.newTracker()
+	m.orphans = fleet.NewOrphans(m.sites)
 	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {
 		m.wg.Go(loop)
 	}
@@ -125,7 +127,7 @@ func (n raftNetwork) Dial(ctx context.Context, address string) (net.Conn, error)
 	return n.guard.DialMember(ctx, address, func(ctx context.Context) (net.Conn, error) { return dial.Plain(ctx, address) })
 }
 
-func (m *member) openGossip(ctx context.Context, http string, log *slog.Logger) error {
+func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) error {
 	httpPort, httpErr := portOf(http)
 	raftPort, raftErr := portOf(m.peer.Addr())
 	if err := errors.Join(httpErr, raftErr); err != nil {
@@ -169,7 +171,7 @@ func portOf(address string) (int, error) {
 // raft transfers the leadership, and comes first because raft finds its peers by gossip. The
 // announcement has its own timeout, because without the announcement the other members would keep
 // probing the node for a second.
-func (m *member) close(ctx context.Context) error {
+func (m *Member) close(ctx context.Context) error {
 	m.stop()
 	m.wg.Wait()
 	var errs []error
@@ -185,7 +187,7 @@ func (m *member) close(ctx context.Context) error {
 }
 
 // reason returns why this member is not ready, or "" if it is ready.
-func (m *member) reason(peer consensus.Status) string {
+func (m *Member) reason(peer consensus.Status) string {
 	refusals, alone := m.pool.Refusals(), m.pool.Reason()
 	for _, r := range refusals {
 		if r.Fatal {
@@ -211,10 +213,10 @@ func (m *member) reason(peer consensus.Status) string {
 
 // remedy returns advice for the operator if no majority of the voters is reachable, and ""
 // otherwise.
-func (m *member) remedy() string {
+func (m *Member) remedy() string {
 	var missing []string
 	voters := 0
-	for _, one := range m.members().Members {
+	for _, one := range m.Members().Members {
 		h := nodeHealth(one)
 		if !h.Voter {
 			continue
@@ -231,7 +233,7 @@ func (m *member) remedy() string {
 }
 
 // leader returns the leader according to raft, or according to gossip if raft knows no leader.
-func (m *member) leader() (membership.Member, bool) {
+func (m *Member) leader() (membership.Member, bool) {
 	id := m.peer.Status().LeaderID
 	for _, one := range m.pool.Members() {
 		if one.Reachable() && (one.NodeID == id || id == "" && httpapi.Role(one.Role) == httpapi.RoleLeader) {
@@ -242,10 +244,18 @@ func (m *member) leader() (membership.Member, bool) {
 }
 
 // leaderName returns the leader's name, or "" if there is no leader.
-func (m *member) leaderName() string {
+func (m *Member) leaderName() string {
 	if m.peer.Status().Role == consensus.RoleLeader {
 		return m.cfg.Name
 	}
 	leader, _ := m.leader()
 	return leader.Name
+}
+
+// networkID returns the id of the network, or "" until the first leader has assigned it.
+func (m *Member) networkID() string {
+	if id := m.id.Get().NetworkID; id != "" {
+		return id
+	}
+	return m.peer.Status().NetworkID // the id has not been stored yet
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // stateLoop passes every change of raft's state to gossip, the node and the log.
-func (m *member) stateLoop() {
+func (m *Member) stateLoop() {
 	known, leader := map[string]string{}, ""
 	for {
 		// Get the channels before reading the state, so that a change in between triggers another
@@ -57,7 +57,7 @@ func (n *Network) TellKeys() {
 // publishView publishes raft's table, and makes gossip forget the nodes that were removed since the
 // last call. known maps the ids of the catalogue to names, and publishView updates it. If the table
 // is withheld during a handover, publishView returns when to try again.
-func (m *member) publishView(known map[string]string) (wait time.Duration) {
+func (m *Member) publishView(known map[string]string) (wait time.Duration) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		if err := m.joined(view.NetworkID); err != nil {
@@ -95,7 +95,7 @@ func (m *member) publishView(known map[string]string) (wait time.Duration) {
 
 // joined stores the network id on disk when it first becomes known. From then on, nodes of other
 // networks are rejected.
-func (m *member) joined(networkID string) error {
+func (m *Member) joined(networkID string) error {
 	if m.id.Get().NetworkID == networkID {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (m *member) joined(networkID string) error {
 // followLoop follows the table over HTTP while this node is outside raft's configuration. Most
 // nodes of a large network therefore put no replication load on the leader. A raft server follows
 // too while its disk keeps it from replicating, so that it learns of new collectors and revoked tokens.
-func (m *member) followLoop() {
+func (m *Member) followLoop() {
 	following := func() bool {
 		st := m.peer.Status()
 		return st.Role == consensus.RoleFollower || st.NoDisk
@@ -128,7 +128,7 @@ func (m *member) followLoop() {
 
 // checkNetwork adopts the network id of the first server that responds, and rejects any other id. A node
 // outside raft cannot learn the id from the log.
-func (m *member) checkNetwork(networkID string) error {
+func (m *Member) checkNetwork(networkID string) error {
 	if err := m.id.Belongs(networkID); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (m *member) checkNetwork(networkID string) error {
 }
 
 // tableServers returns the admin API addresses of the other reachable raft members.
-func (m *member) tableServers() []string {
+func (m *Member) tableServers() []string {
 	var out []string
 	for _, one := range m.pool.Members() {
 		if one.Reachable() && one.NodeID != m.id.Get().NodeID && consensus.Role(one.Role).InRaft() {

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
 
 // threeNodes is a network of three nodes in this process. The second runs collector c1.
@@ -127,7 +128,7 @@ func (f *threeNodes) testTokens(t *testing.T) {
 	at := f.nodes[f.follower()]
 	for _, id := range []string{"others", "shown"} {
 		token := httpapi.Token{ID: id, Scopes: []string{"collect:c"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
-		if err := at.PutToken(t.Context(), token); err != nil {
+		if err := at.mustRecords().PutToken(t.Context(), token); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -136,10 +137,10 @@ func (f *threeNodes) testTokens(t *testing.T) {
 		if _, err := at.PutCollector(context.WithValue(t.Context(), shownKey{}, "shown"), "c", "far", reg); err != nil {
 			t.Fatal(err)
 		}
-		all, err := at.Tokens(t.Context())
+		all, err := at.mustRecords().Tokens(t.Context())
 		return err == nil && len(all.Tokens) == 2 && len(all.Tokens[0].Collectors) == 0 && slices.Equal(all.Tokens[1].Collectors, []string{"far"}), fmt.Sprint(all, err)
 	})
-	if err := at.DeleteCollector(t.Context(), "c", "far"); err != nil {
+	if err := at.mustMember().DeleteCollector(t.Context(), "c", "far"); err != nil {
 		t.Error(err)
 	}
 }
@@ -408,7 +409,7 @@ func TestWriteWithoutALeaderFailsQuickly(t *testing.T) {
 	if resp, took = send(t, alone, ""); resp.StatusCode != http.StatusServiceUnavailable || took > responseLimit {
 		t.Errorf("no leader: %d after %v", resp.StatusCode, took)
 	}
-	h, err := alone.Health(t.Context())
+	h, err := alone.mustMember().Health(t.Context())
 	if err != nil || h.Healthy || len(h.Warnings) != 1 || len(h.Nodes) != 1 || h.Leader != "" {
 		t.Errorf("health of an isolated node: %+v %v", h, err)
 	}
@@ -423,12 +424,12 @@ func TestInternalErrorsMapToAPIErrors(t *testing.T) {
 		{consensus.ErrClosed, httpapi.ErrUnavailable}, {&consensus.NotLeaderError{ID: "n"}, httpapi.ErrNoLeader},
 		{consensus.ErrTooLarge, httpapi.ErrBadSnapshot}, {consensus.ErrNoState, httpapi.ErrNotInNetwork},
 	} {
-		got := apiError(fmt.Errorf("deep: %w", c.inner))
+		got := apierror.From(fmt.Errorf("deep: %w", c.inner))
 		if !errors.Is(got, c.want) || !strings.Contains(got.Error(), c.inner.Error()) {
 			t.Errorf("%v is mapped to %v, want %v", c.inner, got, c.want)
 		}
 	}
-	if got := apiError(errors.New("x")); got.Error() != "x" || apiError(nil) != nil {
+	if got := apierror.From(errors.New("x")); got.Error() != "x" || apierror.From(nil) != nil {
 		t.Errorf("an unmapped error was changed to %v", got)
 	}
 }

@@ -65,7 +65,7 @@ func consensusMember(m membership.Member) voters.Member {
 
 // alive returns a function that reports whether a collector's node is reachable. Collectors that no
 // member runs count as alive, because only their senders know whether they respond.
-func (m *member) alive() func(fsm.Collector) bool {
+func (m *Member) alive() func(fsm.Collector) bool {
 	present := map[string]bool{}
 	for _, one := range m.pool.Members() {
 		present[one.NodeID] = one.Reachable()
@@ -75,7 +75,7 @@ func (m *member) alive() func(fsm.Collector) bool {
 
 // left returns the nodes that have permanently left the network. Gossip remembers them for a while,
 // but they do not count as failures.
-func (m *member) left() map[string]bool {
+func (m *Member) left() map[string]bool {
 	left := map[string]bool{}
 	for _, one := range m.pool.Members() {
 		left[one.NodeID] = one.State == membership.StateLeft && one.Intent == membership.IntentLeave
@@ -89,7 +89,7 @@ func (m *member) left() map[string]bool {
 // reachLoop reports the nodes that gossip cannot reach to the uploaders, after every change.
 // Suspect nodes are included. That only lowers the rank of their collectors, and takes effect half
 // a second before gossip declares them failed.
-func (m *member) reachLoop() {
+func (m *Member) reachLoop() {
 	for {
 		changed := m.pool.Changed()
 		out := map[string]bool{}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
 
 func TestShortenRemovesSocketDetails(t *testing.T) {
@@ -50,7 +51,7 @@ func TestStoredMessagesAreRewordedForDisplay(t *testing.T) {
 		"belongs to node name of id-1":        fsm.CollectorPut{ID: "c", Cluster: "a", Node: "id-2", Address: "h"},
 	} {
 		stored := apply(body)
-		got := nameOwner(rewordStored(stored), func(id string) string { return "name of " + id })
+		got := nameOwner(apierror.From(stored), func(id string) string { return "name of " + id })
 		if got == nil || !strings.Contains(got.Error(), want) || !errors.Is(got, stored) {
 			t.Errorf("stored error %q is shown as %q, want a message with %q", stored, got, want)
 		}

@@ -39,7 +39,7 @@ func (n *Network) CollectorNodes() map[string]string {
 }
 
 // memberNames returns the names of the members by node id.
-func (m *member) memberNames() map[string]string {
+func (m *Member) memberNames() map[string]string {
 	names := map[string]string{}
 	for _, one := range m.pool.Members() {
 		names[one.NodeID] = one.Name

@@ -40,7 +40,7 @@ type Host interface {
 	Fail(err error)
 }
 
-// deps holds the dependencies that Network, member, client and follower share.
+// deps holds the dependencies that Network, Member, client and follower share.
 type deps struct {
 	cfg     config.Config
 	id      *datadir.Keeper
@@ -68,7 +68,6 @@ type Network struct {
 	assignments *assignments // ids and ports of the collectors, by inbox; nil in a static network
 
 	onSuccession func() // see OnSuccession; may be nil
-	issuer       Issuer // see IssueWith
 
 	lifetime      context.Context // ends when StopRegistering begins
 	end           context.CancelFunc
@@ -80,7 +79,7 @@ type Network struct {
 	phase      phase
 	stop       context.CancelFunc // ends the loops of the registrars
 	registrars []*registrar
-	member     *member // nil before Open, and unless the node is a member
+	member     *Member // nil before Open, and unless the node is a member
 	openErr    error   // why the member is not open yet; see openLoop
 	client     *client // nil before Open, and unless the node is a client
 }
@@ -162,7 +161,7 @@ func (n *Network) Open(ctx context.Context, http string) error {
 
 // tryMember makes one attempt to open the member, and records the result for the status.
 func (n *Network) tryMember(ctx context.Context, http string) error {
-	var m *member
+	var m *Member
 	err := n.id.UnsavedID()
 	if err == nil {
 		m, err = openMember(ctx, n.deps, http)
@@ -211,7 +210,7 @@ func (n *Network) change(do func()) {
 }
 
 // parts returns the node's member and client. At most one is not nil, and both are nil before Open.
-func (n *Network) parts() (*member, *client) {
+func (n *Network) parts() (*Member, *client) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.member, n.client
@@ -251,13 +250,10 @@ func (n *Network) ID() string {
 	if n.isStatic() {
 		return ""
 	}
-	if id := n.id.Get().NetworkID; id != "" {
-		return id
-	}
 	if m, _ := n.parts(); m != nil {
-		return m.peer.Status().NetworkID // the id has not been stored yet
+		return m.networkID()
 	}
-	return ""
+	return n.id.Get().NetworkID
 }
 
 // AddCollector adds a collector and opens it if its port is known. Unless the network is static,
@@ -385,7 +381,7 @@ func (n *Network) Leave(ctx context.Context) error {
 		}
 		return n.leave(func() error { return c.leave(ctx, n.all()) })
 	}
-	m, err := n.asMember()
+	m, err := n.Member()
 	if err != nil {
 		return err
 	}

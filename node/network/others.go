@@ -41,7 +41,7 @@ func (n *Network) Others() (others []Other, oneIsEnough bool) {
 // OtherMembers returns the other members, sorted by name. It returns nil unless this node is a member.
 func (n *Network) OtherMembers() (others []Other) {
 	if m, _ := n.parts(); m != nil {
-		for _, one := range m.members().Members {
+		for _, one := range m.Members().Members {
 			if one.NodeID != n.id.Get().NodeID {
 				others = append(others, n.otherMember(one))
 			}
@@ -105,4 +105,18 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 	}
 	slices.SortFunc(others, func(a, b Other) int { return httpapi.CompareNames(a.Name, b.Name) })
 	return others
+}
+
+// Gateways returns the host:port of the admin API of each other live member, by node id. It is empty
+// unless this node is a member.
+func (n *Network) Gateways() map[string]string {
+	all := map[string]string{}
+	if m, _ := n.parts(); m != nil {
+		for _, one := range m.pool.Members() {
+			if one.Reachable() && one.HTTP() != "" && one.NodeID != n.id.Get().NodeID {
+				all[one.NodeID] = one.HTTP()
+			}
+		}
+	}
+	return all
 }

@@ -25,13 +25,13 @@ func TestCollectorsOfATokenAreLimited(t *testing.T) {
 	for _, id := range []string{"shop", "fleet"} {
 		token := httpapi.Token{ID: id, Scopes: []string{"collect:*"}, Made: time.Now(), Expires: time.Now().Add(time.Hour)}
 		eventually(t, "the token's record", func() (bool, string) {
-			err := via.PutToken(t.Context(), token)
-			return via.TokenScopes(id) != nil, fmt.Sprint(err)
+			err := via.mustRecords().PutToken(t.Context(), token)
+			return via.mustRecords().TokenScopes(id) != nil, fmt.Sprint(err)
 		})
 	}
 	h := admin.New(admin.Config{Identify: func(r *http.Request) httpapi.Caller {
 		return httpapi.Caller{Site: map[string]string{"shop": "shop"}[via.ShownToken(r.Context())]}
-	}}, via.Handlers(func([]httpapi.Site) {}))
+	}}, via.Handlers())
 	put := func(token, node string, number int) (w *httptest.ResponseRecorder) {
 		for w == nil || w.Code == http.StatusServiceUnavailable && t.Context().Err() == nil { // a busy machine may hold an election
 			w = httptest.NewRecorder()
@@ -64,7 +64,7 @@ func TestCollectorsOfATokenAreLimited(t *testing.T) {
 	want("another machine of the fleet", put("fleet", keyring.NewClientKey().ID(), next), http.StatusOK, "")
 	want("a heartbeat", put("shop", nodes[0], 0), http.StatusOK, "")
 	eventually(t, "the removal", func() (bool, string) {
-		err := via.DeleteCollector(t.Context(), "shop", "shop0")
+		err := via.mustMember().DeleteCollector(t.Context(), "shop", "shop0")
 		return err == nil || errors.Is(err, httpapi.ErrNotFound), fmt.Sprint(err)
 	})
 	want("after the remedy", put("shop", nodes[0], next), http.StatusOK, "")

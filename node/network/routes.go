@@ -1,49 +1,38 @@
 package network
 
 import (
-	"maps"
 	"net/http"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
-	"github.com/bucket-relay/bucket-relay/node/fleet"
 )
 
-// Handlers returns the handlers of the admin API for members, clusters, collectors, snapshots and sites. A
-// static network has none. markLate sets the field Late in the list of sites.
+// Handlers returns the handlers of the admin API for members, clusters, collectors and snapshots. A static
+// network has none.
 //
 // Changes are forwarded to the leader. Any error other than ErrNoLeader and ErrNoQuorum means that nothing
 // was changed.
-func (n *Network) Handlers(markLate func([]httpapi.Site)) admin.Handlers {
+func (n *Network) Handlers() admin.Handlers {
 	if n.isStatic() {
 		return nil
 	}
-	handlers := admin.Handlers{
+	return admin.Handlers{
 		"GET /v1/members":                   n.serveMembers,
-		"DELETE /v1/members/{node}":         n.serveRemoveMember,
-		"GET /v1/health":                    n.serveHealth,
-		"POST /v1/leader/transfer":          n.serveTransfer,
+		"DELETE /v1/members/{node}":         admin.On(n.Member, (*Member).serveRemoveMember),
+		"GET /v1/health":                    admin.On(n.Member, (*Member).serveHealth),
+		"POST /v1/leader/transfer":          admin.OnParsed(n.Member, parseTransfer, (*Member).serveTransfer),
 		"POST /v1/leave":                    n.serveLeave,
-		"POST /v1/internal/bootstrap-check": n.serveProbe,
-		"POST /v1/internal/grants":          n.servePutGrants,
+		"POST /v1/internal/bootstrap-check": admin.OnParsed(n.Member, admin.Body, (*Member).serveProbe),
 
 		"PUT /v1/clusters/{name}":                        n.servePutCluster,
-		"DELETE /v1/clusters/{name}":                     n.serveDeleteCluster,
+		"DELETE /v1/clusters/{name}":                     admin.On(n.Member, (*Member).serveDeleteCluster),
 		"PUT /v1/clusters/{name}/collectors/{id}":        n.servePutCollector,
-		"DELETE /v1/clusters/{name}/collectors/{id}":     n.serveDeleteCollector,
-		"POST /v1/clusters/{name}/collectors/{id}/drain": n.serveDrain,
-		"GET /v1/clusters/{name}/inheritance":            n.serveInheritance,
+		"DELETE /v1/clusters/{name}/collectors/{id}":     admin.On(n.Member, (*Member).serveDeleteCollector),
+		"POST /v1/clusters/{name}/collectors/{id}/drain": admin.OnParsed(n.Member, admin.Flag("undo"), (*Member).serveDrain),
 
-		"POST /v1/sites/adopt":          n.serveAdopt,
-		"POST /v1/sites/revoke":         n.serveRevokeSites,
-		"POST /v1/sites/{site}/replace": n.serveReplaceSite,
-
-		"GET /v1/snapshot": serveSave(n.SaveSnapshot),
-		"PUT /v1/snapshot": serveLoad(n.LoadSnapshot),
+		"GET /v1/snapshot": admin.OnParsed(n.Member, checkSave, serveSave),
+		"PUT /v1/snapshot": admin.OnParsed(n.Member, parseLoad, serveLoad),
 	}
-	maps.Copy(handlers, fleet.Handlers(n.tracker, n, markLate))
-	maps.Copy(handlers, fleet.RightsHandlers(n.tracker, n))
-	return handlers
 }
 
 func (n *Network) serveMembers(w http.ResponseWriter, r *admin.Request) error {
@@ -58,8 +47,8 @@ func (n *Network) serveMembers(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteLarge(w, r, all)
 }
 
-func (n *Network) serveHealth(w http.ResponseWriter, r *admin.Request) error {
-	h, err := n.Health(r.Context())
+func (m *Member) serveHealth(w http.ResponseWriter, r *admin.Request) error {
+	h, err := m.Health(r.Context())
 	if err != nil {
 		return err
 	}
@@ -69,21 +58,23 @@ func (n *Network) serveHealth(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, h)
 }
 
-func (n *Network) serveRemoveMember(w http.ResponseWriter, r *admin.Request) error {
-	if err := n.RemoveMember(r.Context(), r.PathValue("node")); err != nil {
+func (m *Member) serveRemoveMember(w http.ResponseWriter, r *admin.Request) error {
+	if err := m.RemoveMember(r.Context(), r.PathValue("node")); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "node removed", r.PathValue("node"))
 }
 
-func (n *Network) serveTransfer(w http.ResponseWriter, r *admin.Request) error {
-	var t httpapi.Transfer
-	if r.ContentLength != 0 {
-		if err := r.Decode(&t); err != nil {
-			return err
-		}
+// parseTransfer accepts an empty body, which lets the leader choose its successor.
+func parseTransfer(r *admin.Request) (httpapi.Transfer, error) {
+	if r.ContentLength == 0 {
+		return httpapi.Transfer{}, nil
 	}
-	if err := n.TransferLeadership(r.Context(), t.To); err != nil {
+	return admin.Body[httpapi.Transfer](r)
+}
+
+func (m *Member) serveTransfer(w http.ResponseWriter, r *admin.Request, t httpapi.Transfer) error {
+	if err := m.TransferLeadership(r.Context(), t.To); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "leadership transferred", t.To)
@@ -96,12 +87,8 @@ func (n *Network) serveLeave(w http.ResponseWriter, r *admin.Request) error {
 	return admin.Changed(w, r, "node left", "")
 }
 
-func (n *Network) serveProbe(w http.ResponseWriter, r *admin.Request) error {
-	var q httpapi.Probe
-	if err := r.Decode(&q); err != nil {
-		return err
-	}
-	response, err := n.Probe(r.Context(), q)
+func (m *Member) serveProbe(w http.ResponseWriter, r *admin.Request, q httpapi.Probe) error {
+	response, err := m.Probe(r.Context(), q)
 	if err != nil {
 		return err
 	}

@@ -20,27 +20,36 @@ const (
 	snapshotDrain = 8 << 20
 )
 
+// snapshotter is the part of a Member that the routes for snapshots use.
+type snapshotter interface {
+	SaveSnapshot(ctx context.Context, w io.Writer) error
+	LoadSnapshot(ctx context.Context, r io.Reader, force bool) error
+}
+
+// checkSave rejects a request whose response could not carry a snapshot. The request has no input.
+func checkSave(r *admin.Request) (none struct{}, err error) {
+	if r.Method == http.MethodHead {
+		return none, httpapi.Problemf(httpapi.ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
+	}
+	if !r.ProtoAtLeast(1, 1) {
+		return none, httpapi.Problemf(httpapi.ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
+	}
+	return none, nil
+}
+
 // serveSave streams the snapshot with chunked encoding, whose final chunk marks it as complete.
 // An error after the first chunk aborts the connection, so that the client detects the truncation.
-func serveSave(save func(context.Context, io.Writer) error) admin.Handler {
-	return func(w http.ResponseWriter, r *admin.Request) error {
-		if r.Method == http.MethodHead {
-			return httpapi.Problemf(httpapi.ErrMethod, "HEAD is not supported, because each GET creates a new snapshot")
-		}
-		if !r.ProtoAtLeast(1, 1) {
-			return httpapi.Problemf(httpapi.ErrInvalid, "a snapshot requires HTTP/1.1, because an HTTP/1.0 client cannot detect a truncated response")
-		}
-		started := &startedWriter{w: w}
-		out := bufio.NewWriterSize(started, snapshotBuffer)
-		err := save(r.Context(), out)
-		if err == nil {
-			err = out.Flush()
-		}
-		if err != nil && started.started {
-			panic(http.ErrAbortHandler)
-		}
-		return err
+func serveSave[S snapshotter](state S, w http.ResponseWriter, r *admin.Request, _ struct{}) error {
+	started := &startedWriter{w: w}
+	out := bufio.NewWriterSize(started, snapshotBuffer)
+	err := state.SaveSnapshot(r.Context(), out)
+	if err == nil {
+		err = out.Flush()
 	}
+	if err != nil && started.started {
+		panic(http.ErrAbortHandler)
+	}
+	return err
 }
 
 // startedWriter sets the Content-Type on the first write and records that the response has started.
@@ -58,28 +67,26 @@ func (s *startedWriter) Write(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// serveLoad replaces the network's state with the snapshot in the body.
-func serveLoad(load func(ctx context.Context, r io.Reader, force bool) error) admin.Handler {
-	return func(w http.ResponseWriter, r *admin.Request) error {
-		force, err := r.Flag("force")
-		if err != nil {
-			return err
-		}
-		if r.ContentLength > httpapi.MaxSnapshotBytes {
-			return admin.BodyProblem(&http.MaxBytesError{Limit: httpapi.MaxSnapshotBytes})
-		}
-		body := &trackedReader{r: r.Body}
-		if err := load(r.Context(), body, force); err != nil {
-			if body.err != nil {
-				return admin.BodyProblem(body.err) // the read error is the real cause
-			}
-			if body.begun {
-				_, _ = io.CopyN(io.Discard, r.Body, snapshotDrain) // lets the client read the response
-			}
-			return err
-		}
-		return admin.Changed(w, r, "snapshot restored", "")
+func parseLoad(r *admin.Request) (force bool, err error) {
+	if force, err = r.Flag("force"); err == nil && r.ContentLength > httpapi.MaxSnapshotBytes {
+		err = admin.BodyProblem(&http.MaxBytesError{Limit: httpapi.MaxSnapshotBytes})
 	}
+	return force, err
+}
+
+// serveLoad replaces the network's state with the snapshot in the body.
+func serveLoad[S snapshotter](state S, w http.ResponseWriter, r *admin.Request, force bool) error {
+	body := &trackedReader{r: r.Body}
+	if err := state.LoadSnapshot(r.Context(), body, force); err != nil {
+		if body.err != nil {
+			return admin.BodyProblem(body.err) // the read error is the real cause
+		}
+		if body.begun {
+			_, _ = io.CopyN(io.Discard, r.Body, snapshotDrain) // lets the client read the response
+		}
+		return err
+	}
+	return admin.Changed(w, r, "snapshot restored", "")
 }
 
 // trackedReader records whether it was read, and any error other than io.EOF.

@@ -24,10 +24,17 @@ type snapshotFuncs struct {
 	load func(context.Context, io.Reader, bool) error
 }
 
+func (f *snapshotFuncs) SaveSnapshot(ctx context.Context, w io.Writer) error { return f.save(ctx, w) }
+
+func (f *snapshotFuncs) LoadSnapshot(ctx context.Context, r io.Reader, force bool) error {
+	return f.load(ctx, r, force)
+}
+
 func newSnapshotAdmin(f *snapshotFuncs) http.Handler {
+	find := func() (*snapshotFuncs, error) { return f, nil }
 	return admin.New(admin.Config{}, admin.Handlers{
-		"GET /v1/snapshot": serveSave(f.save),
-		"PUT /v1/snapshot": serveLoad(func(ctx context.Context, r io.Reader, force bool) error { return f.load(ctx, r, force) }),
+		"GET /v1/snapshot": admin.OnParsed(find, checkSave, serveSave),
+		"PUT /v1/snapshot": admin.OnParsed(find, parseLoad, serveLoad),
 	})
 }
 

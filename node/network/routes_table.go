@@ -10,7 +10,7 @@ import (
 )
 
 func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error {
-	if err := checkIdents(r, "name"); err != nil {
+	if err := r.CheckIdents("name"); err != nil {
 		return err
 	}
 	var c httpapi.ClusterChange
@@ -26,15 +26,15 @@ func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error
 	return admin.Changed(w, r, "cluster set", r.PathValue("name"))
 }
 
-func (n *Network) serveDeleteCluster(w http.ResponseWriter, r *admin.Request) error {
-	if err := n.DeleteCluster(r.Context(), r.PathValue("name")); err != nil {
+func (m *Member) serveDeleteCluster(w http.ResponseWriter, r *admin.Request) error {
+	if err := m.DeleteCluster(r.Context(), r.PathValue("name")); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "cluster removed", r.PathValue("name"))
 }
 
 func (n *Network) servePutCollector(w http.ResponseWriter, r *admin.Request) error {
-	if err := checkIdents(r, "name", "id"); err != nil {
+	if err := r.CheckIdents("name", "id"); err != nil {
 		return err
 	}
 	var body httpapi.CollectorChange
@@ -66,23 +66,19 @@ func (n *Network) servePutCollector(w http.ResponseWriter, r *admin.Request) err
 	return admin.WriteJSON(w, got)
 }
 
-func (n *Network) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) error {
-	if err := n.checkCurrentOwner(r, r.PathValue("name"), r.PathValue("id")); err != nil {
+func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) error {
+	if err := m.checkCurrentOwner(r, r.PathValue("name"), r.PathValue("id")); err != nil {
 		return err
 	}
-	if err := n.DeleteCollector(r.Context(), r.PathValue("name"), r.PathValue("id")); err != nil {
+	if err := m.DeleteCollector(r.Context(), r.PathValue("name"), r.PathValue("id")); err != nil {
 		return err
 	}
 	return admin.Changed(w, r, "collector removed", r.PathValue("id"))
 }
 
 // serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
-func (n *Network) serveDrain(w http.ResponseWriter, r *admin.Request) error {
-	undo, err := r.Flag("undo")
-	if err != nil {
-		return err
-	}
-	if err := n.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
+func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
+	if err := m.DrainCollector(r.Context(), r.PathValue("name"), r.PathValue("id"), !undo); err != nil {
 		return err
 	}
 	action := "collector draining"
@@ -92,30 +88,17 @@ func (n *Network) serveDrain(w http.ResponseWriter, r *admin.Request) error {
 	return admin.Changed(w, r, action, r.PathValue("id"))
 }
 
-// checkIdents validates the path values that name a resource to be created. A new name must be easy
-// to type and safe in a URL.
-func checkIdents(r *admin.Request, keys ...string) error {
-	for _, key := range keys {
-		if err := fsm.CheckIdent(r.PathValue(key)); err != nil {
-			return httpapi.Problemf(httpapi.ErrInvalid, "%s %v", key, err)
-		}
-	}
-	return nil
-}
-
 // checkCurrentOwner is like [admin.Request.AuthorizeOwner], but looks up the owner in the current table.
-func (n *Network) checkCurrentOwner(r *admin.Request, cluster, id string) error {
+func (m *Member) checkCurrentOwner(r *admin.Request, cluster, id string) error {
 	if r.Authorize(httpapi.RightOperate, "") == nil {
 		return nil
 	}
-	if err := n.Confirm(r.Context()); err != nil {
+	if err := m.Confirm(r.Context()); err != nil {
 		return err
 	}
-	table := n.Clusters()
-	for _, c := range table.Clusters[cluster].Collectors {
-		if c.ID == id {
-			return r.AuthorizeOwner(id, c.Node, c.External)
-		}
+	table, _ := m.tables.get()
+	if c, listed := table.Clusters[fsm.ClusterName(cluster)].Collector(fsm.CollectorID(id)); listed {
+		return r.AuthorizeOwner(id, c.Node, c.External)
 	}
 	return httpapi.Problemf(httpapi.ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
 }

@@ -127,7 +127,7 @@ func TestThreatClientNodeChangesOnlyWhatIsItsOwn(t *testing.T) {
 			return httpapi.ErrForbidden
 		}
 		return nil
-	}}, n.Handlers(func([]httpapi.Site) {}))
+	}}, n.Handlers(), n.siteHandlers())
 	wantStatus(t, h, put("a/collectors/mine", "me", 4, true), 200)
 	for _, call := range []string{
 		put("a/collectors/new", "them", 5, true), put("a/collectors/new", "", 5, true), put("a/collectors/new", "me", 5, false),
@@ -143,7 +143,7 @@ func TestThreatClientNodeChangesOnlyWhatIsItsOwn(t *testing.T) {
 // The network is not open, so a request that reached it would fail with another code.
 func TestInvalidChangesDoNotReachTheNetwork(t *testing.T) {
 	t.Parallel()
-	h := admin.New(admin.Config{}, networkOf().Handlers(func([]httpapi.Site) {}))
+	h := admin.New(admin.Config{}, networkOf().Handlers())
 	const col = "PUT /v1/clusters/c/collectors/i"
 	ports := strings.TrimSuffix(strings.Repeat("1,", 1001), ",")
 	for _, tc := range []struct {

@@ -29,33 +29,17 @@ func (n *Network) Sites() []httpapi.Site {
 	return nil
 }
 
-// RecordContact records the poll of a site on a member, and reports whether the site must send its report.
-func (n *Network) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
-	m, _ := n.parts()
-	return m != nil && m.sites.RecordContact(c)
-}
+// Sites returns the member's records of sites.
+func (m *Member) Sites() *fleet.Tracker { return m.sites }
 
-// RecordTransfer records on a member when a site has sent or received a file; see [fleet.Tracker.RecordTransfer].
-func (n *Network) RecordTransfer(node string, sent, received time.Time) {
-	if m, _ := n.parts(); m != nil {
-		m.sites.RecordTransfer(node, sent, received)
-	}
-}
-
-// tracker returns a member's records of sites, or why this node has none.
-func (n *Network) tracker() (*fleet.Tracker, error) {
-	m, err := n.asMember()
-	if err != nil {
-		return nil, err
-	}
-	return m.sites, nil
-}
+// Orphans returns the member's records of the sites that wait for an adoption.
+func (m *Member) Orphans() *fleet.Orphans { return m.orphans }
 
 // newTracker returns the member's records of sites. Raft and gossip must be open.
-func (m *member) newTracker() *fleet.Tracker {
+func (m *Member) newTracker() *fleet.Tracker {
 	return fleet.NewTracker(fleet.TrackerConfig{
 		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
-		Former: m.former.nodeNames, RecordNames: m.names.add,
+		NetworkID: m.networkID, Former: m.former.nodeNames, RecordNames: m.names.add,
 		Absent: func() map[fsm.CollectorID]time.Time {
 			absent, _ := m.tables.absentees()
 			return absent

@@ -90,6 +90,11 @@ func (s *tableStore) index() uint64 {
 	return t.Index
 }
 
+func (s *tableStore) isRevoked(id string) bool {
+	t, _ := s.get()
+	return t.IsRevoked(id)
+}
+
 // offer installs t if it is newer than the current table, and reports whether it did. An older
 // table is normal, because one source may lag behind another.
 func (s *tableStore) offer(t fsm.Table) bool {

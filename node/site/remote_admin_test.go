@@ -107,7 +107,6 @@ func (n fixedTable) Table() (fsm.Table, <-chan struct{}) { return n.table, nil }
 type emptyNetwork struct{ access.Network }
 
 func (emptyNetwork) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
-func (emptyNetwork) IsRevoked(string) bool               { return false }
 
 func mustOpenAccess(t *testing.T, security config.Security) *access.Control {
 	t.Helper()

@@ -1,8 +1,7 @@
-package network
+package fleet
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,70 +98,79 @@ func (vs *visitors) recent(now time.Time, matches func(visitor) bool) (found []v
 	return found
 }
 
-// CheckVisit records a site's poll on a member. It returns ErrWrongNetwork if the site states another network.
-func (n *Network) CheckVisit(visit Visit) error {
-	m, _ := n.parts()
-	own := n.ID()
-	if m == nil || own == "" {
+// Orphans finds the sites that contact a member although its network does not know them, as after the loss of the only
+// member. Such sites wait for an adoption. Safe for concurrent use.
+type Orphans struct {
+	cfg      TrackerConfig
+	sites    *Tracker
+	visitors visitors
+}
+
+// NewOrphans returns the Orphans of the member that has the given Tracker.
+func NewOrphans(sites *Tracker) *Orphans { return &Orphans{cfg: sites.cfg, sites: sites} }
+
+// CheckVisit records a site's poll. It returns ErrWrongNetwork if the site states another network.
+func (o *Orphans) CheckVisit(visit Visit) error {
+	own := o.cfg.NetworkID()
+	if own == "" {
 		return nil
 	}
-	m.visitors.record(visit, own, time.Now())
+	o.visitors.record(visit, own, time.Now())
 	if visit.Network != "" && visit.Network != own {
-		return httpapi.Problemf(httpapi.ErrWrongNetwork, "member %s belongs to another network (%s), but this node belongs to network %s", n.cfg.Name, own, visit.Network)
+		return httpapi.Problemf(httpapi.ErrWrongNetwork, "member %s belongs to another network (%s), but this node belongs to network %s", o.cfg.Name, own, visit.Network)
 	}
 	return nil
 }
 
 // RecordOtherNetwork records that the holder of a token has addressed a collector of another network. Sites
 // before 0.5.0 state their network in no other request.
-func (n *Network) RecordOtherNetwork(token, networkID string) {
-	if m, _ := n.parts(); m != nil && token != "" {
-		m.visitors.update(token, func(v *visitor) { v.Network = networkID })
+func (o *Orphans) RecordOtherNetwork(token, networkID string) {
+	if token != "" {
+		o.visitors.update(token, func(v *visitor) { v.Network = networkID })
 	}
 }
 
 // tokenView returns raft's state. Only a raft member that has caught up has the complete records of tokens.
-func (m *member) tokenView() (view fsm.View, complete bool) {
-	view = m.peer.FSM().View()
-	return view, m.peer.Status().Role.InRaft() && view.NetworkID != "" && view.Table.Index >= m.tables.index()
+func (o *Orphans) tokenView() (view fsm.View, complete bool) {
+	view = o.cfg.Raft.FSM().View()
+	table, _ := o.cfg.Table()
+	return view, o.cfg.Raft.Status().Role.InRaft() && view.NetworkID != "" && view.Table.Index >= table.Index
 }
 
-// orphans returns the sites that wait for an adoption. They belong to another network, or their tokens name a site
+// list returns the sites that wait for an adoption. They belong to another network, or their tokens name a site
 // and have no record. withUndecided adds the sites that have neither stated a network nor accepted this one.
-func (m *member) orphans(withUndecided bool) []visitor {
-	view, complete := m.tokenView()
+func (o *Orphans) list(withUndecided bool) []visitor {
+	view, complete := o.tokenView()
 	if !complete {
 		return nil
 	}
-	return m.visitors.recent(time.Now(), func(v visitor) bool {
+	table, _ := o.cfg.Table()
+	return o.visitors.recent(time.Now(), func(v visitor) bool {
 		isUnrecorded := v.Grant.Site != "" && !view.HasToken(v.Token.ID)
-		return !m.tables.isRevoked(v.Token.ID) && (isUnrecorded || v.isForeign(view.NetworkID) || withUndecided && v.Network == "")
+		return !table.IsRevoked(v.Token.ID) && (isUnrecorded || v.isForeign(view.NetworkID) || withUndecided && v.Network == "")
 	})
 }
 
-// checkNotOrphan rejects a new collector of a site that does not use this network's table. Senders would otherwise
-// deliver the files of a mode-all cluster to only some of the collectors that the site's own network has.
-func (n *Network) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, id fsm.CollectorID) error {
-	m, _ := n.parts()
-	token := n.host.ShownToken(ctx)
-	if _, listed := n.tables.newest().Clusters[cluster].Collector(id); m == nil || token == "" || listed {
-		return nil
-	}
-	// The registration may arrive before the site's first poll.
-	v, own := m.visitors.get(token), n.ID()
-	if own == "" { // the write would wait for the first leader, and so bypass this check
-		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, errNoNetworkID)
-	}
-	view, complete := m.tokenView()
-	if v.isForeign(own) || v.Network != own && complete && httpapi.SiteOf(ctx) != "" && !view.HasToken(token) {
-		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", n.cfg.Name)
+// CheckAccepted returns ErrWrongNetwork if the holder of a token does not use this network's table. site is the name
+// in the token, or "". The network must have an id.
+func (o *Orphans) CheckAccepted(token, site string) error {
+	// A registration may arrive before the site's first poll.
+	v, own := o.visitors.get(token), o.cfg.NetworkID()
+	view, complete := o.tokenView()
+	if v.isForeign(own) || v.Network != own && complete && site != "" && !view.HasToken(token) {
+		return httpapi.Problemf(httpapi.ErrWrongNetwork, "this node has not accepted the network of member %s", o.cfg.Name)
 	}
 	return nil
 }
 
-// orphanFault reports the sites that wait for an adoption.
-func (m *member) orphanFault() spool.Condition {
-	orphans, own := m.orphans(false), m.id.Get().NetworkID
+// HasForeign reports whether sites of another network contact this member.
+func (o *Orphans) HasForeign() bool {
+	return slices.ContainsFunc(o.list(false), func(v visitor) bool { return v.isForeign(o.cfg.NetworkID()) })
+}
+
+// Fault reports the sites that wait for an adoption.
+func (o *Orphans) Fault() spool.Condition {
+	orphans, own := o.list(false), o.cfg.Identity.Get().NetworkID
 	if len(orphans) == 0 {
 		return spool.Condition{}
 	}
@@ -173,21 +181,6 @@ func (m *member) orphanFault() spool.Condition {
 	return spool.Stuck("sites of another network with the same network key contact this member, and exchange no files with it: "+listVisitors(orphans),
 		"if this node replaces the only member of their network, run `bucket-relay sites adopt`. "+
 			"If that network still has a member, set network.join to it, stop this node, move its data_dir away and start it again")
-}
-
-// awaitsAdoption reports whether sites of another network contact this member.
-func (n *Network) awaitsAdoption() bool {
-	m, _ := n.parts()
-	return m != nil && slices.ContainsFunc(m.orphans(false), func(v visitor) bool { return v.isForeign(n.ID()) })
-}
-
-// AdoptionRemedy returns the remedy for a queue of an unknown collector while sites wait for an adoption.
-// Otherwise it returns "".
-func (l LoopbackCheck) AdoptionRemedy() string {
-	if !l.adoption() {
-		return ""
-	}
-	return "the files are kept; if this node replaces the only member of the collector's network, run `bucket-relay sites adopt`"
 }
 
 // listVisitors returns the first names for a message.

@@ -1,4 +1,4 @@
-package network
+package fleet
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
 
 // networkIDForm is the only form of a network id that gossip accepts.
@@ -22,22 +23,15 @@ var networkIDForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{1
 
 // serveAdopt records the tokens of the orphans, and then takes the id of their network. In that order, a site
 // that the request revokes never gets a table that it accepts.
-func (n *Network) serveAdopt(w http.ResponseWriter, r *admin.Request) error {
-	var req httpapi.SiteAdoption
-	if err := r.Decode(&req); err != nil {
+func (a Admin) serveAdopt(w http.ResponseWriter, r *admin.Request, req httpapi.SiteAdoption) error {
+	if err := a.Member.Confirm(r.Context()); err != nil {
 		return err
 	}
-	m, err := n.asMember()
-	if err != nil {
-		return err
-	}
-	if err := n.Confirm(r.Context()); err != nil {
-		return err
-	}
-	orphans := m.orphans(req.Network != "" && req.Network != n.ID())
-	out, err := planAdoption(req, orphans, n.ID())
+	own := a.Sites.cfg.NetworkID()
+	orphans := a.Orphans.list(req.Network != "" && req.Network != own)
+	out, err := planAdoption(req, orphans, own)
 	if err == nil && out.Replaces != "" {
-		err = m.checkNewID(out, req.Force)
+		err = a.Orphans.checkNewID(out, req.Force)
 	}
 	if err != nil {
 		return err
@@ -46,20 +40,20 @@ func (n *Network) serveAdopt(w http.ResponseWriter, r *admin.Request) error {
 		return admin.WriteJSON(w, out)
 	}
 	for i, v := range orphans {
-		if err := n.recordOrphan(r.Context(), m, v, out.Sites[i].Revoked); err != nil {
+		if err := a.recordOrphan(r.Context(), v, out.Sites[i].Revoked); err != nil {
 			return fmt.Errorf("record the token of %s: %w", v.name(), err)
 		}
 		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked)
 	}
 	if out.Replaces != "" {
-		if err := m.peer.Adopt(r.Context(), out.Network); errors.Is(err, consensus.ErrNotAlone) {
+		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network); errors.Is(err, consensus.ErrNotAlone) {
 			return errNotAlone
 		} else if err != nil {
-			return apiError(err)
+			return apierror.From(err)
 		}
 		r.ChangeLog().Info("network id changed by request", "network_id", out.Network, "previous", out.Replaces)
 	}
-	_ = n.Confirm(r.Context()) // the changes are committed, and reach this member in any case
+	_ = a.Member.Confirm(r.Context()) // the changes are committed, and reach this member in any case
 	return admin.WriteJSON(w, out)
 }
 
@@ -123,18 +117,18 @@ func checkStated(orphans []visitor, chosen, own string) error {
 var errNotAlone = httpapi.Problemf(httpapi.ErrConflict, "only a network with one member can take another id; remove the other members, and let them join again afterwards")
 
 // checkNewID returns ErrConflict if a new network id would split a network or lock sites out.
-func (m *member) checkNewID(plan httpapi.AdoptedSites, force bool) error {
-	isOther := func(one membership.Member) bool { return one.NodeID != m.id.Get().NodeID && one.Reachable() }
-	if len(m.peer.Servers()) > 1 || slices.ContainsFunc(m.pool.Members(), isOther) {
+func (o *Orphans) checkNewID(plan httpapi.AdoptedSites, force bool) error {
+	isOther := func(one membership.Member) bool { return one.NodeID != o.cfg.Identity.Get().NodeID && one.Reachable() }
+	if len(o.cfg.Raft.Servers()) > 1 || slices.ContainsFunc(o.cfg.Gossip.Members(), isOther) {
 		return errNotAlone
 	}
-	for _, r := range m.pool.Refusals() {
+	for _, r := range o.cfg.Gossip.Refusals() {
 		if r.Foreign {
 			return httpapi.Problemf(httpapi.ErrConflict, "member %s of another network is running, and two networks must never have one id; "+
 				"set network.join to %s, stop this node, move its data_dir away and start it again", cmp.Or(r.Name, r.Address), r.Address)
 		}
 	}
-	if current := m.ownSites(plan.Replaces); len(current) > 0 && !force {
+	if current := o.ownSites(plan.Replaces); len(current) > 0 && !force {
 		return httpapi.Problemf(httpapi.ErrConflict, "these sites use this member's current network, and would reject the member afterwards: %s; add --force to continue without them",
 			listVisitors(current))
 	}
@@ -143,11 +137,11 @@ func (m *member) checkNewID(plan httpapi.AdoptedSites, force bool) error {
 
 // ownSites returns the sites that use the network own. A site that has not polled lately counts if it is in the list
 // of sites and its token has a record.
-func (m *member) ownSites(own string) []visitor {
-	now, view := time.Now(), m.peer.FSM().View()
-	found := m.visitors.recent(now, func(v visitor) bool { return v.Network == own })
-	for _, s := range m.sites.List() {
-		if !s.Revoked && view.HasToken(s.Token) && now.Sub(m.visitors.get(s.Token).at) >= visitLifetime {
+func (o *Orphans) ownSites(own string) []visitor {
+	now, view := time.Now(), o.cfg.Raft.FSM().View()
+	found := o.visitors.recent(now, func(v visitor) bool { return v.Network == own })
+	for _, s := range o.sites.List() {
+		if !s.Revoked && view.HasToken(s.Token) && now.Sub(o.visitors.get(s.Token).at) >= visitLifetime {
 			found = append(found, visitor{Visit: Visit{Grant: fsm.Grant{Site: s.Name}}})
 		}
 	}
@@ -155,21 +149,21 @@ func (m *member) ownSites(own string) []visitor {
 }
 
 // recordOrphan stores the records that an orphan's token lacks, and revokes the token if revoke is set.
-func (n *Network) recordOrphan(ctx context.Context, m *member, v visitor, revoke bool) error {
-	if !m.peer.FSM().View().HasToken(v.Token.ID) {
+func (a Admin) recordOrphan(ctx context.Context, v visitor, revoke bool) error {
+	if !a.Sites.cfg.Raft.FSM().View().HasToken(v.Token.ID) {
 		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: "sites adopt"}
-		if err := n.PutToken(ctx, record); err != nil {
+		if err := a.Records.PutToken(ctx, record); err != nil {
 			return err
 		}
 	}
-	if _, granted := m.peer.FSM().View().Table.Grant(v.Token.ID); !granted && v.Grant.Site != "" && n.CheckGrantLevel() == nil {
+	if _, granted := a.Sites.cfg.Raft.FSM().View().Table.Grant(v.Token.ID); !granted && v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil {
 		v.Grant.Revision = min(v.Grant.Revision, 1) // the highest of a new grant; a site treats 0 as its invitation's rights
-		if err := n.PutGrants(ctx, []fsm.Grant{v.Grant}); err != nil {
+		if err := a.Records.PutGrants(ctx, []fsm.Grant{v.Grant}); err != nil {
 			return err
 		}
 	}
 	if !revoke {
 		return nil
 	}
-	return n.RevokeToken(ctx, v.Token.ID)
+	return a.Records.RevokeToken(ctx, v.Token.ID)
 }

@@ -1,0 +1,76 @@
+package fleet
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+const (
+	ownNetwork   = "00000000-0000-4000-8000-000000000001"
+	lostNetwork  = "00000000-0000-4000-8000-000000000002"
+	thirdNetwork = "00000000-0000-4000-8000-000000000003"
+)
+
+func visitOf(name, network string) Visit {
+	return Visit{Token: fsm.Token{ID: name, Scopes: []string{"send:c"}, ExpiresMS: 1 << 60}, Grant: fsm.Grant{Site: name}, Network: network}
+}
+
+func TestVisitsShowTheNetworkOfASite(t *testing.T) {
+	first, stated, long := visitOf("a", ""), visitOf("a", lostNetwork), visitOf("a", "")
+	long.IsLongPoll = true
+	for name, tc := range map[string]struct {
+		visits []Visit
+		want   string
+	}{
+		"a new site accepts the table":            {[]Visit{first, long}, ownNetwork},
+		"an older site rejects it":                {[]Visit{first, first}, ""},
+		"long polls were meant for a lost member": {[]Visit{long, long}, ""},
+		"a site states its network":               {[]Visit{long, stated}, lostNetwork},
+		"a site was reset":                        {[]Visit{stated, first, long}, ownNetwork},
+	} {
+		var vs visitors
+		now, all := time.Now(), func(visitor) bool { return true }
+		for _, visit := range tc.visits {
+			vs.record(visit, ownNetwork, now)
+		}
+		if got := vs.recent(now, all); len(got) != 1 || got[0].Network != tc.want {
+			t.Errorf("%s: got %+v, want the network %q", name, got, tc.want)
+		}
+		if got := vs.recent(now.Add(visitLifetime), all); len(got) != 0 {
+			t.Errorf("%s: the visit has not expired", name)
+		}
+	}
+}
+
+func TestAdoptionNeverGuessesTheNetwork(t *testing.T) {
+	for name, tc := range map[string]struct {
+		req    httpapi.SiteAdoption
+		stated []string
+		want   string
+		err    error
+	}{
+		"no site":                {want: ownNetwork},
+		"one site states it":     {stated: []string{"", lostNetwork}, want: lostNetwork},
+		"a late site":            {stated: []string{ownNetwork}, want: ownNetwork},
+		"only older sites":       {stated: []string{""}, err: httpapi.ErrConflict},
+		"two networks":           {stated: []string{lostNetwork, thirdNetwork}, err: httpapi.ErrConflict},
+		"the operator chooses":   {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{lostNetwork, thirdNetwork}, want: thirdNetwork},
+		"a wrong snapshot":       {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{"", lostNetwork}, err: httpapi.ErrConflict},
+		"the operator insists":   {req: httpapi.SiteAdoption{Network: thirdNetwork, Force: true}, stated: []string{lostNetwork}, want: thirdNetwork},
+		"a malformed id":         {req: httpapi.SiteAdoption{Network: "hub"}, err: httpapi.ErrInvalid},
+		"revoke an unknown site": {req: httpapi.SiteAdoption{Revoke: []string{"b"}}, stated: []string{lostNetwork}, err: httpapi.ErrNotFound},
+	} {
+		var orphans []visitor
+		for _, network := range tc.stated {
+			orphans = append(orphans, visitor{Visit: visitOf("a", network)})
+		}
+		got, err := planAdoption(tc.req, orphans, ownNetwork)
+		if !errors.Is(err, tc.err) || err == nil && (got.Network != tc.want || (got.Replaces != "") != (tc.want != ownNetwork)) {
+			t.Errorf("%s: got %+v, %v; want %q, %v", name, got, err, tc.want, tc.err)
+		}
+	}
+}

@@ -1,0 +1,185 @@
+package network
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/consensus"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// PutCollector registers a collector, and gives it a port if it has none.
+func (m *Member) PutCollector(ctx context.Context, cluster, id string, reg httpapi.Registration) (httpapi.Registered, error) {
+	if err := m.checkNotOrphan(ctx, fsm.ClusterName(cluster), fsm.CollectorID(id)); err != nil {
+		return httpapi.Registered{}, err
+	}
+	reg.Token = m.presentedToken(ctx, reg)
+	body := fsm.CollectorPut{
+		ID: fsm.CollectorID(id), Cluster: fsm.ClusterName(cluster), Node: reg.Node, Address: reg.Address, Port: reg.Port,
+		SkipPorts: reg.SkipPorts, PortStart: reg.PortStart, External: reg.External, Token: reg.Token,
+	}
+	if reg.External {
+		every, err := time.ParseDuration(reg.Heartbeat)
+		if err != nil || every < time.Second {
+			return httpapi.Registered{}, fmt.Errorf("%w: heartbeat %q: want at least 1s", httpapi.ErrInvalid, reg.Heartbeat)
+		}
+		body.EveryMS = every.Milliseconds()
+	}
+	if got, absorbed := m.sites.AbsorbHeartbeat(ctx, body); absorbed {
+		httpapi.TellIndex(ctx, got.Index)
+		return got, nil
+	}
+	if err := cmp.Or(m.checkNode(ctx, body), m.checkTunnel(body)); err != nil {
+		return httpapi.Registered{}, err
+	}
+	if err := m.replaceTokenless(ctx, body); err != nil {
+		return httpapi.Registered{}, err
+	}
+	return m.register(ctx, body, func(ctx context.Context, c *httpapi.Client) (httpapi.Registered, error) {
+		return c.PutCollector(ctx, cluster, id, reg)
+	})
+}
+
+// checkNotOrphan rejects a new collector of a site that does not use this network's table. Senders would otherwise
+// deliver the files of a mode-all cluster to only some of the collectors that the site's own network has.
+func (m *Member) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, id fsm.CollectorID) error {
+	token := m.host.ShownToken(ctx)
+	if _, listed := m.tables.newest().Clusters[cluster].Collector(id); token == "" || listed {
+		return nil
+	}
+	if m.networkID() == "" { // the write would wait for the first leader, and so bypass this check
+		return fmt.Errorf("%w: %w", httpapi.ErrNoLeader, errNoNetworkID)
+	}
+	return m.orphans.CheckAccepted(token, httpapi.SiteOf(ctx))
+}
+
+// presentedToken returns the id of the token to record with a collector. It returns "" if the token's
+// record may be missing or a member may be too old for the field, because the registration matters
+// more than the token id.
+func (m *Member) presentedToken(ctx context.Context, reg httpapi.Registration) string {
+	id := reg.Token
+	if !httpapi.Forwarded(ctx) {
+		id = m.host.ShownToken(ctx)
+	}
+	const level = fsm.LevelCollectorTokens
+	if m.CheckLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 || m.peer.Status().Role.InRaft() && lacksToken(m.peer.FSM().View(), m.tables.index(), id) {
+		return ""
+	}
+	return id
+}
+
+// lacksToken reports whether raft has no record of a token. A view that is behind the member's saved table is still
+// replaying the log and does not know yet. A site that registers then must not lose the token id of its collector.
+func lacksToken(view fsm.View, tableIndex uint64, id string) bool {
+	return view.Table.Index >= tableIndex && !view.HasToken(id)
+}
+
+// checkNode rejects a registration for an unknown node, because no uploader would send to that
+// collector. It skips external collectors, this node's own collectors, and forwarded requests,
+// which the forwarding node has checked.
+func (m *Member) checkNode(ctx context.Context, b fsm.CollectorPut) error {
+	if b.External || httpapi.Forwarded(ctx) || b.Node == m.id.Get().NodeID {
+		return nil
+	}
+	if old, known := m.peer.FSM().View().Table.Collector(b.ID); known && old.Node == b.Node {
+		return nil
+	}
+	hint := "GET /v1/members lists all node ids"
+	for _, one := range m.Members().Members {
+		if one.NodeID == b.Node {
+			return nil
+		}
+		if strings.EqualFold(one.Name, b.Node) {
+			hint = "the id of that node is " + one.NodeID
+		}
+	}
+	return fmt.Errorf("%w: the network has no node with the id %s: %s", httpapi.ErrInvalid, b.Node, hint)
+}
+
+// checkCluster rejects a registration that would take the id of a collector without a node from
+// another cluster. The caller cannot prove that it owns the id, so the move is allowed only at the
+// same address. Only the leader performs this check.
+func (m *Member) checkCluster(b fsm.CollectorPut) error {
+	if b.Node != "" || b.ID == "" || m.peer.Status().Role != consensus.RoleLeader {
+		return nil
+	}
+	table := m.peer.FSM().View().Table
+	if _, repeated := slices.BinarySearchFunc(table.Clusters[b.Cluster].Collectors, b.ID,
+		func(c fsm.Collector, id fsm.CollectorID) int { return cmp.Compare(c.ID, id) }); repeated {
+		return nil
+	}
+	old, known := table.Collector(b.ID)
+	if !known || old.Node != "" ||
+		strings.EqualFold(old.Address, b.Address) && (b.Port == 0 || b.Port == old.Port) {
+		return nil
+	}
+	return fmt.Errorf("%w: collector id %s belongs to %s in cluster %s; choose another id, or first run `bucket-relay collectors rm %[2]s`",
+		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster)
+}
+
+// checkTunnel validates a registration with the address of a tunnel. The first one in a network is
+// rejected until all raft servers support tunnels, because older members cannot send to the collector.
+// Later ones are not, because a server that is down would count as outdated.
+func (m *Member) checkTunnel(b fsm.CollectorPut) error {
+	node, tunneled := fsm.TunnelNode(b.Address)
+	if !tunneled {
+		return nil
+	}
+	if node != b.Node || !b.External {
+		return fmt.Errorf("%w: address %s is reserved for the tunnel of client node %s", httpapi.ErrInvalid, b.Address, node)
+	}
+	for _, cluster := range m.tables.newest().Clusters {
+		if slices.ContainsFunc(cluster.Collectors, fsm.Collector.Tunneled) {
+			return nil
+		}
+	}
+	if old := m.peer.Outdated(fsm.LevelFleet); len(old) > 0 {
+		return fmt.Errorf("%w: first upgrade %s", httpapi.ErrOutdated, strings.Join(old, ", "))
+	}
+	return m.CheckLeaderLevel(fsm.LevelFleet)
+}
+
+// replaceTokenless deletes the collector that a client node had before its first token, if the
+// leader is too old to hand it over.
+func (m *Member) replaceTokenless(ctx context.Context, b fsm.CollectorPut) error {
+	if httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || m.CheckLeaderLevel(fsm.LevelHandover) == nil {
+		return nil
+	}
+	table, _ := m.tables.get()
+	old, known := table.Collector(b.ID)
+	if !known || !isFirstToken(b, old) {
+		return nil
+	}
+	err := m.DeleteCollector(ctx, string(old.Cluster), string(old.ID))
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return nil // the local table is stale
+	}
+	return err
+}
+
+// register proposes a registration, locally or through the leader, and returns the result.
+func (m *Member) register(ctx context.Context, body fsm.CollectorPut,
+	call func(context.Context, *httpapi.Client) (httpapi.Registered, error)) (out httpapi.Registered, err error) {
+	if err := m.checkCluster(body); err != nil {
+		return httpapi.Registered{}, err
+	}
+	body.PortStart = cmp.Or(body.PortStart, m.cfg.Network.PortStart)
+	res, err := m.Write(ctx, body, func(ctx context.Context, c *httpapi.Client) (err error) {
+		out, err = call(ctx, c)
+		return err
+	})
+	if err != nil {
+		return httpapi.Registered{}, err
+	}
+	if out.ID == "" {
+		out = httpapi.Registered{ID: string(res.Collector.ID), Port: res.Collector.Port, Index: res.Index}
+	}
+	return out, nil
+}
