@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
@@ -42,8 +43,7 @@ func access() (httpapi.Access, error) {
 // collector on a client node, because that node could then impersonate the token's holder. It
 // presents a certificate instead, which a member issues for the token.
 // If alwaysTunnel is set, all connections pass through a gateway.
-func accessToCollectors(ctx context.Context, c *call, cluster string, alwaysTunnel bool) (httpapi.Access, error) {
-	member := c.node
+func accessToCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster string, alwaysTunnel bool) (httpapi.Access, error) {
 	text, identity, err := findIdentity()
 	if err != nil {
 		return httpapi.Access{}, err
@@ -56,9 +56,7 @@ func accessToCollectors(ctx context.Context, c *call, cluster string, alwaysTunn
 	if text != "" {
 		toMembers = tokenAccess(text, identity, nil, nil)
 	}
-	if toMembers.Route, err = proxyRoute(c.cmd); err != nil {
-		return httpapi.Access{}, err
-	}
+	toMembers.Route = proxy
 	route := (&tunnel.Dialer{Servers: via.servers, Access: toMembers, Always: via.always}).Dial
 	if text == "" && via.always {
 		return httpapi.Access{}, fmt.Errorf("the node sends through a tunnel, which needs a token; set %s to its network.token_file and add --addr %s", tokenVar, member.Addr())

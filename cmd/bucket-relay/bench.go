@@ -17,11 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 )
 
-func newBench() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "bench [--dir DIR]",
-		Short: "Benchmark a relay against a local copy on the same disk",
-		Long: `Measure how fast files move through a relay on this machine, and compare the
+const benchHelp = `Measure how fast files move through a relay on this machine, and compare the
 result with the limit: the fastest equally durable copy within one process
 (create, write, sync, rename, sync the directory, remove the source).
 
@@ -64,7 +60,23 @@ After SIGINT or SIGTERM, the command cleans up and exits with code 1.
 
 Some virtual machines have a root file system without a journal, which creates
 files slowly for a minute after many were deleted. To avoid this, use --ext4 or
---xfs, which mount a journaled image under --dir on a loop device.`,
+--xfs, which mount a journaled image under --dir on a loop device.`
+
+// benchFlags is the command line of bench.
+type benchFlags struct {
+	cfg             bench.Config
+	names           []string
+	scale           float64
+	quick, markdown bool
+	ext4, xfs       string
+}
+
+func newBench(version string) *cobra.Command {
+	var o benchFlags
+	cmd := &cobra.Command{
+		Use:   "bench [--dir DIR]",
+		Short: "Benchmark a relay against a local copy on the same disk",
+		Long:  benchHelp,
 		Example: `  bucket-relay bench --quick
   bucket-relay bench --dir /srv/gateway --workload small,latency
   bucket-relay bench --workload small,large --key
@@ -73,54 +85,56 @@ files slowly for a minute after many were deleted. To avoid this, use --ext4 or
   sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
 	}
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
-	cfg := bench.Config{Binary: self, Version: thisBuild().Version}
-	cmd.Flags().StringVar(&cfg.Dir, "dir", "", "directory on the disk to measure (default: $TMPDIR)")
-	names := cmd.Flags().StringSlice("workload", []string{"small", "medium", "large", "latency", "queue"}, "comma-separated workloads to measure")
-	cmd.Flags().IntVar(&cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
-	scale := cmd.Flags().Float64("scale", 1, "multiply the number of files, or the size of the large file, by this factor")
+	o.cfg = bench.Config{Binary: self, Version: version}
+	cmd.Flags().StringVar(&o.cfg.Dir, "dir", "", "directory on the disk to measure (default: $TMPDIR)")
+	cmd.Flags().StringSliceVar(&o.names, "workload", []string{"small", "medium", "large", "latency", "queue"}, "comma-separated workloads to measure")
+	cmd.Flags().IntVar(&o.cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
+	cmd.Flags().Float64Var(&o.scale, "scale", 1, "multiply the number of files, or the size of the large file, by this factor")
 	cmd.Flags().Bool("drain", true, "no effect: the backlog is always drained")
-	quick := cmd.Flags().Bool("quick", false, "use fewer and smaller files, and one run")
-	ext4 := cmd.Flags().String("ext4", "", "measure on an ext4 image of this size, such as 8GiB; needs root and Linux")
-	xfs := cmd.Flags().String("xfs", "", "like --ext4, with an XFS image")
-	cmd.Flags().StringVar(&cfg.ProfileDir, "profile", "", "write a CPU profile of each node and run to this directory")
-	cmd.Flags().BoolVar(&cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
-	cmd.Flags().Uint64Var(&cfg.Seed, "seed", 1, "seed for the random file content")
-	markdown := cmd.Flags().Bool("markdown", false, "print the table as Markdown")
+	cmd.Flags().BoolVar(&o.quick, "quick", false, "use fewer and smaller files, and one run")
+	cmd.Flags().StringVar(&o.ext4, "ext4", "", "measure on an ext4 image of this size, such as 8GiB; needs root and Linux")
+	cmd.Flags().StringVar(&o.xfs, "xfs", "", "like --ext4, with an XFS image")
+	cmd.Flags().StringVar(&o.cfg.ProfileDir, "profile", "", "write a CPU profile of each node and run to this directory")
+	cmd.Flags().BoolVar(&o.cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
+	cmd.Flags().Uint64Var(&o.cfg.Seed, "seed", 1, "seed for the random file content")
+	cmd.Flags().BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
 	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
 	completeFlag(cmd, "dir", directories)
 	completeFlag(cmd, "profile", directories)
 	completeFlag(cmd, "workload", oneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog",
 		"processed", "processed-each", "retained"))
 	noCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
-	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
-		all := bench.Standard()
-		if *quick {
-			all = bench.Quick()
-		}
-		if *quick && !cmd.Flags().Changed("runs") {
-			cfg.Runs = 1
-		}
-		if cfg.Runs < 1 || cfg.Runs > 100 {
-			return usageError{fmt.Errorf("--runs %d: want 1 to 100", cfg.Runs)}
-		}
-		if c.json && *markdown {
-			return usageError{errors.New("give --json or --markdown, not both")}
-		}
-		if *ext4 != "" && *xfs != "" {
-			return usageError{errors.New("give --ext4 or --xfs, not both")}
-		}
-		if cfg.Workloads, err = bench.Pick(all, *names, *scale); err != nil {
-			return usageError{err}
-		}
-		size := *ext4
-		if cfg.Image = "ext4"; *xfs != "" {
-			cfg.Image, size = "xfs", *xfs
-		}
-		if cfg.ImageBytes, err = bench.ParseImageSize(size); err != nil {
-			return usageError{fmt.Errorf("--%s %q: %w", cfg.Image, size, err)}
-		}
-		return measure(ctx, c, cfg, *markdown)
-	})
+	return localCommand(cmd, o.run)
+}
+
+func (o *benchFlags) run(ctx context.Context, c *call) (err error) {
+	cfg, all := o.cfg, bench.Standard()
+	if o.quick {
+		all = bench.Quick()
+	}
+	if o.quick && !c.cmd.Flags().Changed("runs") {
+		cfg.Runs = 1
+	}
+	if cfg.Runs < 1 || cfg.Runs > 100 {
+		return badUsage(fmt.Errorf("--runs %d: want 1 to 100", cfg.Runs))
+	}
+	if c.json && o.markdown {
+		return badUsage(errors.New("give --json or --markdown, not both"))
+	}
+	if o.ext4 != "" && o.xfs != "" {
+		return badUsage(errors.New("give --ext4 or --xfs, not both"))
+	}
+	if cfg.Workloads, err = bench.Pick(all, o.names, o.scale); err != nil {
+		return badUsage(err)
+	}
+	size := o.ext4
+	if cfg.Image = "ext4"; o.xfs != "" {
+		cfg.Image, size = "xfs", o.xfs
+	}
+	if cfg.ImageBytes, err = bench.ParseImageSize(size); err != nil {
+		return badUsage(fmt.Errorf("--%s %q: %w", cfg.Image, size, err))
+	}
+	return measure(ctx, c, cfg, o.markdown)
 }
 
 // measure runs the benchmark and prints the report. An interrupt stops it cleanly. Further

@@ -63,9 +63,10 @@ written.`,
 	noCompletion(cmd, "unit", "prefix", "suffix")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkBucket(cfg); err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
-		return fillBuckets(cmd.Context(), cfg, cmd.InOrStdin(), cmd.ErrOrStderr())
+		cfg.OnError = errorPrinter(cmd.ErrOrStderr(), "bucket")
+		return fillBuckets(cmd.Context(), cfg, cmd.InOrStdin())
 	}
 	return cmd
 }
@@ -85,18 +86,17 @@ func checkBucket(cfg bucket.Config) error {
 }
 
 const (
-	maxLineBytes   = 16 << 20
-	readBytes      = 64 << 10 // size of one read
-	finalReadTime  = time.Second
-	finalTicks     = 40               // ticks in finalReadTime
-	quietTicks     = 4                // the input has ended if none arrives during this many final ticks
-	repeatInterval = 10 * time.Second // how long a repeated error is suppressed
+	maxLineBytes  = 16 << 20
+	readBytes     = 64 << 10 // size of one read
+	finalReadTime = time.Second
+	finalTicks    = 40 // ticks in finalReadTime
+	quietTicks    = 4  // the input has ended if none arrives during this many final ticks
 )
 
 // fillBuckets writes the lines of its input to time-sliced files. It reads until EOF, or for at
-// most finalReadTime after a signal.
-func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io.Writer) error {
-	cfg.Encode, cfg.OnError = bucket.Lines, errorPrinter(stderr, "bucket")
+// most finalReadTime after a signal. cfg.OnError must be set.
+func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader) error {
+	cfg.Encode = bucket.Lines
 	m, err := bucket.Open(cfg)
 	if err != nil {
 		return err
@@ -121,6 +121,9 @@ func fillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader, stderr io
 	}
 	return errors.Join(err, f.finish(ctx), m.Close())
 }
+
+// repeatInterval is how long a repeated error is suppressed.
+const repeatInterval = 10 * time.Second
 
 // errorPrinter returns a function that prints a running command's errors. It suppresses an error with
 // the same cause as the previous one for repeatInterval, because errors may repeat many times a second.

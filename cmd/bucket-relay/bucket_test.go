@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -21,7 +22,7 @@ func fillAll(t *testing.T, in io.Reader) (text, stderr string, err error) {
 	t.Helper()
 	dir := t.TempDir()
 	var errs bytes.Buffer
-	err = fillBuckets(t.Context(), bucket.Config{Dir: dir, Unit: 24 * time.Hour}, in, &errs)
+	err = fillBuckets(t.Context(), bucket.Config{Dir: dir, Unit: 24 * time.Hour, OnError: func(err error) { fmt.Fprintln(&errs, err) }}, in)
 	files, globErr := filepath.Glob(filepath.Join(dir, "[0-9]*.bucket")) // sorted by slot
 	if globErr != nil {
 		t.Fatal(globErr)

@@ -53,7 +53,7 @@ tests an archive directory on NFS or FUSE with a temporary file.`,
 		if err == nil {
 			account, err := cfg.ServiceAccount(ctx, *userName)
 			if err != nil {
-				return usageError{fmt.Errorf("--user: %w", err)}
+				return badUsage(fmt.Errorf("--user: %w", err))
 			}
 			obstacles = node.ObstaclesFor(ctx, cfg, account)
 			cfg.Warnings = append(cfg.Warnings, obstacles...)
@@ -143,7 +143,7 @@ func printCheck(c *call, cfg config.Config, obstacles int, err error) error {
 		"managed": managedDirectories(cfg),
 	})
 	if shown == nil && err != nil {
-		return usageError{errShown}
+		return badUsage(errShown)
 	}
 	return shown
 }

@@ -109,18 +109,18 @@ for a collector stay with that collector.`,
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		spec := httpapi.ClusterSpec{Key: *key}
 		if !slices.Contains([]string{"all", "one", "key", ""}, *mode) {
-			return usageError{fmt.Errorf("--mode %q: want all, one or key", *mode)}
+			return badUsage(fmt.Errorf("--mode %q: want all, one or key", *mode))
 		}
 		setMode(&spec.Mode, *mode)
 		if cmd.Flags().Changed("failover-after") {
 			after, err := parseFailover(*failover)
 			if err != nil {
-				return usageError{err}
+				return badUsage(err)
 			}
 			spec.FailoverAfter = after
 		}
 		if spec == (httpapi.ClusterSpec{}) {
-			return usageError{errors.New("nothing to set: give --mode, --key or --failover-after")}
+			return badUsage(errors.New("nothing to set: give --mode, --key or --failover-after"))
 		}
 		if err := c.node.SetCluster(ctx, c.args[0], spec); err != nil {
 			return err

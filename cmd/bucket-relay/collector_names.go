@@ -51,7 +51,7 @@ func loadDirectory(ctx context.Context, node *httpapi.Client) directory {
 // collector, it returns the argument as the id, because files may still wait for a removed collector.
 func (d directory) find(arg string) (cluster, id string, err error) {
 	if cluster, id, err = d.Resolve(arg, d.queues); err != nil {
-		return "", "", usageError{err}
+		return "", "", badUsage(err)
 	}
 	return cluster, cmp.Or(id, arg), nil
 }
@@ -87,7 +87,7 @@ func (d directory) findQueue(arg string, queues []string) (string, error) {
 	cluster, id, err := d.Resolve(arg, queues)
 	switch {
 	case err != nil:
-		return "", usageError{err}
+		return "", badUsage(err)
 	case id == "":
 		return "", nil
 	}

@@ -9,12 +9,11 @@ import (
 )
 
 func TestDeadLettersNameTheirCollectorOrInbox(t *testing.T) {
-	var out strings.Builder
-	printDead(&out, deadList{Dead: []httpapi.DeadFile{
+	f := mustServe(t, "GET /v1/dead", map[string][]httpapi.DeadFile{"dead": {
 		{ID: "1", Name: "a", At: time.Now(), Spool: "out", Collector: "p-1", CollectorName: "prices on shop-4", Reason: "too large"},
 		{ID: "2", Name: "b", At: time.Now(), Spool: "s-1", CollectorName: "sales on hq", Reason: "exit code 65"},
-	}}, false, false)
-	if got := out.String(); !strings.Contains(got, " out          prices on shop-4: too large\n") || !strings.Contains(got, " sales on hq  exit code 65\n") {
+	}})
+	if got := f.runAt(t, "dead", "ls").out; !strings.Contains(got, " out          prices on shop-4: too large\n") || !strings.Contains(got, " sales on hq  exit code 65\n") {
 		t.Errorf("got\n%s", got)
 	}
 }

@@ -68,7 +68,7 @@ func nodeCommand(cmd *cobra.Command, run func(context.Context, *call) error) *co
 	addProxyFlag(cmd)
 	return localCommand(cmd, func(ctx context.Context, c *call) (err error) {
 		if c.node, err = connect(cmd, *addr); err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		defer c.node.Close()
 		return run(ctx, c)

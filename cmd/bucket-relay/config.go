@@ -23,7 +23,7 @@ func configFlag(cmd *cobra.Command) *string {
 func loadConfigFile(path string) (config.Config, error) {
 	c, err := config.Load(path, os.Getenv, config.Overrides{})
 	if err == nil && c.File == "" {
-		return c, usageError{errors.New("--config FILE is required")}
+		return c, badUsage(errors.New("--config FILE is required"))
 	}
 	return c, err
 }

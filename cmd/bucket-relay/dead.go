@@ -185,7 +185,7 @@ func deadFlags(cmd *cobra.Command) *httpapi.DeadFilter {
 // completeFilter checks the name pattern, and replaces the names of collectors with ids.
 func completeFilter(ctx context.Context, c *call, f *httpapi.DeadFilter) error {
 	if _, err := path.Match(f.Name, ""); err != nil {
-		return usageError{fmt.Errorf("--name %q: %w", f.Name, err)}
+		return badUsage(fmt.Errorf("--name %q: %w", f.Name, err))
 	}
 	cluster, _ := httpapi.CutCollectorArgument(f.Spool)
 	if f.Collector == "" && cluster == "" {
@@ -224,11 +224,11 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		switch {
 		case *all && len(c.args) > 0:
-			return usageError{errors.New("give ids or --all, not both")}
+			return badUsage(errors.New("give ids or --all, not both"))
 		case !*all && isFiltered(*filter):
-			return usageError{errors.New("filter flags require --all")}
+			return badUsage(errors.New("filter flags require --all"))
 		case !*all && len(c.args) == 0:
-			return usageError{errors.New("give the ids from 'bucket-relay dead ls', or --all")}
+			return badUsage(errors.New("give the ids from 'bucket-relay dead ls', or --all"))
 		}
 		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
@@ -272,7 +272,7 @@ func requireYes(ctx context.Context, c *call, all bool, filter httpapi.DeadFilte
 			files = countFiles(list.Dead)
 		}
 	}
-	return usageError{fmt.Errorf("this would remove %s%s permanently; add --yes to confirm", bound, console.Count(files, "file", "files"))}
+	return badUsage(fmt.Errorf("this would remove %s%s permanently; add --yes to confirm", bound, console.Count(files, "file", "files")))
 }
 
 // run sends one request per filter and sums the responses.

@@ -19,13 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/each"
 )
 
-func newEach() *cobra.Command {
-	var cfg each.Config
-	var to destinationFlags
-	cmd := &cobra.Command{
-		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
-		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
-		Long: `Run a command for each file that arrives in an inbox, until a signal stops it.
+const eachHelp = `Run a command for each file that arrives in an inbox, until a signal stops it.
 No running node is required.
 
 {} is replaced by the path of the file, which ends in the file's own name.
@@ -86,7 +80,15 @@ RELAY_NAME and the output use the name without its number.
 ` + eachToHelp + `
 
 After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
-signal terminates them. An attempt that is terminated this way does not count.`,
+signal terminates them. An attempt that is terminated this way does not count.`
+
+func newEach() *cobra.Command {
+	var cfg each.Config
+	var to destinationFlags
+	cmd := &cobra.Command{
+		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
+		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
+		Long:  eachHelp,
 		Example: `  bucket-relay each /srv/orders/in -- import-order {}
   bucket-relay each /srv/in --out /srv/out -- jq -c .items
   bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
@@ -99,7 +101,7 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 				return nil
 			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
-				return usageError{errors.New("give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order {}")}
+				return badUsage(errors.New("give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order {}"))
 			}
 			return nil
 		},
@@ -122,14 +124,14 @@ signal terminates them. An attempt that is terminated this way does not count.`,
 		cfg.Inbox, cfg.Command = c.args[0], c.args[1:]
 		server, err := to.open()
 		if err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		if server != nil {
 			defer func() { _ = server.Close() }() // all uploads have ended
 			cfg.To = server
 		}
 		if err := cfg.Validate(); err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		return runEach(ctx, c, cfg)
 	})

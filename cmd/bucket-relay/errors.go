@@ -19,6 +19,15 @@ import (
 // usageError is an invalid command line or configuration. It causes exit code 2.
 type usageError struct{ err error }
 
+// badUsage marks an error as an invalid command line or configuration, which causes exit code 2.
+func badUsage(err error) error { return usageError{err} }
+
+// isUsage reports whether an error describes an invalid command line or configuration.
+func isUsage(err error) bool {
+	_, is := errors.AsType[usageError](err)
+	return is
+}
+
 // Error returns the message of the cause.
 func (e usageError) Error() string { return e.err.Error() }
 
@@ -31,6 +40,9 @@ type exitError struct {
 	code int
 }
 
+// withExitCode returns an error that ends the command with the given exit code.
+func withExitCode(err error, code int) error { return exitError{err, code} }
+
 // Unwrap returns the cause.
 func (e exitError) Unwrap() error { return e.error }
 
@@ -41,10 +53,9 @@ var errShown = errors.New("already shown")
 func report(w io.Writer, cmd *cobra.Command, err error) int {
 	code := 1
 	problems, invalidConfig := errors.AsType[config.Problems](err)
-	if _, usage := errors.AsType[usageError](err); usage || invalidConfig {
+	if isUsage(err) || invalidConfig {
 		code = 2
 	}
-	_, searchFailed := errors.AsType[searchError](err)
 	switch {
 	case errors.Is(err, errShown):
 	case invalidConfig:
@@ -58,9 +69,6 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 	}
 	if own, ok := errors.AsType[exitError](err); ok {
 		return own.code
-	}
-	if searchFailed {
-		return 2
 	}
 	return code
 }
@@ -97,10 +105,3 @@ func explain(err error) string {
 	}
 	return err.Error()
 }
-
-// searchError is an error that keeps the command trace from searching for a file. It causes exit
-// code 2, as in grep.
-type searchError struct{ error }
-
-// Unwrap returns the cause.
-func (e searchError) Unwrap() error { return e.error }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -110,4 +111,14 @@ func (o outcome) checkStderr(t *testing.T, fragments ...string) {
 			t.Errorf("standard error lacks %q:\n%s", w, o.err)
 		}
 	}
+}
+
+// mustServe returns a node that responds to one request with a document.
+func mustServe[T any](t *testing.T, request string, document T) *fakeNode {
+	t.Helper()
+	text, err := json.Marshal(document)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newFakeNode(t, map[string][]string{request: {string(text)}})
 }

@@ -114,19 +114,19 @@ func newFetch() *cobra.Command {
 
 func (o *fetchFlags) run(ctx context.Context, c *call) error {
 	if err := o.parse(c.cmd.Flags(), c.args[0]); err != nil {
-		return usageError{err}
+		return badUsage(err)
 	}
 	if o.retire {
 		return fetchExit(o.retireSource(ctx, c))
 	}
 	source, err := o.server.openSource(c.args[0])
 	if err != nil {
-		return usageError{err}
+		return badUsage(err)
 	}
 	defer func() { _ = source.Close() }() // all requests have ended
 	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
 	if err := errors.Join(rejectWildcards(c.args[0]), o.cfg.Validate()); err != nil {
-		return usageError{err}
+		return badUsage(err)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
 	defer stop()
@@ -149,14 +149,14 @@ func (o *fetchFlags) run(ctx context.Context, c *call) error {
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted; the next run continues where this one has stopped")
 	case err == nil && summary.Failed+summary.Dead > 0 && !isService:
-		return exitError{errShown, exitFilesFailed}
+		return withExitCode(errShown, exitFilesFailed)
 	}
 	return fetchExit(err)
 }
 
 func fetchExit(err error) error {
 	if errors.Is(err, spool.ErrLocked) {
-		return exitError{err, exitAlreadyRunning}
+		return withExitCode(err, exitAlreadyRunning)
 	}
 	return err
 }
@@ -212,7 +212,7 @@ func parseFetchSchedule(text string) (func(time.Time) time.Time, error) {
 // retireSource retires a fetcher. The URL that `spools` prints needs no credentials, which may be gone by now.
 func (o *fetchFlags) retireSource(ctx context.Context, c *call) error {
 	if o.cfg.Out == "" {
-		return usageError{errors.New("--out is missing: specify the fetcher's outbox")}
+		return badUsage(errors.New("--out is missing: specify the fetcher's outbox"))
 	}
 	location := c.args[0]
 	if source, err := o.server.openSource(location); err == nil {

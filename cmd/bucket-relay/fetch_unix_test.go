@@ -51,7 +51,7 @@ func TestFetchOnce(t *testing.T) {
 	}
 	step(0, `^moved a.csv to done on the server\n$`, `1 removed from the server`, "--once", "--exclude", "*.txt", "--move-to", "done")
 	s.Put(t, "bad\x1b[2J\nname", "4")
-	step(exitFilesFailed, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
+	step(3, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
 		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
 }
 
@@ -153,7 +153,7 @@ func TestDeadLettersOfFetch(t *testing.T) {
 		}
 		return stdout.String()
 	}
-	records := step(exitFilesFailed, `(?s)a.csv: kept as a dead letter: .*, 2 dead letters in`, fetchFromSFTP(s, out, "--once", "--json")...)
+	records := step(3, `(?s)a.csv: kept as a dead letter: .*, 2 dead letters in`, fetchFromSFTP(s, out, "--once", "--json")...)
 	ids := map[string]string{}
 	for line := range strings.Lines(records) {
 		var r fetch.Result

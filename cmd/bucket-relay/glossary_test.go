@@ -72,18 +72,20 @@ func TestGlossaryDefinesPrintedWords(t *testing.T) {
 
 func TestGlossaryDefinesTheLinesOfStatus(t *testing.T) {
 	t.Parallel()
-	var printed strings.Builder
-	printStatus(&printed, httpapi.Status{
+	printed := mustServe(t, "GET /v1/status", httpapi.Status{
 		Version: "1", NodeID: "id", Name: "n1", NetworkID: "id", Role: httpapi.RoleLeader, Leader: "n1", Warnings: []string{"text"},
 		Doors:    httpapi.Doors{HTTPS: &httpapi.Certificate{}, PlainClients: []httpapi.PlainClient{{}}},
 		Tunnels:  []httpapi.TunnelStatus{{}},
 		Loading:  httpapi.Loading{NeedsRestart: []string{"http"}},
 		Pauses:   []httpapi.Pause{{}},
 		Standing: httpapi.Standing{Status: httpapi.StatusStuck, Remedy: "text"},
-	})
+	}).runAt(t, "status")
+	if printed.out == "" {
+		t.Fatalf("got %+v", printed)
+	}
 	const labelWidth = 8
 	defined := definedWords(t, "glossary.md#Lines of `status`")
-	for line := range strings.Lines(printed.String()) {
+	for line := range strings.Lines(printed.out) {
 		if label := strings.TrimSpace(line[:labelWidth]); !defined[label] {
 			t.Errorf("status prints the line %q, which the glossary does not define", label)
 		}

@@ -34,12 +34,12 @@ sends a file that was unreadable after its next scan, by default within 10 s.`,
 	}, func(_ context.Context, c *call) error {
 		user, err := setup.LookupUser(c.args[0])
 		if err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		dirs := make([]string, len(c.args)-1)
 		for i, arg := range c.args[1:] {
 			if dirs[i], err = localDir(arg); err != nil {
-				return usageError{err}
+				return badUsage(err)
 			}
 		}
 		grants, err := setup.Share(user, dirs...)

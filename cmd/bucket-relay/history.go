@@ -17,11 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func newHistory() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "history",
-		Short: "List the files that were delivered",
-		Long: `List the deliveries that all nodes have recorded, oldest first, with time, name,
+const historyHelp = `List the deliveries that all nodes have recorded, oldest first, with time, name,
 size, SHA-256, sender and collector. A file has one line for each collector that
 has published it. The sender is the caller that authenticated. Nodes
 that a sender merely names are shown as unverified.
@@ -48,93 +44,132 @@ may be metered. With --cluster, only the sites of that cluster count.
 
 Use --excel for a spreadsheet and --csv for a script. In both, a name that a
 spreadsheet would take for a formula, a number or a date gets a leading
-apostrophe. Use --json for the exact names.`,
+apostrophe. Use --json for the exact names.`
+
+// historyFlags is the command line of history.
+type historyFlags struct {
+	selected                         httpapi.HistoryFilter
+	period                           func() (since, until time.Time, err error)
+	wide                             *bool
+	allSites, asCSV, asExcel, strict bool
+}
+
+func newHistory() *cobra.Command {
+	var o historyFlags
+	cmd := &cobra.Command{
+		Use:   "history",
+		Short: "List the files that were delivered",
+		Long:  historyHelp,
 		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
   bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
   bucket-relay history --to shop-4 --since 7d
   bucket-relay history --outcome failed --since 24h
   bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
 	}
-	var f httpapi.HistoryFilter
-	period := periodFlags(cmd, "delivered")
-	cmd.Flags().StringVar(&f.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
-	cmd.Flags().StringVar(&f.Cluster, "cluster", "", "select deliveries to this cluster")
-	cmd.Flags().StringVar(&f.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
-	cmd.Flags().StringVar(&f.Outcome, "outcome", "", "select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
+	o.period = periodFlags(cmd, "delivered")
+	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&o.selected.Cluster, "cluster", "", "select deliveries to this cluster")
+	cmd.Flags().StringVar(&o.selected.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
+	cmd.Flags().StringVar(&o.selected.Outcome, "outcome", "", "select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
 	completeFlag(cmd, "outcome", cobra.FixedCompletions(httpapi.OutcomeFilters(), cobra.ShellCompDirectiveNoFileComp))
-	wide := wideFlag(cmd)
-	cmd.Flags().StringSliceVar(&f.Sites, "site", nil, "also query the site with this `name` (repeatable)")
-	allSites := cmd.Flags().Bool("all-sites", false, "query all sites that collect, however many there are")
-	asCSV := cmd.Flags().Bool("csv", false, "print the output as CSV")
-	asExcel := cmd.Flags().Bool("excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
-	strict := cmd.Flags().Bool("strict", false, "exit with code 1 if the list may be incomplete")
+	o.wide = wideFlag(cmd)
+	cmd.Flags().StringSliceVar(&o.selected.Sites, "site", nil, "also query the site with this `name` (repeatable)")
+	cmd.Flags().BoolVar(&o.allSites, "all-sites", false, "query all sites that collect, however many there are")
+	cmd.Flags().BoolVar(&o.asCSV, "csv", false, "print the output as CSV")
+	cmd.Flags().BoolVar(&o.asExcel, "excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
+	cmd.Flags().BoolVar(&o.strict, "strict", false, "exit with code 1 if the list may be incomplete")
 	completeFlag(cmd, "cluster", completeFromNode(clusterNames))
 	completeFlag(cmd, "to", completeFromNode(siteNames))
 	noCompletion(cmd, "match")
 	completeFlag(cmd, "site", completeFromNode(siteNames))
-	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
-		if f.Since, f.Until, err = period(); err != nil {
-			return err
+	return nodeCommand(cmd, o.run)
+}
+
+func (o *historyFlags) run(ctx context.Context, c *call) error {
+	f, err := o.filter(c)
+	if err != nil {
+		return err
+	}
+	table := &historyTable{w: c.stdout, wide: *o.wide}
+	out, err := o.writer(c, table)
+	if err != nil {
+		return err
+	}
+	isEmpty, withoutOutcome := true, 0
+	nodes, err := c.node.History(ctx, f, func(d httpapi.Delivery) error {
+		if isEmpty = false; d.Retained && d.Outcome == "" {
+			withoutOutcome++
 		}
-		if cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much
-			return usageError{errors.New("--to is empty")}
-		}
-		if cmd.Flags().Changed("outcome") && f.Outcome == "" {
-			return usageError{errors.New("--outcome is empty")}
-		}
-		if *allSites {
-			f.Sites = append(f.Sites, httpapi.AllSites)
-		}
-		if err := errors.Join(f.Check(), spool.CheckNoList(f.Match)); err != nil {
-			return usageError{err}
-		}
-		table := &historyTable{w: c.stdout, wide: *wide}
-		var out httpapi.HistoryWriter = table
-		switch {
-		case c.json && *asCSV:
-			return usageError{errors.New("--json and --csv cannot be combined")}
-		case c.json && *asExcel:
-			return usageError{errors.New("--json and --excel cannot be combined")}
-		case *asExcel:
-			out = httpapi.NewHistoryExcel(c.stdout)
-		case c.json:
-			out = httpapi.NewHistoryJSON(c.stdout)
-		case *asCSV:
-			out = httpapi.NewHistoryCSV(c.stdout)
-		}
-		isEmpty, withoutOutcome := true, 0
-		nodes, err := c.node.History(ctx, f, func(d httpapi.Delivery) error {
-			if isEmpty = false; d.Retained && d.Outcome == "" {
-				withoutOutcome++
-			}
-			return out.Add(d)
-		})
-		if errors.Is(err, httpapi.ErrNotFound) {
-			return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
-		}
-		for _, filter := range []string{"to", "outcome"} {
-			if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown parameter "+strconv.Quote(filter)) {
-				return fmt.Errorf("the node runs an older version that has no filter --%s; use --addr to query a newer node", filter)
-			}
-		}
-		if err != nil {
-			_ = table.flush() // the first error says why the list is incomplete
-			return err
-		}
-		err = out.End(nodes)
-		if isEmpty && f.Cluster != "" {
-			warnOfUnknownCluster(ctx, c, f.Cluster)
-		}
-		if isEmpty && f.To != "" {
-			warnOfUnknownReceiver(ctx, c, f.To)
-		}
-		if withoutOutcome > 0 {
-			fmt.Fprintf(c.stderr, "%s no outcome, which only the sender records; to query the sites that send, add --outcome any\n",
-				console.Count(withoutOutcome, "delivery shows", "deliveries show"))
-		}
-		printHistoryGaps(c.stderr, f, nodes)
-		return failUnless(!*strict || httpapi.CountGaps(nodes) == 0, err)
+		return out.Add(d)
 	})
+	if err != nil {
+		_ = table.flush() // the first error says why the list is incomplete
+		return explainOlderNode(err)
+	}
+	err = out.End(nodes)
+	if isEmpty && f.Cluster != "" {
+		warnOfUnknownCluster(ctx, c, f.Cluster)
+	}
+	if isEmpty && f.To != "" {
+		warnOfUnknownReceiver(ctx, c, f.To)
+	}
+	if withoutOutcome > 0 {
+		fmt.Fprintf(c.stderr, "%s no outcome, which only the sender records; to query the sites that send, add --outcome any\n",
+			console.Count(withoutOutcome, "delivery shows", "deliveries show"))
+	}
+	printHistoryGaps(c.stderr, f, nodes)
+	return failUnless(!o.strict || httpapi.CountGaps(nodes) == 0, err)
+}
+
+// filter checks the flags that select deliveries.
+func (o *historyFlags) filter(c *call) (f httpapi.HistoryFilter, err error) {
+	f = o.selected
+	if f.Since, f.Until, err = o.period(); err != nil {
+		return f, err
+	}
+	if c.cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much
+		return f, badUsage(errors.New("--to is empty"))
+	}
+	if c.cmd.Flags().Changed("outcome") && f.Outcome == "" {
+		return f, badUsage(errors.New("--outcome is empty"))
+	}
+	if o.allSites {
+		f.Sites = append(f.Sites, httpapi.AllSites)
+	}
+	if err := errors.Join(f.Check(), spool.CheckNoList(f.Match)); err != nil {
+		return f, badUsage(err)
+	}
+	return f, nil
+}
+
+// writer returns the writer for the chosen format, which is the table by default.
+func (o *historyFlags) writer(c *call, table *historyTable) (httpapi.HistoryWriter, error) {
+	switch {
+	case c.json && o.asCSV:
+		return nil, badUsage(errors.New("--json and --csv cannot be combined"))
+	case c.json && o.asExcel:
+		return nil, badUsage(errors.New("--json and --excel cannot be combined"))
+	case o.asExcel:
+		return httpapi.NewHistoryExcel(c.stdout), nil
+	case c.json:
+		return httpapi.NewHistoryJSON(c.stdout), nil
+	case o.asCSV:
+		return httpapi.NewHistoryCSV(c.stdout), nil
+	}
+	return table, nil
+}
+
+// explainOlderNode replaces the error of a node that lacks the history or one of its filters.
+func explainOlderNode(err error) error {
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
+	}
+	for _, filter := range []string{"to", "outcome"} {
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown parameter "+strconv.Quote(filter)) {
+			return fmt.Errorf("the node runs an older version that has no filter --%s; use --addr to query a newer node", filter)
+		}
+	}
+	return err
 }
 
 // warnOfUnknownCluster points out a likely typo. An unknown cluster is no error, because the history

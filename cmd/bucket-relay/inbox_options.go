@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // inboxOptionsHelp explains the options of --collect.
@@ -91,7 +92,7 @@ var optionEffects = map[string]string{
 func describeScopes(scopes []string, options config.OptionsByCluster) string {
 	words := slices.Clone(scopes)
 	for i, scope := range scopes {
-		if cluster, ok := strings.CutPrefix(scope, scopeCollect); ok {
+		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeCollect); ok {
 			words[i] = strings.Join(append([]string{scope}, options[cluster]...), ",")
 		}
 	}

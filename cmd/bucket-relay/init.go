@@ -45,7 +45,7 @@ the network key and starts the node.`,
 		if len(c.args) > 0 {
 			inv.Name = c.args[0]
 		} else if inv.Name, err = os.Hostname(); err != nil {
-			return usageError{fmt.Errorf("give the node a name, because the host name is unknown: %w", err)}
+			return badUsage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
 		}
 		if err := spools.addTo(&inv, localDir); err != nil {
 			return err

@@ -18,13 +18,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-func newInvite() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --replace | --member",
-		Short: "Create an invitation for a new site or member, or for a site's new device",
-		Long: `Create an invitation and print it on standard output, as one line. On the new
+const inviteHelp = `Create an invitation and print it on standard output, as one line. On the new
 machine, 'bucket-relay join' turns it into a working configuration.
 
 By default, the invitation is for a site: a client node that needs no open port.
@@ -56,7 +53,23 @@ member's machine, as a user who can read the key file.
 
 Keep an invitation as secret as a password. If standard output is a file, the
 command makes it private. To cancel all invitations and tokens of a site, run
-'bucket-relay sites revoke'.`,
+'bucket-relay sites revoke'.`
+
+// inviteFlags is the command line of invite.
+type inviteFlags struct {
+	spools                  *spoolFlags
+	servers                 []string
+	expires                 string
+	member, replace, dryRun bool
+	path                    func() string // of the configuration
+}
+
+func newInvite() *cobra.Command {
+	var o inviteFlags
+	cmd := &cobra.Command{
+		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --replace | --member",
+		Short: "Create an invitation for a new site or member, or for a site's new device",
+		Long:  inviteHelp,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
   bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
   bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
@@ -65,61 +78,63 @@ command makes it private. To cancel all invitations and tokens of a site, run
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	spools := addSpoolFlags(cmd)
+	o.spools = addSpoolFlags(cmd)
 	flags := cmd.Flags()
-	servers := flags.StringArray("server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
-	expires := flags.String("expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
-	member := flags.Bool("member", false, "invite a member instead of a site")
-	replace := flags.Bool("replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
-	dryRun := flags.Bool("dry-run", false, "with --replace, show what would change, and change nothing")
-	path := configPathFlag(cmd, "with --member, the configuration that names the key file", false)
+	flags.StringArrayVar(&o.servers, "server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
+	flags.StringVar(&o.expires, "expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
+	flags.BoolVar(&o.member, "member", false, "invite a member instead of a site")
+	flags.BoolVar(&o.replace, "replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "with --replace, show what would change, and change nothing")
+	o.path = configPathFlag(cmd, "with --member, the configuration that names the key file", false)
 	noCompletion(cmd, "server", "expires")
-	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		inv := setup.Invitation{Name: c.args[0]}
-		valid, err := parseLifetime(*expires)
-		switch {
-		case err != nil:
-			return usageError{fmt.Errorf("--expires %w", err)}
-		case *member && flags.Changed("expires"):
-			return usageError{errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key")}
-		case *member && *replace:
-			return usageError{errors.New("--replace applies only to a site; a new member replaces a stopped member of the same name by itself")}
-		case *dryRun && !*replace:
-			return usageError{errors.New("--dry-run applies only to --replace; any other invitation changes nothing that exists")}
-		case !*member && !*replace && len(spools.scopes()) == 0:
-			return usageError{errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member")}
+	return nodeCommand(cmd, o.run)
+}
+
+func (o *inviteFlags) run(ctx context.Context, c *call) error {
+	inv := setup.Invitation{Name: c.args[0]}
+	valid, err := parseLifetime(o.expires)
+	switch {
+	case err != nil:
+		return badUsage(fmt.Errorf("--expires %w", err))
+	case o.member && c.cmd.Flags().Changed("expires"):
+		return badUsage(errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key"))
+	case o.member && o.replace:
+		return badUsage(errors.New("--replace applies only to a site; a new member replaces a stopped member of the same name by itself"))
+	case o.dryRun && !o.replace:
+		return badUsage(errors.New("--dry-run applies only to --replace; any other invitation changes nothing that exists"))
+	case !o.member && !o.replace && len(o.spools.scopes()) == 0:
+		return badUsage(errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member"))
+	}
+	if inv.Servers, err = serverURLs(o.servers); err != nil {
+		return badUsage(err)
+	}
+	if err := o.spools.addTo(&inv, remoteDir); err != nil {
+		return err
+	}
+	members, err := describeNetwork(ctx, c, &inv)
+	if err != nil {
+		return err
+	}
+	if !o.dryRun {
+		protectOutput(c)
+	}
+	if o.replace {
+		req := httpapi.SiteReplacement{
+			Send: clustersOf(o.spools.send), Collect: clustersOf(o.spools.collect), Options: inv.Options,
+			Subdirectories: inv.Subdirectories, DryRun: o.dryRun,
 		}
-		if inv.Servers, err = serverURLs(*servers); err != nil {
-			return usageError{err}
+		if c.cmd.Flags().Changed("expires") {
+			req.Valid = valid.String()
 		}
-		if err := spools.addTo(&inv, remoteDir); err != nil {
-			return err
-		}
-		members, err := describeNetwork(ctx, c, &inv)
-		if err != nil {
-			return err
-		}
-		if !*dryRun {
-			protectOutput(c)
-		}
-		if *replace {
-			req := httpapi.SiteReplacement{
-				Send: clustersOf(spools.send), Collect: clustersOf(spools.collect), Options: inv.Options,
-				Subdirectories: inv.Subdirectories, DryRun: *dryRun,
-			}
-			if flags.Changed("expires") {
-				req.Valid = valid.String()
-			}
-			return inviteReplacement(ctx, c, inv, members, req)
-		}
-		if *member {
-			noteServersOfSites(ctx, c, inv.Name, members)
-			return inviteMember(c, inv, members, path())
-		}
-		return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
-			Scopes: spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !flags.Changed("expires"),
-			Options: inv.Options, Subdirectories: inv.Subdirectories,
-		})
+		return inviteReplacement(ctx, c, inv, members, req)
+	}
+	if o.member {
+		noteServersOfSites(ctx, c, inv.Name, members)
+		return inviteMember(c, inv, members, o.path())
+	}
+	return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
+		Scopes: o.spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !c.cmd.Flags().Changed("expires"),
+		Options: inv.Options, Subdirectories: inv.Subdirectories,
 	})
 }
 
@@ -351,10 +366,10 @@ func namedClusters(clusters []string) []string {
 // clusterScopes returns the scopes of a token that may send to and collect for the given clusters.
 func clusterScopes(send, collect []string) (scopes []string) {
 	for _, cluster := range send {
-		scopes = append(scopes, scopeSend+cluster)
+		scopes = append(scopes, keyring.ScopeSend+cluster)
 	}
 	for _, cluster := range collect {
-		scopes = append(scopes, scopeCollect+cluster)
+		scopes = append(scopes, keyring.ScopeCollect+cluster)
 	}
 	return scopes
 }

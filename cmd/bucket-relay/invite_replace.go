@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // replacementPreview is the JSON output of invite --replace --dry-run.
@@ -68,7 +69,7 @@ func inviteReplacement(ctx context.Context, c *call, inv setup.Invitation, membe
 	}
 	inv.Name, inv.Token, inv.Subdirectories = name, result.Token.Text, result.Request.Subdirectories
 	inv.Options = result.Request.Options
-	inv.Send, inv.Collect = namedClusters(clustersIn(scopes, scopeSend)), namedClusters(clustersIn(scopes, scopeCollect))
+	inv.Send, inv.Collect = namedClusters(clustersIn(scopes, keyring.ScopeSend)), namedClusters(clustersIn(scopes, keyring.ScopeCollect))
 	chooseSiteServers(c, &inv, members)
 	describeInvitation(c.stderr, inv, result.Request, *result.Token)
 	if len(result.Old.Tokens) > 0 {
@@ -96,7 +97,7 @@ func explainReplacement(ctx context.Context, c *call, name string, err error) er
 	return fmt.Errorf("the network has no site %q; 'bucket-relay sites' lists the sites; to invite a new site, omit --replace", name)
 }
 
-// clustersIn returns the clusters of the scopes of one kind, such as scopeSend.
+// clustersIn returns the clusters of the scopes of one kind, such as keyring.ScopeSend.
 func clustersIn(scopes []string, kind string) (clusters []string) {
 	for _, scope := range scopes {
 		if cluster, ok := strings.CutPrefix(scope, kind); ok {

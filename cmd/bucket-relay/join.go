@@ -63,7 +63,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 			return err
 		}
 		if err := checkJoinFlags(cmd, inv, *renew); err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		invitedInboxes, err := chooseDirectories(&inv, spools, *renew)
 		if err != nil {
@@ -89,21 +89,31 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 	})
 }
 
-// management decides whether a site opens directories for the clusters that it gets later.
+// management chooses whether a site opens directories for the clusters that it gets later.
 func (m *machine) management(c *call, p setup.Plan, optOut bool) setup.Management {
+	if optOut {
+		return setup.OptedOut
+	}
+	management, needsDir := defaultManagement(p, m.choices.Dir != "")
+	if needsDir {
+		fmt.Fprintln(c.stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")
+	}
+	return management
+}
+
+// defaultManagement decides whether a site that has not opted out is managed. needsDir reports that it is
+// unmanaged only because the operator has not chosen a base directory.
+func defaultManagement(p setup.Plan, isDirChosen bool) (m setup.Management, needsDir bool) {
 	isStandard := p.ConfigFile == serviceConfig || p.ConfigFile == userConfig()
 	managed := p
 	managed.Management = setup.Managed
 	switch {
-	case optOut:
-		return setup.OptedOut
-	case !m.force && p.IsConfigured() && !managed.IsConfigured(): // by an earlier version, or as in the next case
-		return setup.Unmanaged
-	case m.choices.Dir == "" && !isStandard && !p.UsesDir(): // the caller may have no access to the default
-		fmt.Fprintln(c.stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")
-		return setup.Unmanaged
+	case p.Existing != setup.Replace && p.IsConfigured() && !managed.IsConfigured(): // by an earlier version, or as in the next case
+		return setup.Unmanaged, false
+	case !isDirChosen && !isStandard && !p.UsesDir(): // the caller may have no access to the default
+		return setup.Unmanaged, true
 	}
-	return setup.Managed
+	return setup.Managed, false
 }
 
 // verify checks the machine and the servers, and sets the servers that the node will use.
@@ -169,7 +179,7 @@ func readInvitation(ctx context.Context, c *call) (setup.Invitation, error) {
 	if len(c.args) > 0 && c.args[0] != "-" {
 		f, err := os.Open(c.args[0])
 		if err != nil && secretRun.MatchString(c.args[0]) {
-			return setup.Invitation{}, usageError{fmt.Errorf("the argument is not a readable file (%w); %w", errors.Unwrap(err), errInvitationArgument)}
+			return setup.Invitation{}, badUsage(fmt.Errorf("the argument is not a readable file (%w); %w", errors.Unwrap(err), errInvitationArgument))
 		}
 		if err != nil {
 			return setup.Invitation{}, err

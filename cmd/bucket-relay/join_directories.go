@@ -41,16 +41,16 @@ func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
 	inv.Subdirectories = inv.Subdirectories || f.subdirectories
 	if err := f.takeOptions(inv); err != nil {
-		return usageError{err}
+		return badUsage(err)
 	}
 	if err := addSpools(&inv.Send, &inv.SendDirs, f.send, resolve); err != nil {
-		return usageError{fmt.Errorf("--send %w", err)}
+		return badUsage(fmt.Errorf("--send %w", err))
 	}
 	if err := addSpools(&inv.Collect, &inv.CollectDirs, f.collect, resolve); err != nil {
-		return usageError{fmt.Errorf("--collect %w", err)}
+		return badUsage(fmt.Errorf("--collect %w", err))
 	}
 	if err := inv.CheckNames(); err != nil {
-		return usageError{err}
+		return badUsage(err)
 	}
 	return nil
 }
@@ -105,8 +105,8 @@ func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
 	for _, scope := range f.scopes() {
 		verb, cluster, _ := strings.Cut(scope, ":")
 		if !slices.Contains(token.Scopes, scope) && !slices.Contains(token.Scopes, verb+":*") {
-			return usageError{fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s --replace'",
-				strings.Join(token.Scopes, " "), verb, inv.Name, shellWord(cluster))}
+			return badUsage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s --replace'",
+				strings.Join(token.Scopes, " "), verb, inv.Name, shellWord(cluster)))
 		}
 	}
 	return nil
@@ -199,7 +199,7 @@ func confirmSetup(ctx context.Context, c call) error {
 	answer, err := ask(ctx, &c, "Continue? [y/N] ")
 	switch {
 	case errors.Is(err, errNoAnswer):
-		return usageError{errors.New("not confirmed; add --yes to continue without a question; nothing was changed")}
+		return badUsage(errors.New("not confirmed; add --yes to continue without a question; nothing was changed"))
 	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
 		return errors.New("not confirmed; nothing was changed")
 	}

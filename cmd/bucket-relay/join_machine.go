@@ -18,9 +18,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
-
-// This file has the steps that init and join share.
 
 // The paths that the systemd unit uses.
 const (
@@ -37,8 +36,7 @@ An outbox MOVES its files. If it already has some, the command asks first.
 With --start, the command enables and starts the service, and waits until the
 node is ready. Without root or systemd, it starts a background process.`
 
-// configPathFlag adds --config. The function that it returns yields the path. Without the flag, that is the
-// service's configuration, unless an ordinary user has their own or is about to create it.
+// configPathFlag adds --config. The function that it returns yields the path.
 func configPathFlag(cmd *cobra.Command, usage string, creates bool) func() string {
 	path := cmd.Flags().String("config", "", usage+" ($BUCKET_RELAY_CONFIG; default: "+serviceConfig+", or ~/.config/bucket-relay/relay.yaml without root)")
 	completeFlag(cmd, "config", anyFiles)
@@ -46,12 +44,17 @@ func configPathFlag(cmd *cobra.Command, usage string, creates bool) func() strin
 		if given := cmp.Or(*path, os.Getenv("BUCKET_RELAY_CONFIG")); given != "" || cmd.Flags().Changed("config") {
 			return given
 		}
-		own := userConfig()
-		if _, err := os.Stat(own); own != "" && (err == nil || creates && !ownsDir(filepath.Dir(serviceConfig))) {
-			return own
-		}
-		return serviceConfig
+		return defaultConfig(creates)
 	}
+}
+
+// defaultConfig returns the service's configuration, unless an ordinary user has their own or is about to create it.
+func defaultConfig(creates bool) string {
+	own := userConfig()
+	if _, err := os.Stat(own); own != "" && (err == nil || creates && !ownsDir(filepath.Dir(serviceConfig))) {
+		return own
+	}
+	return serviceConfig
 }
 
 // userConfig returns the default configuration of an ordinary user, or "" for root and for a user without a home.
@@ -108,16 +111,16 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 		p.Existing = setup.Replace
 	}
 	if p.ConfigFile == "" {
-		return p, usageError{errors.New("--config cannot be empty")}
+		return p, badUsage(errors.New("--config cannot be empty"))
 	}
 	if m.start && strings.HasSuffix(p.HTTP, ":0") {
-		return p, usageError{errors.New("--start needs a fixed port in --http")}
+		return p, badUsage(errors.New("--start needs a fixed port in --http"))
 	}
 	if p.Archive != "" && len(p.Send) == 0 {
-		return p, usageError{errors.New("--archive needs an outbox; add --send")}
+		return p, badUsage(errors.New("--archive needs an outbox; add --send"))
 	} else if p.Archive != "" {
 		if p.Archive, err = localDir(p.Archive); err != nil {
-			return p, usageError{fmt.Errorf("--archive: %w", err)}
+			return p, badUsage(fmt.Errorf("--archive: %w", err))
 		}
 	}
 	for _, path := range []*string{&p.ConfigFile, &p.Dir, &p.DataDir} {
@@ -125,33 +128,33 @@ func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (
 			*path, err = filepath.Abs(*path)
 		}
 		if err != nil {
-			return p, usageError{err}
+			return p, badUsage(err)
 		}
 	}
 	if p.Owner, err = setup.LookupOwner(m.user); err != nil {
-		return p, usageError{fmt.Errorf("--user: %w", err)}
+		return p, badUsage(fmt.Errorf("--user: %w", err))
 	}
 	if p.ConfigFile == serviceConfig && p.Owner != nil {
-		m.planService(ctx, &p)
+		m.useSystemd = planService(ctx, &p, m.user != "", m.start)
 	}
 	if p.Advertise == "" && (inv.IsMember() || !tunnel && len(inv.Collect) > 0) {
 		if p.Advertise, err = os.Hostname(); err != nil {
-			return p, usageError{fmt.Errorf("give --advertise, because the host name is unknown: %w", err)}
+			return p, badUsage(fmt.Errorf("give --advertise, because the host name is unknown: %w", err))
 		}
 	}
 	return p, nil
 }
 
 // planService chooses the user of a node with the service's configuration, and whether the unit runs it.
-func (m *machine) planService(ctx context.Context, p *setup.Plan) {
+func planService(ctx context.Context, p *setup.Plan, isUserChosen, starts bool) (useSystemd bool) {
 	hasUnit := hasServiceUnit(ctx)
-	if m.user == "" {
+	if !isUserChosen {
 		p.Owner = cmp.Or(p.PreviousOwner(), p.TreeOwner(), p.Owner)
 	}
-	m.useSystemd = m.start && hasUnit
-	if _, err := os.Stat("/etc/systemd/system"); err == nil && p.Owner.Name == setup.ServiceUser || hasUnit && (m.start || m.user == "" || hasDropIn()) {
+	if _, err := os.Stat("/etc/systemd/system"); err == nil && p.Owner.Name == setup.ServiceUser || hasUnit && (starts || !isUserChosen || hasDropIn()) {
 		p.DropIn = setup.DropInFile
 	}
+	return starts && hasUnit
 }
 
 func hasDropIn() bool {
@@ -164,6 +167,11 @@ func checkMachine(p setup.Plan) error {
 	if err := p.Check(); err != nil || p.Existing == setup.Renew {
 		return explainSetup(err, p)
 	}
+	return checkDataDir(p)
+}
+
+// checkDataDir returns an error if the data directory holds a node of another network.
+func checkDataDir(p setup.Plan) error {
 	dir := cmp.Or(p.DataDir, config.DefaultDataDir(os.Getenv, os.Geteuid()))
 	id, _ := datadir.ReadIdentity(filepath.Join(dir, datadir.IdentityFile)) // the node reports an unreadable identity
 	if id.NetworkID != "" && p.NetworkID != "" && id.NetworkID != p.NetworkID {
@@ -224,8 +232,11 @@ func (m *machine) apply(ctx context.Context, c *call, p setup.Plan) error {
 	var running *started
 	var startErr error
 	if m.start { // before the warnings, because systemd adjusts the data directory's owner
-		running, startErr = m.startNode(ctx, c, p, result)
-		result.Config.DataDir = m.dataDir(p, result)
+		how := launchOptions{useSystemd: m.useSystemd, offline: m.offline}
+		if running, startErr = startNode(ctx, p, result, how); startErr == nil && running.Condition.Status == spool.StatusStuck {
+			fmt.Fprintf(c.stderr, "warning: %s; %s\n", running.Condition.Reason, running.Condition.Remedy)
+		}
+		result.Config.DataDir = how.dataDir(p, result)
 	}
 	warnings := warningsFor(ctx, p, result.Config)
 	out := configured{

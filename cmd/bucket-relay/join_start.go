@@ -16,10 +16,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// This file implements --start for init and join.
+// launchOptions say how a node is started.
+type launchOptions struct {
+	useSystemd bool // start the unit instead of a background process
+	offline    bool // do not wait for the network
+}
 
 // startTimeout limits the wait for a started node.
 const startTimeout = time.Minute
@@ -30,6 +35,8 @@ type started struct {
 	Page  string `json:"page"`
 	PID   int    `json:"pid,omitempty"` // only without systemd
 	Log   string `json:"log,omitempty"` // only without systemd
+
+	Condition spool.Condition `json:"-"`
 }
 
 // hasServiceUnit reports whether systemd runs this machine and knows the unit.
@@ -42,13 +49,13 @@ func hasServiceUnit(ctx context.Context) bool {
 
 // startNode starts the configured node as the systemd service, or else as a background process, and
 // waits until it is ready. An offline node only has to respond.
-func (m *machine) startNode(ctx context.Context, c *call, p setup.Plan, r setup.Result) (*started, error) {
+func startNode(ctx context.Context, p setup.Plan, r setup.Result, o launchOptions) (*started, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	s := &started{Page: pageAddress(p)}
 	var stopped func() error
 	var err error
-	if m.useSystemd {
+	if o.useSystemd {
 		stopped, err = startService(ctx, len(r.Written) > 0)
 	} else {
 		stopped, err = s.startProcess(ctx, p, r)
@@ -58,11 +65,9 @@ func (m *machine) startNode(ctx context.Context, c *call, p setup.Plan, r setup.
 	}
 	var backoff retry.Backoff
 	for {
-		status, err := localStatus(ctx, p, m.dataDir(p, r))
-		if err == nil && (status.Ready || m.offline) {
-			if s.Ready = status.Ready; status.Status == "stuck" {
-				fmt.Fprintf(c.stderr, "warning: %s; %s\n", status.Why, status.Remedy)
-			}
+		status, err := localStatus(ctx, p, o.dataDir(p, r))
+		if err == nil && (status.Ready || o.offline) {
+			s.Ready, s.Condition = status.Ready, status.Condition()
 			return s, nil
 		} else if err == nil {
 			err = errors.New(status.Reason)
@@ -149,8 +154,8 @@ func (s *started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 }
 
 // dataDir returns the data directory of the started node.
-func (m *machine) dataDir(p setup.Plan, r setup.Result) string {
-	if m.useSystemd {
+func (o launchOptions) dataDir(p setup.Plan, r setup.Result) string {
+	if o.useSystemd {
 		return r.Config.DataDir
 	}
 	return processDataDir(p, r)

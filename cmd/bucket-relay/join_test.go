@@ -105,7 +105,10 @@ func TestJoinVerifiesTheServers(t *testing.T) {
 	server, dataDir := mustRunMember(t)
 	stranger, _ := mustRunMember(t)
 	t.Setenv("BUCKET_RELAY_DATA_DIR", dataDir)
-	var made invited
+	var made struct {
+		Invitation string `json:"invitation"`
+		TokenID    string `json:"token_id"`
+	}
 	if got := runLocal(t, "invite", "truck-17", "--send", "tracking", "--json", "--addr", server); json.Unmarshal([]byte(got.out), &made) != nil {
 		t.Fatalf("invite: %+v", got)
 	}

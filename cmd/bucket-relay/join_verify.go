@@ -24,16 +24,11 @@ func verifyServers(ctx context.Context, c *call, p setup.Plan) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	if p.Existing == setup.Renew { // the node keeps its servers
-		p.Fallbacks = nil
+	if access.Route, err = proxy.Route(p.Proxy); err != nil {
+		return nil, badUsage(fmt.Errorf("--proxy: %w", err))
 	}
 	fmt.Fprintf(c.stderr, "verifying %s\n", strings.Join(p.Servers, ", "))
-	servers, errs := make([]string, len(p.Servers)), make([]error, len(p.Servers))
-	var wg sync.WaitGroup
-	for i, server := range p.Servers {
-		wg.Go(func() { servers[i], errs[i] = findServer(ctx, access, server, p.Fallbacks[server]) })
-	}
-	wg.Wait()
+	servers, errs := findServers(ctx, access, p)
 	var failures []string
 	rejected := false
 	for i, err := range errs {
@@ -61,6 +56,20 @@ func verifyServers(ctx context.Context, c *call, p setup.Plan) ([]string, error)
 		fmt.Fprintf(c.stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
 	}
 	return servers, nil
+}
+
+// findServers verifies all servers of a plan at once. For each server, it returns the address to use and any error.
+func findServers(ctx context.Context, access httpapi.Access, p setup.Plan) ([]string, []error) {
+	if p.Existing == setup.Renew { // the node keeps its servers
+		p.Fallbacks = nil
+	}
+	servers, errs := make([]string, len(p.Servers)), make([]error, len(p.Servers))
+	var wg sync.WaitGroup
+	for i, server := range p.Servers {
+		wg.Go(func() { servers[i], errs[i] = findServer(ctx, access, server, p.Fallbacks[server]) })
+	}
+	wg.Wait()
+	return servers, errs
 }
 
 // findServer verifies a server. If that fails, it returns the first fallback that reaches a member.
@@ -96,7 +105,7 @@ func isRejection(err error) bool {
 const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +
 	"names other addresses. To configure the machine without a connection, use --offline."
 
-// invitedAccess returns the credentials in an invitation, with the route through the proxy.
+// invitedAccess returns the credentials in an invitation.
 func invitedAccess(p setup.Plan) (httpapi.Access, error) {
 	if p.IsMember() {
 		ring, err := keyring.ParseRing(p.Keys)
@@ -112,11 +121,7 @@ func invitedAccess(p setup.Plan) (httpapi.Access, error) {
 	if err != nil {
 		return httpapi.Access{}, err
 	}
-	access := tokenAccess(p.Token, identity, nil, nil)
-	if access.Route, err = proxy.Route(p.Proxy); err != nil {
-		return access, usageError{fmt.Errorf("--proxy: %w", err)}
-	}
-	return access, nil
+	return tokenAccess(p.Token, identity, nil, nil), nil
 }
 
 func verifyServer(ctx context.Context, access httpapi.Access, server string) error {

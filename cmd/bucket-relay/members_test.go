@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 const readyStatus = `{"node_id":"id-1","name":"n1","network_id":"net","role":"voter","ready":true}`
@@ -51,7 +53,11 @@ func TestMembersOfANodeThatIsNotInANetworkYet(t *testing.T) {
 	newFakeNode(t, answers()).runAt(t, "members").check(t, 0, "not in a network yet: forming: 1 of 3")
 
 	got := newFakeNode(t, answers()).runAt(t, "members", "--json")
-	var doc membersReport
+	var doc struct {
+		httpapi.Members
+		NetworkID string `json:"network_id"`
+		Reason    string `json:"reason"`
+	}
 	if err := json.Unmarshal([]byte(got.out), &doc); err != nil || got.code != 0 {
 		t.Fatalf("exit code %d, %v: %s", got.code, err, got.out)
 	}

@@ -54,7 +54,7 @@ authority, or give the node a certificate of your own with the setting https.`,
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		chosen, err := url.Parse("//" + *host)
 		if err != nil || chosen.Host != *host || *host != "" && chosen.Hostname() == "" {
-			return usageError{fmt.Errorf("--host %q: want a host or host:port, with an IPv6 address in brackets", *host)}
+			return badUsage(fmt.Errorf("--host %q: want a host or host:port, with an IPv6 address in brackets", *host))
 		}
 		to, err := url.Parse(c.node.Addr())
 		if err != nil {

@@ -49,7 +49,7 @@ if it matches only one queue.
 		change := httpapi.PauseChange{Kind: c.args[0], Name: c.args[1], Why: *why, By: currentUser()}
 		if cmd.Flags().Changed("for") {
 			if *span <= 0 {
-				return usageError{fmt.Errorf("--for %s: want a positive duration", *span)}
+				return badUsage(fmt.Errorf("--for %s: want a positive duration", *span))
 			}
 			change.For = span.String()
 		}

@@ -29,7 +29,7 @@ func periodFlags(cmd *cobra.Command, what string) func() (since, until time.Time
 		for flag, to := range map[string]*time.Time{"since": &since, "until": &until} {
 			if f := cmd.Flag(flag); f.Changed {
 				if *to, err = parseTime(f.Value.String(), now); err != nil {
-					return since, until, usageError{fmt.Errorf("--%s %q: %w", flag, f.Value, err)}
+					return since, until, badUsage(fmt.Errorf("--%s %q: %w", flag, f.Value, err))
 				}
 			}
 		}

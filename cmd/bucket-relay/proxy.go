@@ -37,6 +37,9 @@ func proxyRoute(cmd *cobra.Command) (dial.Route, error) {
 	return route, nil
 }
 
+// errNoGateway is returned if all connections should pass through a gateway, but none is known.
+var errNoGateway = errors.New("--tunnel needs a token, and the https:// address of a member in --addr")
+
 // gateways describes the members through which `send` reaches collectors.
 type gateways struct {
 	servers []string // https URLs; empty if none is known
@@ -55,7 +58,7 @@ func findGateways(ctx context.Context, node *httpapi.Client, always bool) (gatew
 		found = gateways{append(found.servers, t.Server), true}
 	}
 	if always && !found.always {
-		return found, usageError{errors.New("--tunnel needs a token, and the https:// address of a member in --addr")}
+		return found, errNoGateway
 	}
 	return found, nil
 }

@@ -17,6 +17,10 @@ func TestUnparsableProxyVariableStopsACommand(t *testing.T) {
 	if strings.Contains(got.err, "secret") || len(f.requests) > 0 {
 		t.Errorf("sent %q, and printed %s", f.requests, got.err)
 	}
+}
+
+func TestUnparsableProxyVariableStopsS3(t *testing.T) {
+	t.Setenv("HTTPS_PROXY", "shop:secret%@127.0.0.1:3128")
 	if _, err := new(s3Flags).config("s3://bucket"); !errors.Is(err, proxy.ErrSetting) {
 		t.Errorf("each --to: %v", err)
 	}

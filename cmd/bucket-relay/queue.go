@@ -136,10 +136,10 @@ func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 	if _, id, _ := d.Resolve(name, d.queues); id == "" {
 		d.CollectorNames = d.WithNamesOf(list.Queues)
 	} else if err := checkNameReuse(d, name, id, list.Queues); err != nil {
-		return httpapi.Queue{}, usageError{err}
+		return httpapi.Queue{}, badUsage(err)
 	}
 	if name, err = expandQueueName(d, name, namesOfQueues(list)); err != nil {
-		return httpapi.Queue{}, usageError{err}
+		return httpapi.Queue{}, badUsage(err)
 	}
 	var found []httpapi.Queue
 	for _, q := range list.Queues {
@@ -153,8 +153,8 @@ func findQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; 'bucket-relay queue ls' lists the queues, and --site selects a site's queues",
 			name, queueOwner(ctx, c, site))
 	case len(found) > 1:
-		return httpapi.Queue{}, usageError{fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
-			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool))}
+		return httpapi.Queue{}, badUsage(fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
+			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool)))
 	}
 	return found[0], nil
 }

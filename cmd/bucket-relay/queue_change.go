@@ -137,36 +137,8 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 	if err != nil {
 		return withLabel(err, queue.Queue, queue.Label())
 	}
-	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
-		console.Printable(queue.Label()), console.Printable(queue.Spool))
-	if q.site != "" {
-		what += " of site " + console.Printable(q.site)
-	} else if q.verb == "drop" { // other nodes have queues of the same name
-		what += " on " + queueOwner(ctx, c.node, "")
-	}
-	if change.To != "" {
-		what += " to " + console.Printable(known.queueLabel(change.To))
-	}
-	if found.Files > 0 && queue.OldestS > 0 {
-		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
-	}
-	if found.Delivered > 0 {
-		fmt.Fprintf(c.stderr, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
-			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
-	}
-	if found.AtStandIns > 0 {
-		fmt.Fprintf(c.stderr, "no move is needed for %s failed over to %s; the queue retains such files until they are processed\n",
-			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another collector")))
-	}
-	if queue.Ordered && q.verb == "move" && found.Files > 0 {
-		fmt.Fprintln(c.stderr, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
-		if change.To != "" {
-			fmt.Fprintln(c.stderr, "warning: the moved files arrive after any later files that the destination already has")
-		}
-	}
-	if !q.confirmed && found.Files > 0 {
-		fmt.Fprintln(c.stderr, "if another collector needs these files, use 'bucket-relay queue move' with --to instead")
-	}
+	what := q.describe(ctx, c, queue, found, known.queueLabel(change.To))
+	q.warn(c.stderr, queue, found)
 	if dryRun {
 		return show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
@@ -193,7 +165,51 @@ func (q *queueChange) run(ctx context.Context, c *call, queue httpapi.Queue, dry
 			return err
 		}
 	}
-	err = show(c, found, nil, func(w io.Writer, done httpapi.QueueChanged) {
+	return q.report(c, queue, found, shared)
+}
+
+// describe completes the sentence "This will". The argument "to" names the destination, if there is one.
+func (q *queueChange) describe(ctx context.Context, c *call, queue httpapi.Queue, found httpapi.QueueChanged, to string) string {
+	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
+		console.Printable(queue.Label()), console.Printable(queue.Spool))
+	if q.site != "" {
+		what += " of site " + console.Printable(q.site)
+	} else if q.verb == "drop" { // other nodes have queues of the same name
+		what += " on " + queueOwner(ctx, c.node, "")
+	}
+	if to != "" {
+		what += " to " + console.Printable(to)
+	}
+	if found.Files > 0 && queue.OldestS > 0 {
+		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
+	}
+	return what
+}
+
+// warn prints the consequences that the dry run has found.
+func (q *queueChange) warn(w io.Writer, queue httpapi.Queue, found httpapi.QueueChanged) {
+	if found.Delivered > 0 {
+		fmt.Fprintf(w, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
+			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
+	}
+	if found.AtStandIns > 0 {
+		fmt.Fprintf(w, "no move is needed for %s failed over to %s; the queue retains such files until they are processed\n",
+			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another collector")))
+	}
+	if queue.Ordered && q.verb == "move" && found.Files > 0 {
+		fmt.Fprintln(w, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
+		if q.to != "" {
+			fmt.Fprintln(w, "warning: the moved files arrive after any later files that the destination already has")
+		}
+	}
+	if !q.confirmed && found.Files > 0 {
+		fmt.Fprintln(w, "if another collector needs these files, use 'bucket-relay queue move' with --to instead")
+	}
+}
+
+// report prints the result. shared counts the files that the dry run expected to stay.
+func (q *queueChange) report(c *call, queue httpapi.Queue, found httpapi.QueueChanged, shared int) error {
+	err := show(c, found, nil, func(w io.Writer, done httpapi.QueueChanged) {
 		fmt.Fprintf(w, "%s %s", console.Count(done.Files, "file", "files"), q.past)
 		if done.Delivered > 0 {
 			fmt.Fprintf(w, ", %d of them already delivered", done.Delivered)
@@ -216,7 +232,7 @@ func targetOf(known directory, from httpapi.Queue, to string) (string, error) {
 		return queue, err
 	}
 	if _, _, ok := httpapi.CutQueueName(name); !ok || to == "" {
-		return "", usageError{fmt.Errorf("--to %q: want a collector of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster))}
+		return "", badUsage(fmt.Errorf("--to %q: want a collector of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster)))
 	}
 	return name, nil
 }
@@ -242,7 +258,7 @@ func confirm(ctx context.Context, c *call, files int, what string) error {
 	answer, err := ask(ctx, c, "This will permanently "+what+".\nType the number of files to confirm: ")
 	switch {
 	case errors.Is(err, errNoAnswer):
-		return usageError{fmt.Errorf("this would permanently %s; add --yes to confirm", what)}
+		return badUsage(fmt.Errorf("this would permanently %s; add --yes to confirm", what))
 	case err == nil && answer != strconv.Itoa(files):
 		return fmt.Errorf("%.20q is not %d; nothing was changed", answer, files)
 	}

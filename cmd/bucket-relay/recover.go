@@ -51,11 +51,11 @@ unless you give --force.`,
 	completeFlag(cmd, "data-dir", directories)
 	return localCommand(cmd, func(ctx context.Context, c *call) error {
 		if cfg.DataDir == "" {
-			return usageError{errors.New("--data-dir DIR is required")}
+			return badUsage(errors.New("--data-dir DIR is required"))
 		}
 		var err error
 		if cfg.DataDir, err = config.ExpandPath(cfg.DataDir, os.Getenv); err != nil {
-			return usageError{fmt.Errorf("--data-dir: %w", err)}
+			return badUsage(fmt.Errorf("--data-dir: %w", err))
 		}
 		cfg.DryRun = !*yes
 		found, err := node.Recover(ctx, cfg)
@@ -69,7 +69,7 @@ unless you give --force.`,
 		case err != nil:
 			return err
 		case !found.Done:
-			return usageError{fmt.Errorf("this would make %s the only voter of its network; add --yes to confirm", found.Name)}
+			return badUsage(fmt.Errorf("this would make %s the only voter of its network; add --yes to confirm", found.Name))
 		}
 		return nil
 	})

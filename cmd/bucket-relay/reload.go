@@ -43,7 +43,7 @@ SIGHUP also reloads the configuration, but reports the result only in the log.`,
 				fmt.Fprintln(c.stderr, console.Printable(m))
 			}
 			fmt.Fprintf(c.stderr, "%s: %s; nothing was changed\n", c.cmd.CommandPath(), console.Count(len(p.Mistakes), "error", "errors"))
-			return usageError{errShown}
+			return badUsage(errShown)
 		}
 		return failUnless(len(done.Failed) == 0, show(c, done, err, func(w io.Writer, done httpapi.Reloaded) {
 			if len(done.Changed)+len(done.Failed) > 0 {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,11 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-func newResend() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
-		Short: "Send archived files again",
-		Long: `Send files from the archives of a node's outboxes again, under their original
+const resendHelp = `Send files from the archives of a node's outboxes again, under their original
 names and oldest first. Run the command against the node that sent the files.
 The archive stays unchanged. Files that are not archived yet, because they wait
 for another collector or are dead letters there, are included. An ordered outbox
@@ -36,75 +33,100 @@ send to its cluster. Use --to to refill an inbox whose disk was lost.
 
 The command shows the number of files and asks before it sends them. Without a
 terminal, it requires --yes. It ends when the files are queued, and
-'bucket-relay spools' shows how many are left to deliver.`,
+'bucket-relay spools' shows how many are left to deliver.`
+
+// resendFlags is the command line of resend.
+type resendFlags struct {
+	selected    httpapi.Resend
+	period      func() (since, until time.Time, err error)
+	outbox      *string
+	dryRun, yes bool
+}
+
+func newResend() *cobra.Command {
+	var o resendFlags
+	cmd := &cobra.Command{
+		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
+		Short: "Send archived files again",
+		Long:  resendHelp,
 		Example: `  bucket-relay resend --since 7d --match stock.csv --dry-run
   bucket-relay resend --since 2026-07-01 --match '*.csv'
   bucket-relay resend --since 30d --to shop-4 --yes`,
 	}
-	var r httpapi.Resend
-	period := periodFlags(cmd, "archived")
-	cmd.Flags().StringVar(&r.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
-	cmd.Flags().StringVar(&r.To, "to", "", "send only to this `collector` (default: follow the rules)")
-	cmd.Flags().BoolVar(&r.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
-	outbox := outboxFlag(cmd, "use only this outbox's archive")
-	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be sent, and send nothing")
-	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	o.period = periodFlags(cmd, "archived")
+	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
+	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
+	o.outbox = outboxFlag(cmd, "use only this outbox's archive")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show how many files would be sent, and send nothing")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	completeFlag(cmd, "to", completeFromNode(completeCollectors))
 	noCompletion(cmd, "match")
-	return nodeCommand(cmd, func(ctx context.Context, c *call) (err error) {
-		if r.Since, r.Until, err = period(); err != nil {
+	return nodeCommand(cmd, o.run)
+}
+
+func (o *resendFlags) run(ctx context.Context, c *call) error {
+	r, recipient, err := o.request(ctx, c)
+	if err != nil {
+		return err
+	}
+	r.Spool, r.DryRun = *o.outbox, true
+	found, err := c.node.Resend(ctx, r, nil)
+	// Only the detail distinguishes the missing route of an older node from a missing o.outbox.
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
+		return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
+	}
+	if err != nil {
+		return err
+	}
+	printResendProblems(c.stderr, r, found)
+	what := describeResend(recipient, found)
+	switch {
+	case found.Files == 0:
+		return failUnless(o.dryRun, show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
+	case o.dryRun:
+		return show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
+	case o.yes:
+		fmt.Fprintf(c.stderr, "about to %s\n", what)
+	default:
+		if err := confirmResend(ctx, c, what); err != nil {
 			return err
 		}
-		for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
-			if f := cmd.Flag(flag); f.Changed && f.Value.String() == "" {
-				return usageError{fmt.Errorf("--%s is empty", flag)}
-			}
+	}
+	// An unarchived file that enters the archive from now on would fall outside the counted o.period.
+	if r.DryRun = false; found.Unarchived == 0 {
+		r.Until = found.Until
+	}
+	return resend(ctx, c, r, len(found.Problems))
+}
+
+// request checks the flags that select files. recipient is the name of the collector in --to.
+func (o *resendFlags) request(ctx context.Context, c *call) (r httpapi.Resend, recipient string, err error) {
+	r = o.selected
+	if r.Since, r.Until, err = o.period(); err != nil {
+		return r, "", err
+	}
+	for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
+		if f := c.cmd.Flag(flag); f.Changed && f.Value.String() == "" {
+			return r, "", badUsage(fmt.Errorf("--%s is empty", flag))
 		}
-		if r.Since.IsZero() {
-			return usageError{errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d")}
-		}
-		var recipient string
-		if r.To != "" {
-			known := loadDirectory(ctx, c.node)
-			queue, err := known.findQueue(r.To, known.queues)
-			if err != nil {
-				return err
-			}
-			recipient = cmp.Or(known.OfQueue(queue), r.To)
-			r.To = cmp.Or(queue, r.To)
-		}
-		if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
-			return usageError{err}
-		}
-		r.Spool, r.DryRun = *outbox, true
-		found, err := c.node.Resend(ctx, r, nil)
-		// Only the detail distinguishes the missing route of an older node from a missing outbox.
-		if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
-			return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
-		}
+	}
+	if r.Since.IsZero() {
+		return r, "", badUsage(errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d"))
+	}
+	if r.To != "" {
+		known := loadDirectory(ctx, c.node)
+		queue, err := known.findQueue(r.To, known.queues)
 		if err != nil {
-			return err
+			return r, "", err
 		}
-		printResendProblems(c.stderr, r, found)
-		what := describeResend(recipient, found)
-		switch {
-		case found.Files == 0:
-			return failUnless(*dryRun, show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
-		case *dryRun:
-			return show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
-		case *yes:
-			fmt.Fprintf(c.stderr, "about to %s\n", what)
-		default:
-			if err := confirmResend(ctx, c, what); err != nil {
-				return err
-			}
-		}
-		// An unarchived file that enters the archive from now on would fall outside the counted period.
-		if r.DryRun = false; found.Unarchived == 0 {
-			r.Until = found.Until
-		}
-		return resend(ctx, c, r, len(found.Problems))
-	})
+		recipient = cmp.Or(known.OfQueue(queue), r.To)
+		r.To = cmp.Or(queue, r.To)
+	}
+	if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
+		return r, "", badUsage(err)
+	}
+	return r, recipient, nil
 }
 
 // resend queues the files and shows the progress. The first few problems have been printed already.
@@ -177,7 +199,7 @@ func confirmResend(ctx context.Context, c *call, what string) error {
 	answer, err := ask(ctx, c, "This will "+what+".\nContinue? [y/N] ")
 	switch {
 	case errors.Is(err, errNoAnswer):
-		return usageError{fmt.Errorf("this would %s; add --yes to confirm", what)}
+		return badUsage(fmt.Errorf("this would %s; add --yes to confirm", what))
 	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
 		return errors.New("not confirmed; nothing was sent")
 	}

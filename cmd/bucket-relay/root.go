@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -36,7 +35,7 @@ func run(ctx context.Context, args []string, std streams) int {
 	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
 	root := newRoot()
 	if slices.ContainsFunc(args, setup.Contains) { // many errors would print the argument
-		return report(std.err, root, usageError{errInvitationArgument})
+		return report(std.err, root, badUsage(errInvitationArgument))
 	}
 	root.SetArgs(args)
 	root.SetIn(std.in)
@@ -75,11 +74,12 @@ Most other commands query a running node, by default the one on this machine.`,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs, // so that helpOrUnknown sees them
 	})
+	version := thisBuild().Version
 	for _, group := range []struct {
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{groupNode, "Configure and run a node:", []*cobra.Command{newInit(), newJoin(), newGrant(), newStart(), newReload(), newCheck(), newRoute(), newImport(), newBench(), newNotify()}},
+		{groupNode, "Configure and run a node:", []*cobra.Command{newInit(), newJoin(), newGrant(), newStart(version), newReload(), newCheck(), newRoute(), newImport(), newBench(version), newNotify()}},
 		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newHistory(), newResend(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach(), newFetch()}},
 		{groupNetwork, "Manage the network:", []*cobra.Command{
 			newStatus(), newPage(), newMembers(), newSites(), newHealth(), newClusters(), newCollectors(),
@@ -102,7 +102,7 @@ Most other commands query a running node, by default the one on this machine.`,
 		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+hasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
 			"{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}",
 		"[command] --help", "COMMAND --help").Replace(root.UsageTemplate()))
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return badUsage(err) })
 	return root
 }
 
@@ -121,14 +121,14 @@ func checkArgs(cmd *cobra.Command) {
 	}
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		err := check(cmd, args)
-		if _, isUsage := errors.AsType[usageError](err); err == nil || isUsage {
+		if err == nil || isUsage(err) {
 			return err
 		}
 		if cmd.HasSubCommands() { // the argument was taken for a subcommand
-			return usageError{err}
+			return badUsage(err)
 		}
 		_, takes, _ := strings.Cut(cmd.Use, " ")
-		return usageError{fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes))}
+		return badUsage(fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes)))
 	}
 }
 
@@ -143,5 +143,5 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		err = fmt.Errorf("%w; did you mean %s?", err, strings.Join(near, " or "))
 	}
-	return usageError{err}
+	return badUsage(err)
 }

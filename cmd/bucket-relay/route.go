@@ -63,7 +63,7 @@ func showRoutes(c *call, cfg config.Config, facts routing.FileFacts) error {
 		facts.Name = name
 		found := config.Explain(cfg, facts)
 		if len(found) == 0 {
-			return usageError{fmt.Errorf("--outbox %q: no such outbox; the configuration has %q", facts.Outbox, outboxes(cfg))}
+			return badUsage(fmt.Errorf("--outbox %q: no such outbox; the configuration has %q", facts.Outbox, outboxes(cfg)))
 		}
 		for _, r := range found {
 			allRouted = allRouted && r.Reason == ""

@@ -21,11 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 )
 
-func newSend() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "send --to CLUSTER FILE…",
-		Short: "Send files directly to a cluster",
-		Long: `Send files directly to the collectors of a cluster, without an outbox. The
+const sendHelp = `Send files directly to the collectors of a cluster, without an outbox. The
 command reads the table of collectors from a node and distributes the files
 according to the cluster's mode. The source files are not changed or removed.
 
@@ -47,7 +43,22 @@ that member's port. On a node with network.tunnel, the command uses the node's
 servers in the same way.
 
 On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
-token file, and give --addr with http://, as in the last example.`,
+token file, and give --addr with http://, as in the last example.`
+
+// sendFlags is the command line of send.
+type sendFlags struct {
+	to, modeName         string
+	timeout, waitTimeout time.Duration
+	parallel             int
+	wait, alwaysTunnel   bool
+}
+
+func newSend() *cobra.Command {
+	var o sendFlags
+	cmd := &cobra.Command{
+		Use:   "send --to CLUSTER FILE…",
+		Short: "Send files directly to a cluster",
+		Long:  sendHelp,
 		Example: `  bucket-relay send --to images photo.jpg
   bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
   bucket-relay send --to orders --wait --wait-timeout 5m order-17.json
@@ -56,53 +67,62 @@ token file, and give --addr with http://, as in the last example.`,
     bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	to := cmd.Flags().String("to", "", "destination cluster (required)")
-	timeout := durationFlag(cmd, "timeout", time.Minute, "how long to retry a collector that makes no progress")
-	wait := cmd.Flags().Bool("wait", false, "wait until the consumers have processed the files")
-	waitTimeout := durationFlag(cmd, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
-	parallel := cmd.Flags().Int("parallel", 4, "maximum number of files in flight")
-	modeName := cmd.Flags().String("compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
-	alwaysTunnel := cmd.Flags().Bool("tunnel", false, "connect only to the member in --addr, which relays to all collectors")
+	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")
+	durationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry a collector that makes no progress")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files")
+	durationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
+	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of files in flight")
+	cmd.Flags().StringVar(&o.modeName, "compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
+	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all collectors")
 	completeFlag(cmd, "compress", oneOf("auto", "never", "always"))
 	completeFlag(cmd, "to", completeFromNode(clusterNames))
 	noCompletion(cmd, "timeout", "wait-timeout", "parallel")
-	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
-		switch {
-		case *to == "":
-			return usageError{errors.New("--to CLUSTER is required")}
-		case *parallel < 1 || *parallel > 100:
-			return usageError{fmt.Errorf("--parallel %d: want 1 to 100", *parallel)}
-		case *timeout < 0:
-			return usageError{fmt.Errorf("--timeout %s is negative", *timeout)}
-		case cmd.Flags().Changed("wait-timeout") && !*wait:
-			return usageError{errors.New("--wait-timeout needs --wait")}
-		case *waitTimeout <= 0 || *waitTimeout > send.MaxWait:
-			return usageError{fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because a collector remembers a file for only a day", *waitTimeout)}
-		}
-		mode, err := compress.ParseMode(*modeName)
-		if err != nil {
-			return usageError{fmt.Errorf("--compress: %w", err)}
-		}
-		credentials, err := accessToCollectors(ctx, c, *to, *alwaysTunnel)
-		if err != nil {
-			return err
-		}
-		source := newSendSource(c.node, *to)
-		sender, err := send.Open(ctx, send.Config{
-			Source: source, Cluster: *to, Timeout: *timeout, Parallel: *parallel, Access: credentials, Compress: mode,
-			NoTokenRemedy: "set " + tokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.node.Addr()),
-		})
-		if err != nil {
-			return err
-		}
-		defer sender.Close()
-		s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now(), waits: *wait, label: source.label}
-		s.suggestTunnel.Store(!*alwaysTunnel)
-		if !*wait {
-			return sendFiles(ctx, sender, s)
-		}
-		return sendAndWait(ctx, sender, s, *waitTimeout)
+	return nodeCommand(cmd, o.run)
+}
+
+func (o *sendFlags) run(ctx context.Context, c *call) error {
+	switch {
+	case o.to == "":
+		return badUsage(errors.New("--to CLUSTER is required"))
+	case o.parallel < 1 || o.parallel > 100:
+		return badUsage(fmt.Errorf("--parallel %d: want 1 to 100", o.parallel))
+	case o.timeout < 0:
+		return badUsage(fmt.Errorf("--timeout %s is negative", o.timeout))
+	case c.cmd.Flags().Changed("wait-timeout") && !o.wait:
+		return badUsage(errors.New("--wait-timeout needs --wait"))
+	case o.waitTimeout <= 0 || o.waitTimeout > send.MaxWait:
+		return badUsage(fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because a collector remembers a file for only a day", o.waitTimeout))
+	}
+	mode, err := compress.ParseMode(o.modeName)
+	if err != nil {
+		return badUsage(fmt.Errorf("--compress: %w", err))
+	}
+	route, err := proxyRoute(c.cmd)
+	if err != nil {
+		return err
+	}
+	access, err := accessToCollectors(ctx, c.node, route, o.to, o.alwaysTunnel)
+	if errors.Is(err, errNoGateway) {
+		return badUsage(err)
+	}
+	if err != nil {
+		return err
+	}
+	source := newSendSource(c.node, o.to)
+	sender, err := send.Open(ctx, send.Config{
+		Source: source, Cluster: o.to, Timeout: o.timeout, Parallel: o.parallel, Access: access, Compress: mode,
+		NoTokenRemedy: "set " + tokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.node.Addr()),
 	})
+	if err != nil {
+		return err
+	}
+	defer sender.Close()
+	s := &sendProgress{call: c, line: console.NewLine(c.stderr), started: time.Now(), waits: o.wait, label: source.label}
+	s.suggestTunnel.Store(!o.alwaysTunnel)
+	if !o.wait {
+		return sendFiles(ctx, sender, s)
+	}
+	return sendAndWait(ctx, sender, s, o.waitTimeout)
 }
 
 // sendFiles sends the files of the command line, and returns the command's result.

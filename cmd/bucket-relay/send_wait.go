@@ -44,7 +44,7 @@ func checkWait(ctx context.Context, sender *send.Sender, s *sendProgress) error 
 	for _, id := range slices.Sorted(maps.Keys(unable)) {
 		fmt.Fprintf(s.stderr, "%s: %s\n", s.collectorName(id), explain(unable[id]))
 	}
-	return exitError{fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "collector", "collectors")), exitNotAcknowledged}
+	return withExitCode(fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "collector", "collectors")), exitNotAcknowledged)
 }
 
 // sendAndWait sends the files, waits until they are processed, and returns the command's result.
@@ -65,7 +65,7 @@ func sendAndWait(ctx context.Context, sender *send.Sender, s *sendProgress, time
 	case ctx.Err() != nil:
 		return errShown
 	}
-	return exitError{errShown, w.exitCode}
+	return withExitCode(errShown, w.exitCode)
 }
 
 // waitProgress shows the progress of a wait. It implements send.WaitProgress and is safe for concurrent use.

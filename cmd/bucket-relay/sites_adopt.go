@@ -48,7 +48,7 @@ a collector misses the files that are sent before it has registered again.`,
 		var saved node.SnapshotInfo
 		if *file != "" {
 			if req.Network != "" {
-				return usageError{errors.New("give either --snapshot or --network")}
+				return badUsage(errors.New("give either --snapshot or --network"))
 			}
 			if snap, saved, err = readSnapshotFile(c, *file); err != nil {
 				return err
@@ -71,7 +71,7 @@ a collector misses the files that are sent before it has registered again.`,
 			return err
 		}
 		if !*yes && (result.Replaces != "" || len(result.Sites) > 0) {
-			return usageError{errors.New("nothing was changed; add --yes to confirm")}
+			return badUsage(errors.New("nothing was changed; add --yes to confirm"))
 		}
 		return nil
 	})

@@ -37,7 +37,7 @@ func (s *siteChange) confirm(ctx context.Context, c *call, verb string, sites []
 	answer, err := ask(ctx, c, "This will "+what+".\nContinue? [y/N] ")
 	switch {
 	case errors.Is(err, errNoAnswer):
-		return usageError{fmt.Errorf("this would %s; add --yes to confirm, or --dry-run for details; nothing was changed", what)}
+		return badUsage(fmt.Errorf("this would %s; add --yes to confirm, or --dry-run for details; nothing was changed", what))
 	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
 		return errors.New("not confirmed; nothing was changed")
 	}

@@ -52,7 +52,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		change, err := rights.change(cmd)
 		if err != nil {
-			return usageError{err}
+			return badUsage(err)
 		}
 		sites, err := fetchSites(ctx, c.node)
 		if err != nil {

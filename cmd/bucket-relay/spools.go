@@ -50,7 +50,7 @@ With --all, the spools of a site (a client node) come from its last report.`,
 		refresh := func() error {
 			if *all {
 				spools, err := c.node.SpoolsOfAll(ctx)
-				return show(c, spools, err, func(w io.Writer, s httpapi.Spools) { c.printSpoolsOfAll(w, s, *wide) })
+				return show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpoolsOfAll(c, w, s, *wide) })
 			}
 			spools, err := c.node.Spools(ctx)
 			return show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpools(w, s, *wide) })
@@ -59,7 +59,7 @@ With --all, the spools of a site (a client node) come from its last report.`,
 			return refresh()
 		}
 		if *every < 100*time.Millisecond {
-			return usageError{fmt.Errorf("--interval %s is too short: want at least 100ms", *every)}
+			return badUsage(fmt.Errorf("--interval %s is too short: want at least 100ms", *every))
 		}
 		return repeat(ctx, c, *every, refresh)
 	})
@@ -109,7 +109,7 @@ func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 }
 
 // printSpoolsOfAll prints the spools of each node under its name, and names the nodes that did not answer.
-func (c *call) printSpoolsOfAll(w io.Writer, spools httpapi.Spools, wide bool) {
+func printSpoolsOfAll(c *call, w io.Writer, spools httpapi.Spools, wide bool) {
 	if len(spools.Nodes) == 0 {
 		printSpools(w, spools, wide)
 		fmt.Fprintln(c.stderr, "only one node is shown: it runs an older version that cannot query the other nodes")

@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-func newStart() *cobra.Command {
+func newStart(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start [--config FILE]",
 		Short: "Run a node",
@@ -72,7 +72,7 @@ file name.`,
 		if err != nil {
 			return err
 		}
-		return start(cmd.Context(), cfg, cmd.ErrOrStderr())
+		return start(cmd.Context(), cfg, version, cmd.ErrOrStderr())
 	}
 	return cmd
 }
@@ -116,7 +116,7 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 }
 
 // start runs a node until it is stopped or fails.
-func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error) {
+func start(ctx context.Context, cfg config.Config, version string, stderr io.Writer) (err error) {
 	stopProfile, err := startProfile()
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func start(ctx context.Context, cfg config.Config, stderr io.Writer) (err error)
 	ctx, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer restore()
 
-	n, err := node.Open(ctx, cfg, thisBuild().Version, log)
+	n, err := node.Open(ctx, cfg, version, log)
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
 		log.Info("stopped during the start") // a requested stop is not a failure
 		return nil

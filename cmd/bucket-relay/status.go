@@ -49,11 +49,11 @@ performance data, then any remedy, and has these exit codes:
 		age, err := parseLifetime(*warnAfter)
 		switch {
 		case err != nil || age < time.Second:
-			return usageError{fmt.Errorf("--warn-after %q: want a duration of at least 1s, such as 15m or 2d", *warnAfter)}
+			return badUsage(fmt.Errorf("--warn-after %q: want a duration of at least 1s, such as 15m or 2d", *warnAfter))
 		case *check:
 			return runCheck(ctx, c, age)
 		case cmd.Flags().Changed("warn-after"):
-			return usageError{errors.New("--warn-after needs --check")}
+			return badUsage(errors.New("--warn-after needs --check"))
 		}
 		status, err := c.node.Status(ctx)
 		return failUnless(status.Ready, show(c, status, err, printStatus))

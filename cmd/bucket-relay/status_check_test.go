@@ -79,11 +79,11 @@ func TestStatusCheckWarnsOfALateFetcher(t *testing.T) {
 
 // Each response is within the limit, but the three responses together exceed it.
 func TestStatusCheckHasOneTimeLimitOnALAN(t *testing.T) {
-	tier.Full(t) // waits for checkTimeout
+	tier.Full(t) // waits for the limit of 8 s
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case <-time.After(checkTimeout * 3 / 4):
+		case <-time.After(6 * time.Second):
 			_, _ = io.WriteString(w, `{"name":"n1","ready":true,"status":"ok"}`)
 		case <-r.Context().Done():
 		}

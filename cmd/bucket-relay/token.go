@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 func newToken() *cobra.Command {
@@ -32,14 +33,6 @@ use the token in the node's data directory. On other machines, set
 $` + tokenVar + ` to a file that contains a token.`,
 	}, newTokenNew(), newTokenList(), newTokenRevoke())
 }
-
-// Token scopes, as the API spells them.
-const (
-	scopeRead    = "read"
-	scopeAdmin   = "admin"
-	scopeSend    = "send:"
-	scopeCollect = "collect:"
-)
 
 func newTokenNew() *cobra.Command {
 	cmd := &cobra.Command{
@@ -78,17 +71,17 @@ created, no member can be downgraded to a version without that support.`,
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		valid, err := parseLifetime(*expires)
 		if err != nil {
-			return usageError{fmt.Errorf("--expires %w", err)}
+			return badUsage(fmt.Errorf("--expires %w", err))
 		}
 		req := httpapi.TokenRequest{Scopes: clusterScopes(*send, *collect), Valid: valid.String(), Site: *site}
 		if *read {
-			req.Scopes = append(req.Scopes, scopeRead)
+			req.Scopes = append(req.Scopes, keyring.ScopeRead)
 		}
 		if *admin {
-			req.Scopes = append(req.Scopes, scopeAdmin)
+			req.Scopes = append(req.Scopes, keyring.ScopeAdmin)
 		}
 		if len(req.Scopes) == 0 {
-			return usageError{errors.New("give at least one scope: --send CLUSTER, --collect CLUSTER, --read or --admin")}
+			return badUsage(errors.New("give at least one scope: --send CLUSTER, --collect CLUSTER, --read or --admin"))
 		}
 		made, err := c.node.NewToken(ctx, req)
 		if err != nil {
@@ -117,7 +110,7 @@ func parseLifetime(text string) (time.Duration, error) {
 func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 	fmt.Fprintf(c.stderr, "token %s, %s, until %s; to revoke it, run 'bucket-relay token revoke %s'\n",
 		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
-	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, scopeCollect) })
+	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, keyring.ScopeCollect) })
 	if target := curlTarget(ctx, c, t.Scopes); target != "" {
 		ca, cacertFlag := "  bucket-relay key ca > ca.pem\n", "--cacert ca.pem "
 		if showsOwnCertificate(ctx, c.node, target) {
@@ -135,11 +128,11 @@ func explainToken(ctx context.Context, c *call, t httpapi.Token) {
 // collect.
 func curlTarget(ctx context.Context, c *call, scopes []string) string {
 	for _, scope := range scopes {
-		if cluster, ok := strings.CutPrefix(scope, scopeSend); ok {
+		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok {
 			return "-T FILE " + collectorURL(ctx, c.node, cluster)
 		}
 	}
-	if slices.Contains(scopes, scopeRead) || slices.Contains(scopes, scopeAdmin) {
+	if slices.Contains(scopes, keyring.ScopeRead) || slices.Contains(scopes, keyring.ScopeAdmin) {
 		return strings.Replace(c.node.Addr(), "http://", "https://", 1) + "/v1/status"
 	}
 	return ""

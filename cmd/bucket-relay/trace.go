@@ -17,6 +17,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+// exitSearchFailed is the exit code of a trace that could not search, as in grep.
+const exitSearchFailed = 2
+
 func newTrace() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace NAME",
@@ -66,24 +69,24 @@ a file would be sent, use 'bucket-relay route'.`,
 	noCompletion(cmd, "site", "before")
 	return nodeCommand(cmd, func(ctx context.Context, c *call) error {
 		if c.args[0] == "" { // probably an unset variable in a script
-			return usageError{errors.New("the file name is empty")}
+			return badUsage(errors.New("the file name is empty"))
 		}
 		q := httpapi.TraceQuery{Name: c.args[0], Site: *site}
 		var err error
 		if *before != "" {
 			if q.Before, err = parseTime(*before, time.Now()); err != nil {
-				return usageError{fmt.Errorf("--before %q: %w", *before, err)}
+				return badUsage(fmt.Errorf("--before %q: %w", *before, err))
 			}
 		}
-		found, err := c.search(ctx, q)
-		c.printIncomplete(found)
+		found, err := search(ctx, c, q)
+		printIncomplete(c, found)
 		if errors.Is(err, httpapi.ErrNotFound) {
 			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
 		}
 		if err = show(c, found, err, func(w io.Writer, found httpapi.Trace) { printTrace(w, found, *site, *wide) }); err != nil {
-			return searchError{err}
+			return withExitCode(err, exitSearchFailed)
 		}
-		c.printTraceGaps(found)
+		printTraceGaps(c, found)
 		if len(found.Sites) > 0 && !c.json { // standard output has only the steps, because scripts parse it
 			fmt.Fprintln(c.stderr)
 			printSomeSites(c.stderr, found.Sites, found.MoreSites)
@@ -93,7 +96,7 @@ a file would be sent, use 'bucket-relay route'.`,
 }
 
 // search continues a trace until it has a step or all histories are searched.
-func (c *call) search(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
+func search(ctx context.Context, c *call, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	gaps := map[string]httpapi.TracedNode{} // by name; a continued search does not repeat them
 	for {
 		found, err := c.node.Search(ctx, q)
@@ -112,7 +115,7 @@ func (c *call) search(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace,
 }
 
 // printIncomplete says on standard error that older history is still to be searched.
-func (c *call) printIncomplete(found httpapi.Trace) {
+func printIncomplete(c *call, found httpapi.Trace) {
 	if next := found.ContinueBefore(); !next.IsZero() {
 		fmt.Fprintf(c.stderr, "the search is incomplete: it reached back to %s UTC; to continue, repeat the command with --before %s\n",
 			next.UTC().Format(time.DateTime), next.UTC().Format(time.RFC3339Nano))
@@ -151,8 +154,8 @@ func printTrace(w io.Writer, found httpapi.Trace, site string, wide bool) {
 const maxFailedNodes = 10
 
 // printTraceGaps prints to standard error why the trace may be incomplete.
-func (c *call) printTraceGaps(found httpapi.Trace) {
-	c.printFailedNodes(found)
+func printTraceGaps(c *call, found httpapi.Trace) {
+	printFailedNodes(c, found)
 	if len(found.Steps) == 0 {
 		fmt.Fprintln(c.stderr, "no responding node has a record of "+console.Printable(c.args[0]))
 		if _, err := spool.ParsePattern(c.args[0]); err != nil && spool.HasWildcards(c.args[0]) {
@@ -187,7 +190,7 @@ func (c *call) printTraceGaps(found httpapi.Trace) {
 const onlyOwnEvents = "note: these are only this node's events; to include the other nodes, run the command on a member"
 
 // printFailedNodes prints the nodes whose results are missing or incomplete.
-func (c *call) printFailedNodes(found httpapi.Trace) {
+func printFailedNodes(c *call, found httpapi.Trace) {
 	if slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Error == httpapi.NeedsReadScope }) {
 		fmt.Fprintln(c.stderr, onlyOwnEvents)
 	}
