@@ -1,8 +1,6 @@
 package main
 
-import (
-	"testing"
-)
+import "testing"
 
 const twoClusters = `{"index":7,"clusters":{
 	"images":{"mode":"key","key":"^(.)","failover_after":"167h59m59.999s","collectors":[

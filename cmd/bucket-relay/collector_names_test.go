@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -19,7 +20,7 @@ func TestDeadLettersNameTheirCollectorOrInbox(t *testing.T) {
 }
 
 func TestErrorOfANodeNamesTheQueue(t *testing.T) {
-	err := withLabel(&httpapi.Problem{Detail: "queue prices@p-1 has no file to skip"}, "prices@p-1", "prices on shop-4")
+	err := lookup.WithLabel(&httpapi.Problem{Detail: "queue prices@p-1 has no file to skip"}, "prices@p-1", "prices on shop-4")
 	if !strings.HasSuffix(err.Error(), ": queue prices on shop-4 has no file to skip") {
 		t.Errorf("got %v", err)
 	}

@@ -1,22 +1,11 @@
-// Command bucket-relay moves files between services without losing any. One binary provides:
+// Command bucket-relay moves files between services without losing any. One binary is the node, its setup, the
+// programs that run beside it, and the client of its admin API.
 //
-//   - the node (start)
-//   - the setup of a new member or site (init, invite, join; see package setup)
-//   - tools that explain a configuration before it is used (check, route)
-//   - a converter for configurations of bucket-relay for Node.js (import; see package importer)
-//   - a benchmark of the local machine (bench; see package bench)
-//   - offline tools for a stopped network (snapshot inspect, recover)
-//   - a writer that collects lines into files in an outbox (bucket)
-//   - a consumer that runs a command for each file of an inbox (each)
-//   - client commands for a running node (most others)
+// This package only assembles the commands. Each package in internal/commands has the flags, help and output of
+// the commands for one subject, and imports no other such package. See package cli for how to add a command. The
+// other packages below this directory make the decisions that need no node of their own.
 //
-// Each command is a value with a function that reads or requests data and prints it. See command.go
-// for how to add one, and package console for output formatting. The node's behavior belongs in
-// package node and the wire protocol in package httpapi.
-//
-// The commands members and health show the state of a network, and clusters and collectors show its
-// table. The commands cluster, drain, leave, remove, leader and snapshot administer it through any
-// node. A node of a static network rejects them and gives the reason.
+// Tests that run a command line are in this package, so that the whole program is linked only once.
 //
 // # Exit codes
 //

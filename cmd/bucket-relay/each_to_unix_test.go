@@ -18,7 +18,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/remote/remotetest"
 )
 
@@ -110,14 +109,6 @@ func TestBlockedEachReachesAWebhook(t *testing.T) {
 	runInBackground(t, "each", inbox, "--to", s.S3.URL, "--endpoint", s.S3.Endpoint)
 	for _, want := range []string{`"status":"stuck","kind":"inbox","name":"k1"`, "NoSuchBucket", "create the bucket"} {
 		nodetest.Eventually(t, "a message with "+want, func() (bool, string) { return received.Has(want), "" })
-	}
-}
-
-func TestEachPrintsNoLineForARepeatedRejection(t *testing.T) {
-	r := each.Result{Name: "a", Outcome: each.Retry, Why: "denied"}
-	first := resultText(r)
-	if r.IsRepeat = true; first == "" || resultText(r) != "" {
-		t.Errorf("got %q and then %q", first, resultText(r))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -69,7 +70,7 @@ func TestNoCommandEchoesTerminalEscapes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := httptest.NewServer(node)
 			defer server.Close()
-			t.Setenv(addrVar, server.URL)
+			t.Setenv(cli.AddrVar, server.URL)
 			t.Chdir(t.TempDir())
 			t.Setenv("BUCKET_RELAY_CONFIG", "relay.yaml") // keeps commands away from this machine's own configuration
 			for i, args := range append(hostileLines(newRoot()), []string{"help", escapes}, []string{"completion", escapes}) {

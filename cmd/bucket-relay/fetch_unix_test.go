@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
@@ -53,38 +52,6 @@ func TestFetchOnce(t *testing.T) {
 	s.Put(t, "bad\x1b[2J\nname", "4")
 	step(3, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
 		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
-}
-
-func TestFetchWaitsLongerIfItRemovesFiles(t *testing.T) {
-	for _, c := range []struct {
-		url    string
-		o      fetch.Config
-		isSet  bool
-		settle time.Duration
-	}{
-		{"sftp://a@b/", fetch.Config{}, false, fetch.DefaultSettle},
-		{"sftp://a@b/", fetch.Config{Delete: true}, false, fetch.DefaultRemovingSettle},
-		{"sftp://a@b/", fetch.Config{MoveTo: "done"}, false, fetch.DefaultRemovingSettle},
-		{"sftp://a@b/", fetch.Config{Delete: true}, true, 0},
-		{"s3://b/", fetch.Config{Delete: true}, false, 0},
-	} {
-		o, flags := fetchFlags{cfg: c.o, every: "1m"}, newFetch().Flags()
-		flags.Lookup("settle").Changed = c.isSet
-		if err := o.parse(flags, c.url); err != nil || o.cfg.Settle != c.settle {
-			t.Errorf("%+v: got %v, %v", c, o.cfg.Settle, err)
-		}
-	}
-}
-
-func TestFetchSchedule(t *testing.T) {
-	saturday := time.Date(2026, 1, 3, 12, 0, 0, 0, time.UTC)
-	for text, want := range map[string]time.Duration{
-		"90s": 90 * time.Second, "1d": 24 * time.Hour, "*/5 * * * *": 5 * time.Minute, "0 6-18 * * MON-FRI Europe/Paris": 41 * time.Hour,
-	} {
-		if next, err := parseFetchSchedule(text); err != nil || next(saturday).Sub(saturday) != want {
-			t.Errorf("%s: the next round is not after %s: %v", text, want, err)
-		}
-	}
 }
 
 // One process runs the node and a fetcher, from the first delivery until the fetcher is retired.

@@ -17,7 +17,7 @@ import (
 
 // A vocabulary is a set of words that commands print, and the place where the manual defines them.
 type vocabulary struct {
-	dir string // of the package, relative to the repository
+	dir string // a pattern for the packages, relative to the repository
 	// declarations matches the names of the constants or functions whose string literals are read.
 	declarations string
 	// word matches a literal that has a word, which is its first group. By default it is the whole literal.
@@ -37,20 +37,24 @@ var vocabularies = []vocabulary{
 	{dir: "membership", declarations: `^State[A-Z]`, sections: stateSections},
 	{dir: "fsm", declarations: `^State[A-Z]`, sections: stateSections},
 	{dir: "node/notify", declarations: `^Status[A-Z]`, sections: stateSections},
-	{dir: "cmd/bucket-relay", declarations: `^token(State|Left)$`, word: `^([a-z ]+)$`, sections: stateSections},
-	{dir: "cmd/bucket-relay", declarations: `^printCollectors$`, word: `^, ([a-z ]+?)(?: for )?$`, sections: stateSections},
+	{dir: "cmd/bucket-relay/internal/view", declarations: `^(TokenState|tokenLeft)$`, word: `^([a-z ]+)$`, sections: stateSections},
+	{dir: "cmd/bucket-relay/internal/commands/clustercmd", declarations: `^printCollectors$`, word: `^, ([a-z ]+?)(?: for )?$`, sections: stateSections},
 	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"glossary.md#Modes and scopes"}},
 	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"glossary.md#Modes and scopes"}},
-	{
-		dir: "cmd/bucket-relay", declarations: `^(print[A-Z].*|.*Table|Add)$`, word: `^>?([A-Z][A-Z0-9 ()-]+)$`,
-		sections: []string{"glossary.md#Columns"},
-	},
+	columnsIn("cmd/bucket-relay/internal/commands/*"),
+	columnsIn("cmd/bucket-relay/internal/view"),
+	columnsIn("cmd/bucket-relay/bench"),
 	{dir: "httpapi", declarations: `^Step[A-Z]`, sections: codeSections},
 	{dir: "httpapi/link", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "node/delivery", declarations: `^code[A-Z]`, sections: codeSections},
 	{dir: "spool/fetch", declarations: `^Outcome$`, sections: codeSections},
 	{dir: "spool/outbox", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "spool/each", declarations: `^(Cause|Outcome)$`, sections: codeSections},
+}
+
+// columnsIn returns the vocabulary of the table headings in some packages.
+func columnsIn(dir string) vocabulary {
+	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()-]+)$`, []string{"glossary.md#Columns"}}
 }
 
 // The manual must define every state, role, column and code that the source code declares.

@@ -1,8 +1,6 @@
 package main
 
-import (
-	"testing"
-)
+import "testing"
 
 // Removing the old network key while a voter is stopped would lock that voter out.
 func TestKeyStatusCountsStoppedVoters(t *testing.T) {

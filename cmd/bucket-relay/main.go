@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 )
 
@@ -61,8 +62,8 @@ func (b build) String() string {
 }
 
 func newVersion() *cobra.Command {
-	return localCommand(&cobra.Command{Use: "version", Short: "Print the version"}, func(_ context.Context, c *call) error {
-		return show(c, thisBuild(), nil, func(w io.Writer, b build) { fmt.Fprintln(w, b) })
+	return cli.LocalCommand(&cobra.Command{Use: "version", Short: "Print the version"}, func(_ context.Context, c *cli.Call) error {
+		return cli.Show(c, thisBuild(), nil, func(w io.Writer, b build) { fmt.Fprintln(w, b) })
 	})
 }
 

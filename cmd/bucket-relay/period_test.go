@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 )
 
 func TestParseTime(t *testing.T) {
@@ -15,7 +17,7 @@ func TestParseTime(t *testing.T) {
 		"2026-02-30": "the day is out of range", "2026-13-01": "the month is out of range", "2026-07-01 25:00": "the hour is out of range",
 		"2026-07-01 Mars/Base": "unknown time zone", "last week": "want a date", "": "want a date", "7": "want a date",
 	} {
-		at, err := parseTime(text, now)
+		at, err := cli.ParseTime(text, now)
 		got := at.UTC().Format(time.RFC3339)
 		if err != nil {
 			got = err.Error()

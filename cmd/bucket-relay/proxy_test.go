@@ -1,11 +1,8 @@
 package main
 
 import (
-	"errors"
 	"strings"
 	"testing"
-
-	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 )
 
 func TestUnparsableProxyVariableStopsACommand(t *testing.T) {
@@ -16,12 +13,5 @@ func TestUnparsableProxyVariableStopsACommand(t *testing.T) {
 	got.checkStderr(t, "--proxy is env, but HTTPS_PROXY is not the URL of an HTTP proxy")
 	if strings.Contains(got.err, "secret") || len(f.requests) > 0 {
 		t.Errorf("sent %q, and printed %s", f.requests, got.err)
-	}
-}
-
-func TestUnparsableProxyVariableStopsS3(t *testing.T) {
-	t.Setenv("HTTPS_PROXY", "shop:secret%@127.0.0.1:3128")
-	if _, err := new(s3Flags).config("s3://bucket"); !errors.Is(err, proxy.ErrSetting) {
-		t.Errorf("each --to: %v", err)
 	}
 }

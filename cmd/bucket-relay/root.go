@@ -10,6 +10,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/accesscmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/historycmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/membercmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/nodecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/queuecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sendcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sidecarcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sitecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 )
 
@@ -26,16 +38,13 @@ const (
 	groupNetwork = "network"
 )
 
-// hasOwnAction annotates a command that has both subcommands and an action of its own.
-const hasOwnAction = "has_own_action"
-
 // run executes one command line, prints any error, and returns the exit code. It escapes terminal
 // control characters in everything that a command prints; see [console.Raw] for binary output.
 func run(ctx context.Context, args []string, std streams) int {
 	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
 	root := newRoot()
 	if slices.ContainsFunc(args, setup.Contains) { // many errors would print the argument
-		return report(std.err, root, badUsage(errInvitationArgument))
+		return cli.Report(std.err, root, cli.Usage(setupcmd.ErrInvitationArgument))
 	}
 	root.SetArgs(args)
 	root.SetIn(std.in)
@@ -45,15 +54,15 @@ func run(ctx context.Context, args []string, std streams) int {
 	if err == nil {
 		return 0
 	}
-	if isCheck(cmd, args) {
-		return reportCheck(std.out, err)
+	if statuscmd.IsCheck(cmd, args) {
+		return statuscmd.ReportCheck(std.out, err)
 	}
-	return report(std.err, cmd, err)
+	return cli.Report(std.err, cmd, err)
 }
 
 // newRoot builds the whole tree of commands.
 func newRoot() *cobra.Command {
-	root := parentCommand(&cobra.Command{
+	root := cli.ParentCommand(&cobra.Command{
 		Use:   "bucket-relay",
 		Short: "Move files reliably between services",
 		Long: `bucket-relay moves files from one service to the next without losing any.
@@ -79,11 +88,11 @@ Most other commands query a running node, by default the one on this machine.`,
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{groupNode, "Configure and run a node:", []*cobra.Command{newInit(), newJoin(), newGrant(), newStart(version), newReload(), newCheck(), newRoute(), newImport(), newBench(version), newNotify()}},
-		{groupFiles, "Work with files:", []*cobra.Command{newSpools(), newTrace(), newHistory(), newResend(), newQueue(), newPause(), newResume(), newDead(), newSend(), newBucket(), newEach(), newFetch()}},
+		{groupNode, "Configure and run a node:", []*cobra.Command{setupcmd.NewInit(), setupcmd.NewJoin(), setupcmd.NewGrant(), nodecmd.NewStart(version), nodecmd.NewReload(), nodecmd.NewCheck(), nodecmd.NewRoute(), nodecmd.NewImport(), nodecmd.NewBench(version), nodecmd.NewNotify()}},
+		{groupFiles, "Work with files:", []*cobra.Command{statuscmd.NewSpools(), historycmd.NewTrace(), historycmd.NewHistory(), queuecmd.NewResend(), queuecmd.NewQueue(), queuecmd.NewPause(), queuecmd.NewResume(), queuecmd.NewDead(), sendcmd.NewSend(), sidecarcmd.NewBucket(), sidecarcmd.NewEach(), sidecarcmd.NewFetch()}},
 		{groupNetwork, "Manage the network:", []*cobra.Command{
-			newStatus(), newPage(), newMembers(), newSites(), newHealth(), newClusters(), newCollectors(),
-			newCluster(), newDrain(), newLeader(), newLeave(), newRemove(), newSnapshot(), newRecover(), newKey(), newToken(), newInvite(),
+			statuscmd.NewStatus(), statuscmd.NewPage(), membercmd.NewMembers(), sitecmd.NewSites(), membercmd.NewHealth(), clustercmd.NewClusters(), clustercmd.NewCollectors(),
+			clustercmd.NewCluster(), clustercmd.NewDrain(), membercmd.NewLeader(), membercmd.NewLeave(), membercmd.NewRemove(), membercmd.NewSnapshot(), membercmd.NewRecover(), accesscmd.NewKey(), accesscmd.NewToken(), setupcmd.NewInvite(),
 		}},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
@@ -99,10 +108,10 @@ Most other commands query a running node, by default the one on this machine.`,
 	root.CompletionOptions.HiddenDefaultCmd = false
 	root.SetUsageTemplate(strings.NewReplacer(
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}",
-		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+hasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
+		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+cli.HasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
 			"{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}",
 		"[command] --help", "COMMAND --help").Replace(root.UsageTemplate()))
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return badUsage(err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usage(err) })
 	return root
 }
 
@@ -121,27 +130,13 @@ func checkArgs(cmd *cobra.Command) {
 	}
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		err := check(cmd, args)
-		if err == nil || isUsage(err) {
+		if err == nil || cli.IsUsage(err) {
 			return err
 		}
 		if cmd.HasSubCommands() { // the argument was taken for a subcommand
-			return badUsage(err)
+			return cli.Usage(err)
 		}
 		_, takes, _ := strings.Cut(cmd.Use, " ")
-		return badUsage(fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes)))
+		return cli.Usage(fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes)))
 	}
-}
-
-// helpOrUnknown runs a command that only groups subcommands. Without arguments it shows the help.
-// Otherwise it reports an unknown subcommand.
-func helpOrUnknown(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return cmd.Help()
-	}
-	cmd.SuggestionsMinimumDistance = 2 // edit distance; cobra's field defaults to 0
-	err := fmt.Errorf("unknown command %q", args[0])
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		err = fmt.Errorf("%w; did you mean %s?", err, strings.Join(near, " or "))
-	}
-	return badUsage(err)
 }

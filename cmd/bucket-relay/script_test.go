@@ -25,6 +25,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -55,7 +56,7 @@ func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", dir),
 		Setup: func(env *testscript.Env) error {
-			for _, name := range []string{addrVar, "BUCKET_RELAY_CONFIG", "STATE_DIRECTORY"} {
+			for _, name := range []string{cli.AddrVar, "BUCKET_RELAY_CONFIG", "STATE_DIRECTORY"} {
 				env.Setenv(name, "")
 			}
 			env.Setenv("HOME", env.WorkDir)
@@ -146,7 +147,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	pattern := regexp.MustCompile("(?m)" + strings.Join(args[:dash], " "))
 	program := args[dash+1:]
 	var env []string
-	for _, name := range []string{"PATH", "HOME", addrVar} {
+	for _, name := range []string{"PATH", "HOME", cli.AddrVar} {
 		env = append(env, name+"="+ts.Getenv(name))
 	}
 	try := func() attempt { return runOnce(ts.MkAbs("."), env, program) }

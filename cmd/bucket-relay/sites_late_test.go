@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -14,8 +16,8 @@ func TestLateSiteIsAProblem(t *testing.T) {
 	} {
 		site.Late = []string{"stock"}
 		var out strings.Builder
-		sitesTable([]httpapi.Site{site}).Print(&out)
-		if isUntroubled(site) || !strings.Contains(out.String(), want) {
+		view.SitesTable([]httpapi.Site{site}).Print(&out)
+		if assess.IsUntroubled(site) || !strings.Contains(out.String(), want) {
 			t.Errorf("want a problem with %q, got\n%s", want, &out)
 		}
 	}

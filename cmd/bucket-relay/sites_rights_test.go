@@ -1,32 +1,11 @@
 package main
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
-
-func TestCutInboxOptions(t *testing.T) {
-	for value, want := range map[string]string{
-		"prices":                "prices []",
-		"replace":               "replace []",
-		"prices,replace":        "prices [replace]",
-		"prices=/a,b":           "prices=/a,b []",
-		"prices=/a,b,replace":   "prices=/a,b [replace]",
-		"prices=/a,replace/":    "prices=/a,replace/ []",
-		"prices,replace=/a":     "put the options after the directory",
-		"prices,alarms":         "repeat --collect",
-		"prices,alarms,replace": "repeat --collect",
-		"*,replace":             "needs the name of one cluster",
-	} {
-		rest, options, err := cutInboxOptions(value, []string{"replace"})
-		if got := fmt.Sprint(rest, " ", options, " ", err); !strings.Contains(got, want) {
-			t.Errorf("%s: got %s, want %s", value, got, want)
-		}
-	}
-}
 
 func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
 	current, pending := &httpapi.SiteRights{State: httpapi.RightsCurrent}, &httpapi.SiteRights{State: httpapi.RightsPending}
@@ -47,8 +26,8 @@ func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedOff, Overridden: []string{"b"}}, "overridden", false},
 	} {
 		tc.site.Token = "1"
-		if got, _ := tc.site.RightsState(); got != tc.want || lagsBehind(tc.site) != tc.lags {
-			t.Errorf("%+v: got %s and %v, want %s and %v", tc.site, got, lagsBehind(tc.site), tc.want, tc.lags)
+		if got, _ := tc.site.RightsState(); got != tc.want || assess.LagsBehind(tc.site) != tc.lags {
+			t.Errorf("%+v: got %s and %v, want %s and %v", tc.site, got, assess.LagsBehind(tc.site), tc.want, tc.lags)
 		}
 	}
 }

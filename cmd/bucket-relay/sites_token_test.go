@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -13,13 +15,13 @@ func TestStateOfARenewingToken(t *testing.T) {
 		Name: "shop", Status: httpapi.StatusOK, Managed: httpapi.ManagedAll, TokenExpires: new(time.Now().Add(time.Hour)),
 		Rights: &httpapi.SiteRights{Renews: true, State: httpapi.RightsCurrent},
 	}
-	if tokenCell(s) != "renews" || !strings.Contains(describeSite(s), "token renews itself") || !isUntroubled(s) {
-		t.Errorf("in contact: %s; %s; untroubled: %v", tokenCell(s), describeSite(s), isUntroubled(s))
+	if view.TokenCell(s) != "renews" || !strings.Contains(view.DescribeSite(s), "token renews itself") || !assess.IsUntroubled(s) {
+		t.Errorf("in contact: %s; %s; untroubled: %v", view.TokenCell(s), view.DescribeSite(s), assess.IsUntroubled(s))
 	}
-	if s.Silent = true; tokenCell(s) == "renews" || isUntroubled(s) {
-		t.Errorf("silent: %s; untroubled: %v", tokenCell(s), isUntroubled(s))
+	if s.Silent = true; view.TokenCell(s) == "renews" || assess.IsUntroubled(s) {
+		t.Errorf("silent: %s; untroubled: %v", view.TokenCell(s), assess.IsUntroubled(s))
 	}
-	if s.Silent, s.Revoked = false, true; tokenCell(s) != "revoked" || !strings.Contains(describeSite(s), "token revoked") {
-		t.Errorf("revoked: %s; %s", tokenCell(s), describeSite(s))
+	if s.Silent, s.Revoked = false, true; view.TokenCell(s) != "revoked" || !strings.Contains(view.DescribeSite(s), "token revoked") {
+		t.Errorf("revoked: %s; %s", view.TokenCell(s), view.DescribeSite(s))
 	}
 }

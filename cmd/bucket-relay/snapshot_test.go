@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/node"
 )
 
@@ -26,7 +27,7 @@ const goldenContents = "network net-1 at index 9, 2 clusters, 2 collectors, 1 no
 
 func TestSnapshotInspect(t *testing.T) {
 	path, _ := goldenSnapshot(t)
-	ends := time.UnixMilli(1_800_000_000_000).Format(expiryLayout)
+	ends := time.UnixMilli(1_800_000_000_000).Format(view.ExpiryLayout)
 	runLocal(t, "snapshot", "inspect", path).check(t, 0,
 		goldenContents,
 		``,

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -108,7 +109,7 @@ func TestSpoolsShowsPools(t *testing.T) {
 
 func TestSpoolsSortsInboxesByName(t *testing.T) {
 	var got string
-	for _, s := range inDisplayOrder([]httpapi.Spool{{Name: "d", CollectorName: "rota on shop"}, {Name: "b"}, {Name: "a"}, {Name: "e", CollectorName: "news on shop"}}) {
+	for _, s := range view.InDisplayOrder([]httpapi.Spool{{Name: "d", CollectorName: "rota on shop"}, {Name: "b"}, {Name: "a"}, {Name: "e", CollectorName: "news on shop"}}) {
 		got += s.Name
 	}
 	if got != "baed" {

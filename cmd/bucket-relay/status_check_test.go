@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
@@ -36,7 +37,7 @@ func TestStatusCheck(t *testing.T) {
 			"remedy: start it"}},
 		"stuck, with a name that looks like output": {`{"name":"n1","status":"stuck","why":"file a|b=1\nc","remedy":"rm a|b"}`, queue(61, 61), "1m", 2, []string{
 			`BUCKET-RELAY CRITICAL - n1 is stuck: file a¦b=1\nc | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0`, "remedy: rm a¦b"}},
-		"no token": {"401 no-token", `{}`, "1m", 3, []string{"BUCKET-RELAY UNKNOWN - the reason (no-token)", "remedy: " + tokenHint}},
+		"no token": {"401 no-token", `{}`, "1m", 3, []string{"BUCKET-RELAY UNKNOWN - the reason (no-token)", "remedy: " + credentials.TokenHint}},
 		"bad flag": {ok, `{}`, "soon", 3, []string{`BUCKET-RELAY UNKNOWN - --warn-after "soon": want a duration of at least 1s, such as 15m or 2d`}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
 )
 
 const madeToken = `{"id":"0011223344556677","scopes":["send:orders","collect:invoices"],"made":"2026-01-02T12:00:00Z","expires":"2027-01-02T12:00:00Z","by":"n1","token":"eyJhbGciOi"}`
@@ -53,16 +55,16 @@ func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
 	got.check(t, 1)
-	got.checkStderr(t, "the reason (no-token)", "with sudo or as the node's user", tokenVar)
+	got.checkStderr(t, "the reason (no-token)", "with sudo or as the node's user", credentials.TokenVar)
 }
 
 // With an https:// address and no token, the error names the missing token instead of blaming the
 // address.
 func TestTokenLookupErrors(t *testing.T) {
 	t.Setenv("BUCKET_RELAY_DATA_DIR", t.TempDir())
-	runLocal(t, "status", "--addr", "https://127.0.0.1:1").checkStderr(t, "requires a token", "on a node's machine", tokenVar)
-	t.Setenv(tokenVar, filepath.Join(t.TempDir(), "none"))
-	runLocal(t, "status").checkStderr(t, tokenVar+": open ")
+	runLocal(t, "status", "--addr", "https://127.0.0.1:1").checkStderr(t, "requires a token", "on a node's machine", credentials.TokenVar)
+	t.Setenv(credentials.TokenVar, filepath.Join(t.TempDir(), "none"))
+	runLocal(t, "status").checkStderr(t, credentials.TokenVar+": open ")
 }
 
 func TestTokenNewRejectsInvalidFlags(t *testing.T) {

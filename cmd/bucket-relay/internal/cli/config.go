@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// ConfigFlag adds --config to cmd. The help mentions $BUCKET_RELAY_CONFIG, but this function does
+// not read that variable. config.Load reads it, like the variables of the other flags.
+func ConfigFlag(cmd *cobra.Command) *string {
+	path := cmd.Flags().String("config", "", "configuration file ($BUCKET_RELAY_CONFIG)")
+	if err := cmd.MarkFlagFilename("config", "yaml", "yml"); err != nil {
+		panic(err) // only if the flag does not exist
+	}
+	return path
+}
+
+// LoadConfigFile is config.Load for a command that requires a configuration file.
+func LoadConfigFile(path string) (config.Config, error) {
+	c, err := config.Load(path, os.Getenv, config.Overrides{})
+	if err == nil && c.File == "" {
+		return c, Usage(errors.New("--config FILE is required"))
+	}
+	return c, err
+}
+
+// Finding is the JSON form of one error or warning.
+type Finding struct {
+	File    string `json:"file"`
+	Line    int    `json:"line,omitempty"`
+	Column  int    `json:"column,omitempty"`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy"`
+}
+
+// Findings converts the errors or warnings of a configuration. The result is never nil.
+func Findings(ps config.Problems) []Finding {
+	out := make([]Finding, len(ps))
+	for i, p := range ps {
+		out[i] = Finding{p.File, p.Line, p.Col, p.Message, p.Remedy}
+	}
+	return out
+}
+
+// ConfigPathFlag adds --config. The function that it returns yields the path.
+func ConfigPathFlag(cmd *cobra.Command, usage string, creates bool) func() string {
+	path := cmd.Flags().String("config", "", usage+" ($BUCKET_RELAY_CONFIG; default: "+setup.ServiceConfig+", or ~/.config/bucket-relay/relay.yaml without root)")
+	CompleteFlag(cmd, "config", AnyFiles)
+	return func() string {
+		if given := cmp.Or(*path, os.Getenv("BUCKET_RELAY_CONFIG")); given != "" || cmd.Flags().Changed("config") {
+			return given
+		}
+		return setup.DefaultConfig(creates)
+	}
+}

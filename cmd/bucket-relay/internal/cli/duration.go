@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// duration is the value of a flag that accepts Go's durations and whole days, such as 2d.
+type duration time.Duration
+
+// DurationFlag adds such a flag.
+func DurationFlag(cmd *cobra.Command, name string, value time.Duration, usage string) *time.Duration {
+	DurationVar(cmd, &value, name, value, usage)
+	return &value
+}
+
+// DurationVar is like DurationFlag for an existing variable.
+func DurationVar(cmd *cobra.Command, to *time.Duration, name string, value time.Duration, usage string) {
+	*to = value
+	cmd.Flags().Var((*duration)(to), name, usage)
+}
+
+// Set implements pflag.Value.
+func (d *duration) Set(text string) error {
+	parsed, err := ParseDuration(text)
+	if err != nil {
+		return errors.New("want a duration with a unit, such as 30s, 5m, 12h or 2d")
+	}
+	*d = duration(parsed)
+	return nil
+}
+
+// String implements pflag.Value. It returns 0 without a unit, so that the help omits that default.
+func (d *duration) String() string {
+	if *d == 0 {
+		return "0"
+	}
+	return time.Duration(*d).String()
+}
+
+// Type implements pflag.Value.
+func (*duration) Type() string { return "duration" }
+
+// ParseDuration parses a duration in days, such as 90d, or in the format of time.ParseDuration.
+func ParseDuration(text string) (time.Duration, error) {
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
+			return time.Duration(n) * 24 * time.Hour, nil
+		}
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		return 0, fmt.Errorf("%q: want a duration such as 365d or 12h", text)
+	}
+	return d, nil
+}

@@ -1,0 +1,19 @@
+package cli
+
+import "github.com/spf13/cobra"
+
+// CollectorHelp ends the help of each command that takes a collector.
+const CollectorHelp = `A collector is given by its node, such as shop-4, or by its id. If the node has
+several collectors, add the cluster: prices@shop-4.`
+
+// WideFlag adds --wide to a command whose table names collectors.
+func WideFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("wide", false, "also show the ids of collectors")
+}
+
+// InboxOptionsHelp explains the options of --collect.
+const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as in orders,processed:
+  processed  senders keep each file until the consumer has finished with it,
+             and send it again if the inbox is lost; not together with replace
+  by-sender  each sender has a directory, as in shop-3/sales.csv
+  replace    a new file replaces an unread file of the same name`

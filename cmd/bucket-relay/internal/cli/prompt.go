@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+)
+
+// ErrNoAnswer is returned by Ask if there is no terminal or the answer is empty.
+var ErrNoAnswer = errors.New("no answer")
+
+// Ask prints a question on the terminal and returns the line that the user types.
+func Ask(ctx context.Context, c *Call, question string) (string, error) {
+	in, ok := c.Stdin.(*os.File)
+	if !ok {
+		return "", ErrNoAnswer
+	}
+	info, err := in.Stat()
+	if _, seen := console.Width(c.Stderr); err != nil || info.Mode()&os.ModeCharDevice == 0 || !seen {
+		return "", ErrNoAnswer
+	}
+	fmt.Fprint(c.Stderr, question)
+	typed := make(chan string, 1)
+	go func() { // the read cannot be interrupted; it ends with the process
+		text, _ := bufio.NewReader(in).ReadString('\n') // EOF without input yields ""
+		typed <- strings.TrimSpace(text)
+	}()
+	select {
+	case <-ctx.Done():
+		return "", errors.New("interrupted; nothing was changed")
+	case text := <-typed:
+		if text == "" {
+			fmt.Fprintln(c.Stderr)
+			return "", ErrNoAnswer
+		}
+		return text, nil
+	}
+}

@@ -1,0 +1,2 @@
+// Package accesscmd has the commands that secure a network: key and token.
+package accesscmd

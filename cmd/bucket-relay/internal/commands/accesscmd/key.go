@@ -1,0 +1,116 @@
+package accesscmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// NewKey returns the command key.
+func NewKey() *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "key",
+		Short: "Secure a network with a network key",
+		Long: `A network key secures a network. Only nodes that have the network key can be
+members, and the traffic between members is encrypted. Services, operators and
+client nodes need a token instead; see 'bucket-relay token --help'.
+
+To secure a network:
+
+  1. Generate the network key once:
+       (umask 077; bucket-relay key new > network.key)
+  2. Copy the file to every member with mode 0600, and configure it:
+       network: { key_file: /etc/bucket-relay/network.key }
+  3. Restart the nodes one at a time. If the network was running without a
+     network key, keep 'insecure: true' until every node has been restarted.
+     Then remove that setting and reload.
+
+To rotate the network key:
+
+  1. Add a line with a new key to the file on every member, in any order, and
+     run 'bucket-relay reload' on each.
+  2. When 'bucket-relay key status' shows that all nodes have the new key,
+     remove the old line from every file, and reload again.`,
+	}, newKeyNew(), newKeyStatus(), newKeyCA())
+}
+
+func newKeyStatus() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "status",
+		Short: "Show which nodes have which network key",
+		Long: `List the network keys by their public ids, newest first, with the nodes that
+lack them. While you introduce or rotate a network key, the last line shows the
+next step. The exit code is 1 until all nodes have the same single key.`,
+		Example: `  bucket-relay key status`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		members, err := c.Node.Members(ctx)
+		status := assess.KeyStatusOf(members)
+		return cli.FailUnless(status.Settled, cli.Show(c, status, err, printKeyStatus))
+	})
+}
+
+func printKeyStatus(w io.Writer, s assess.KeyStatus) {
+	for _, k := range s.Keys {
+		fmt.Fprintf(w, "%s  %d of %s", k.ID, len(k.Nodes), console.Count(len(k.Nodes)+len(k.Missing), "node", "nodes"))
+		if len(k.Missing) > 0 {
+			fmt.Fprintf(w, "; missing: %s", console.Printable(strings.Join(k.Missing, ", ")))
+		}
+		fmt.Fprintln(w)
+	}
+	if len(s.Plain) > 0 {
+		fmt.Fprintf(w, "without a key: %s\n", console.Printable(strings.Join(s.Plain, ", ")))
+	}
+	fmt.Fprintln(w, "next:", s.Next)
+}
+
+func newKeyNew() *cobra.Command {
+	return cli.LocalCommand(&cobra.Command{
+		Use:   "new",
+		Short: "Generate a network key",
+		Long: `Generate a network key and print it. The network key gives full access to the
+network, so store it in a file that only the node's user can read.`,
+		Example: `  (umask 077; bucket-relay key new > network.key)`,
+	}, func(_ context.Context, c *cli.Call) error {
+		key := keyring.NewKey(time.Now())
+		if c.JSON {
+			return c.PrintJSON(map[string]string{"key": key.Secret(), "id": key.ID().String()})
+		}
+		fmt.Fprintf(c.Stderr, "%s: copy this network key to a file of mode 0600 on every member, and set network.key_file to that file\n", key.ID())
+		fmt.Fprintln(c.Stdout, key.Secret())
+		return nil
+	})
+}
+
+func newKeyCA() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "ca",
+		Short: "Print the network's CA certificate",
+		Long: `Print the network's CA certificate in PEM format. Programs such as curl and
+browsers use it to verify the nodes. The certificate is not secret. It changes
+only with the network key, so there are two certificates during a key rotation.
+
+Run the command on a node's machine or with a token. Otherwise it cannot verify
+that the certificate belongs to your network.`,
+		Example: `  bucket-relay key ca > ca.pem
+  curl --cacert ca.pem -u ":$TOKEN" https://n1:10088/v1/status`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		ca, err := c.Node.CA(ctx)
+		if err != nil {
+			return err
+		}
+		if c.JSON {
+			return c.PrintJSON(map[string]string{"ca": string(ca)})
+		}
+		_, err = c.Stdout.Write(ca)
+		return err
+	})
+}

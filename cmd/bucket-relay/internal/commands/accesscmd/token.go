@@ -1,0 +1,304 @@
+package accesscmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// NewToken returns the command token.
+func NewToken() *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "token",
+		Short: "Manage access tokens",
+		Long: `In a network with a network key, services, operators and client nodes need a
+token. A token has scopes, which define what it permits, and an expiry time.
+Every node verifies tokens locally. A token can be revoked at any time.
+
+These commands require a token with the admin scope. On a node's machine, they
+use the token in the node's data directory. On other machines, set
+$` + credentials.TokenVar + ` to a file that contains a token.`,
+	}, newTokenNew(), newTokenList(), newTokenRevoke())
+}
+
+func newTokenNew() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "new --send CLUSTER | --collect CLUSTER | --read | --admin",
+		Short: "Create a token",
+		Long: `Create a token and print it on standard output. Usage instructions go to
+standard error. The token cannot be displayed again, so store it now.
+
+Give at least one scope:
+
+  --send CLUSTER      send files to the collectors of a cluster
+  --collect CLUSTER   run collectors of a cluster, and so receive its files
+  --read              read the status of all nodes, and view the web page
+  --admin             do everything except join the network as a member
+
+Scopes can be combined, and --send and --collect can be repeated. The cluster
+name '*' matches all clusters.
+
+All members must run a version that supports tokens. After the first token is
+created, no member can be downgraded to a version without that support.`,
+		Example: `  TOKEN=$(bucket-relay token new --send orders --expires 365d)
+  (umask 077; bucket-relay token new --collect invoices > client.token)
+  bucket-relay token new --send '*' --collect invoices
+  bucket-relay token new --read --expires 12h`,
+	}
+	flags := cmd.Flags()
+	send := flags.StringArray("send", nil, "allow sending files to this `cluster`; '*' matches all clusters")
+	collect := flags.StringArray("collect", nil, "allow running collectors of this `cluster`; '*' matches all clusters")
+	read := flags.Bool("read", false, "allow reading the status of all nodes")
+	admin := flags.Bool("admin", false, "allow all operations")
+	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
+	site := flags.String("site", "", "`name` under which a client node with this token appears, whatever its configuration says")
+	cli.CompleteFlag(cmd, "send", cli.CompleteFromNode(lookup.CompleteClusters))
+	cli.CompleteFlag(cmd, "collect", cli.CompleteFromNode(lookup.CompleteClusters))
+	cli.NoCompletion(cmd, "expires", "site")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		valid, err := cli.ParseDuration(*expires)
+		if err != nil {
+			return cli.Usage(fmt.Errorf("--expires %w", err))
+		}
+		req := httpapi.TokenRequest{Scopes: setup.ClusterScopes(*send, *collect), Valid: valid.String(), Site: *site}
+		if *read {
+			req.Scopes = append(req.Scopes, keyring.ScopeRead)
+		}
+		if *admin {
+			req.Scopes = append(req.Scopes, keyring.ScopeAdmin)
+		}
+		if len(req.Scopes) == 0 {
+			return cli.Usage(errors.New("give at least one scope: --send CLUSTER, --collect CLUSTER, --read or --admin"))
+		}
+		made, err := c.Node.NewToken(ctx, req)
+		if err != nil {
+			return err
+		}
+		explainToken(ctx, c, made)
+		return cli.Show(c, made, nil, func(w io.Writer, t httpapi.Token) { fmt.Fprintln(w, t.Text) })
+	})
+}
+
+// explainToken prints how to use a new token. It omits the token's text, to keep it out of logs.
+func explainToken(ctx context.Context, c *cli.Call, t httpapi.Token) {
+	fmt.Fprintf(c.Stderr, "token %s, %s, until %s; to revoke it, run 'bucket-relay token revoke %s'\n",
+		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
+	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, keyring.ScopeCollect) })
+	if target := curlTarget(ctx, c, t.Scopes); target != "" {
+		ca, cacertFlag := "  bucket-relay key ca > ca.pem\n", "--cacert ca.pem "
+		if showsOwnCertificate(ctx, c.Node, target) {
+			ca, cacertFlag = "", ""
+		}
+		fmt.Fprintf(c.Stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, cacertFlag, target)
+	}
+	if collects {
+		fmt.Fprintf(c.Stderr, "to use it on a client node, store it in a file of mode 0600 and configure:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
+			strings.Join(serversOf(ctx, c.Node), ", "))
+	}
+}
+
+// curlTarget returns example curl arguments for a token's scopes, or "" if the token can only
+// collect.
+func curlTarget(ctx context.Context, c *cli.Call, scopes []string) string {
+	for _, scope := range scopes {
+		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeSend); ok {
+			return "-T FILE " + collectorURL(ctx, c.Node, cluster)
+		}
+	}
+	if slices.Contains(scopes, keyring.ScopeRead) || slices.Contains(scopes, keyring.ScopeAdmin) {
+		return strings.Replace(c.Node.Addr(), "http://", "https://", 1) + "/v1/status"
+	}
+	return ""
+}
+
+// showsOwnCertificate reports whether the target presents the operator's own certificate, which curl
+// trusts without --cacert.
+func showsOwnCertificate(ctx context.Context, node *httpapi.Client, target string) bool {
+	status, _ := node.Status(ctx) // on failure, assume the network's certificate
+	_, address, _ := strings.Cut(target, "https://")
+	address, _, _ = strings.Cut(address, "/")
+	host, _, err := net.SplitHostPort(address)
+	if status.HTTPS == nil || err != nil {
+		return false
+	}
+	own := x509.Certificate{DNSNames: status.HTTPS.Names}
+	return slices.Contains(status.HTTPS.Names, host) || own.VerifyHostname(host) == nil
+}
+
+// collectorURL returns an upload URL for a cluster.
+func collectorURL(ctx context.Context, node *httpapi.Client, cluster string) string {
+	table, _ := node.Clusters(ctx, 0, 0) // on failure, return a placeholder
+	for name, is := range table.Clusters {
+		first := slices.IndexFunc(is.Collectors, func(c httpapi.ClusterCollector) bool { return !c.External }) // curl cannot verify a client node
+		if first >= 0 && (name == cluster || cluster == "*") {
+			to := is.Collectors[first]
+			return "https://" + net.JoinHostPort(to.Address, strconv.Itoa(to.Port)) + "/"
+		}
+	}
+	return "https://COLLECTOR:PORT/"
+}
+
+// serversOf returns the URLs of members that a client can follow.
+func serversOf(ctx context.Context, node *httpapi.Client) (urls []string) {
+	members, _ := node.Members(ctx) // on failure, use the queried node
+	for _, m := range members.Members {
+		if m.HTTP != "" && m.State == "alive" && len(urls) < setup.MaxServers {
+			urls = append(urls, "https://"+m.HTTP)
+		}
+	}
+	if len(urls) == 0 {
+		urls = append(urls, strings.Replace(node.Addr(), "http://", "https://", 1))
+	}
+	return urls
+}
+
+func newTokenList() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "ls",
+		Short: "List tokens",
+		Long: `List the network's tokens with their scopes, creator, expiry time and state, and
+the collectors that are registered with each. The state is valid, revoked, or
+over (expired). Collectors stay registered after their token has expired, but
+receive no files.
+
+SITES names the sites that used the token at their last contact. If no listed
+site uses a site's token, as with an unused invitation, the entry is the name in
+the token with "(no device)".
+
+The list omits tokens that expired more than 30 days ago, and the tokens that
+nodes keep in their data directories for local commands.`,
+		Example: `  bucket-relay token ls
+  bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		all, err := c.Node.Tokens(ctx)
+		if err != nil {
+			return err
+		}
+		sites, _ := c.Node.Sites(ctx) // an older member lists no sites
+		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) { printTokens(w, all, lookup.LoadCollectors(ctx, c.Node)) })
+	})
+}
+
+// tokensReport is the response of GET /v1/tokens plus the sites that use each token.
+type tokensReport struct {
+	Tokens []usedToken `json:"tokens"`
+}
+
+type usedToken struct {
+	httpapi.Token
+	Sites []string `json:"sites,omitempty"` // sorted names
+}
+
+func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
+	users := map[string][]string{}
+	for _, s := range sites {
+		users[s.Token] = append(users[s.Token], s.Name)
+	}
+	report := tokensReport{make([]usedToken, len(all.Tokens))}
+	for i, t := range all.Tokens {
+		report.Tokens[i] = usedToken{t, users[t.ID]}
+	}
+	return report
+}
+
+func printTokens(w io.Writer, all tokensReport, known lookup.Collectors) {
+	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
+	bySite := func(a, b usedToken) int {
+		return cmp.Or(httpapi.CompareNames(cmp.Or(a.Site, firstNames(a.Sites)), cmp.Or(b.Site, firstNames(b.Sites))), a.Made.Compare(b.Made))
+	}
+	for _, t := range slices.SortedStableFunc(slices.Values(all.Tokens), bySite) {
+		sites := firstNames(t.Sites)
+		if sites == "" && t.Site != "" {
+			sites = t.Site + " (no device)"
+		}
+		out.Add(t.ID, strings.Join(t.Scopes, " "), t.By, t.Made.Local().Format(time.DateOnly), t.Expires.Local().Format(view.ExpiryLayout),
+			view.TokenState(t.Expires, t.Revoked), known.Join(t.Collectors), sites)
+	}
+	cli.PrintOr(w, out, "there are no tokens")
+}
+
+// firstNames joins the first few names and counts the others, because a whole fleet may share one token.
+func firstNames(names []string) string {
+	const few = 3
+	if len(names) <= few {
+		return strings.Join(names, " ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:few], " "), len(names)-few)
+}
+
+func newTokenRevoke() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use: "revoke ID", SuggestFor: []string{"rm", "remove", "delete"},
+		Short: "Revoke a token",
+		Long: `Revoke the token with the given id. All nodes reject the token from then on and
+abort the requests that are using it. A node that is disconnected from the
+network does so when it reconnects.
+
+Collectors that are registered with the token receive no more files. They stay
+in the table, so the files that are queued for them are kept. The output shows
+the commands that remove these collectors.
+
+To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.
+
+Tokens that were created with the revoked token stay valid. 'bucket-relay token
+ls' shows the creator of each token. To lock out a holder of the network key,
+rotate the network key.`,
+		Example:           `  bucket-relay token revoke 5f3c9a1d20b7e466`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(tokenIDs)),
+	}, func(ctx context.Context, c *cli.Call) error {
+		if err := c.Node.RevokeToken(ctx, c.Args[0]); err != nil {
+			return lookup.WithSiteHint(ctx, c, err, "revoke")
+		}
+		printRevokedCollectors(ctx, c)
+		return c.Done("revoked", c.Args[0], "token %s is revoked")
+	})
+}
+
+// printRevokedCollectors prints the collectors registered with a revoked token and the commands that remove them.
+func printRevokedCollectors(ctx context.Context, c *cli.Call) {
+	all, err := c.Node.Tokens(ctx)
+	if err != nil {
+		fmt.Fprintf(c.Stderr, "cannot list the collectors that are registered with this token (%v); see 'bucket-relay token ls'\n", cli.Explain(err))
+		return
+	}
+	i := slices.IndexFunc(all.Tokens, func(t httpapi.Token) bool { return t.ID == c.Args[0] })
+	if i < 0 || len(all.Tokens[i].Collectors) == 0 {
+		return
+	}
+	fmt.Fprintln(c.Stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
+	known := lookup.LoadCollectors(ctx, c.Node)
+	for _, id := range all.Tokens[i].Collectors {
+		fmt.Fprintln(c.Stderr, "  bucket-relay collectors rm "+console.Printable(known.Argument(id)))
+	}
+}
+
+// tokenIDs completes the ids of tokens that are not revoked.
+func tokenIDs(ctx context.Context, c *httpapi.Client) (found []string, err error) {
+	all, err := c.Tokens(ctx)
+	for _, t := range all.Tokens {
+		if !t.Revoked {
+			found = append(found, cobra.CompletionWithDesc(t.ID, strings.Join(t.Scopes, " ")))
+		}
+	}
+	return found, err
+}

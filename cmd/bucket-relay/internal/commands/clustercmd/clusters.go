@@ -1,0 +1,173 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewClusters returns the command clusters.
+func NewClusters() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "clusters",
+		Short: "List clusters",
+		Long: `List the clusters in the node's table. The mode defines how files are
+distributed among a cluster's collectors:
+
+  all   every collector receives every file
+  one   each file goes to one collector
+  key   files with the same routing key go to the same collector
+
+If any cluster has failover_after: never, a FAILOVER column shows that setting
+for every cluster of mode one or key. The JSON output always includes it.`,
+		Example: `  bucket-relay clusters
+  bucket-relay clusters --json | jq '.clusters | keys'`,
+	}
+	wide := cli.WideFlag(cmd)
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		table, err := c.Node.Clusters(ctx, 0, 0)
+		return cli.Show(c, table, err, func(w io.Writer, table httpapi.Clusters) {
+			printClusters(w, table, table.CollectorNames(lookup.NodeNames(ctx, c.Node)), *wide)
+		})
+	})
+}
+
+func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorNames, wide bool) {
+	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
+	for _, cluster := range table.Clusters {
+		// Add the column only if it is needed, because scripts may expect COLLECTORS to come last.
+		if cluster.Failover() == "never" {
+			columns = append(columns, "FAILOVER")
+			break
+		}
+	}
+	out := console.NewTable(columns...)
+	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
+		cluster := table.Clusters[name]
+		var labels []string
+		for _, m := range cluster.Collectors {
+			labels = append(labels, view.WithID(names.Name(m.ID), m.ID, wide))
+		}
+		slices.SortFunc(labels, httpapi.CompareNames)
+		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels, ", "), cluster.Failover()}
+		out.Add(row[:len(columns)]...)
+	}
+	cli.PrintOr(w, out, "there are no clusters")
+}
+
+// NewCluster returns the command cluster.
+func NewCluster() *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "cluster",
+		Short: "Create, change or remove a cluster",
+		Long: `Create, change or remove a cluster. A cluster is a named group of collectors to
+which rules route files. When a collector registers for a cluster that does not
+exist, the cluster is created automatically with mode all.`,
+	}, newClusterSet(), newClusterRemove())
+}
+
+func newClusterSet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "set NAME --mode all|one|key",
+		Short: "Create a cluster or change its settings",
+		Long: `Create a cluster or change its settings. The mode defines how files are
+distributed among the cluster's collectors:
+
+  all   every collector receives every file
+  one   each file goes to one collector, preferably the least busy
+  key   files with the same routing key go to the same collector; --key
+        extracts the routing key from the file name
+
+A file is in doubt if its collector may have published it but sent no receipt.
+After --failover-after, the file goes to another collector, flagged as a
+possible duplicate. With '--failover-after never', it waits for its collector.
+Nodes of older versions treat never as 7 days.
+
+Settings that you omit keep their values. You can run the command against any
+node, and the change applies to the whole network. Files that are already queued
+for a collector stay with that collector.`,
+		Example: `  bucket-relay cluster set images --mode one --failover-after 1m
+  bucket-relay cluster set orders --mode key --key '^customer-(\d+)'`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
+	}
+	mode := cmd.Flags().String("mode", "", "how files are distributed: all, one or key")
+	key := cmd.Flags().String("key", "", "for mode key: a regular expression whose first group extracts the routing key from the file name")
+	failover := cmd.Flags().String("failover-after", "",
+		"for modes one and key: `duration` after which a file in doubt goes to another collector, or never (default 30s)")
+	cli.CompleteFlag(cmd, "mode", cli.OneOf("all", "one", "key"))
+	cli.CompleteFlag(cmd, "failover-after", cli.OneOf("never"))
+	cli.NoCompletion(cmd, "key")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		spec := httpapi.ClusterSpec{Key: *key}
+		if !slices.Contains([]string{"all", "one", "key", ""}, *mode) {
+			return cli.Usage(fmt.Errorf("--mode %q: want all, one or key", *mode))
+		}
+		setMode(&spec.Mode, *mode)
+		if cmd.Flags().Changed("failover-after") {
+			after, err := parseFailover(*failover)
+			if err != nil {
+				return cli.Usage(err)
+			}
+			spec.FailoverAfter = after
+		}
+		if spec == (httpapi.ClusterSpec{}) {
+			return cli.Usage(errors.New("nothing to set: give --mode, --key or --failover-after"))
+		}
+		if err := c.Node.SetCluster(ctx, c.Args[0], spec); err != nil {
+			return err
+		}
+		return c.Done("cluster", c.Args[0], "cluster %s is set")
+	})
+}
+
+// parseFailover validates the value of --failover-after and returns its canonical form.
+func parseFailover(text string) (string, error) {
+	if text == "never" {
+		return text, nil
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		return "", fmt.Errorf("--failover-after %q: want a duration such as 30s, or never", text)
+	}
+	if d < time.Millisecond {
+		return "", fmt.Errorf("--failover-after %s is too short: want at least 1ms", d)
+	}
+	return d.String(), nil
+}
+
+// setMode assigns text to an fsm.Mode without importing package fsm.
+func setMode[M ~string](to *M, text string) { *to = M(text) }
+
+func newClusterRemove() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:     "rm NAME",
+		Aliases: []string{"remove"},
+		Short:   "Remove a cluster that has no collectors",
+		Long: `Remove a cluster. The cluster must have no collectors. List them with
+'bucket-relay collectors' and remove them with 'bucket-relay collectors rm'.
+
+Files that rules still route to the cluster wait in their outboxes.`,
+		Example:           `  bucket-relay cluster rm images`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
+	}, func(ctx context.Context, c *cli.Call) error {
+		if err := c.Node.DeleteCluster(ctx, c.Args[0]); err != nil {
+			return err
+		}
+		return c.Done("removed", c.Args[0], "cluster %s is removed")
+	})
+}

@@ -1,0 +1,272 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewCollectors returns the command collectors.
+func NewCollectors() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "collectors",
+		Short: "List collectors, or remove one",
+		Long: `List the collectors in the node's table, each with the address at which
+uploaders reach it and its state. A collector is named by its cluster and its
+node, as in 'prices on shop-4', or by its id if the node's name is unknown.
+--wide adds the ids. The states are:
+
+  active         The collector accepts files.
+  draining       It receives no new files; see 'bucket-relay drain'.
+  not in sight   Its node is unreachable. Its files wait or go to other
+                 collectors.
+  external       It does not run on a member, and sends heartbeats instead.
+  absent         It has missed three heartbeats; the time since the last one is
+                 shown. Its files wait until it returns or is removed.
+
+For a collector on a site, the site's version, last contact, backlog, oldest
+file, token expiry and status follow. Up to 10 sites that only send are listed
+on standard error, worst first.
+
+With --json, each collector has the name of its node in node_name, and the field
+sites has the last reports of all sites.`,
+		Example: `  bucket-relay collectors
+  bucket-relay collectors --wide
+  bucket-relay collectors rm prices@shop-4`,
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{cli.HasOwnAction: "yes"},
+	}
+	wide := cli.WideFlag(cmd)
+	cmd.AddCommand(newCollectorsRemove())
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		table, err := c.Node.Clusters(ctx, 0, 0)
+		if err != nil {
+			return err
+		}
+		members, _ := c.Node.Members(ctx) // see NodeNames
+		if c.JSON {
+			return c.PrintJSON(newCollectorsReport(table, members))
+		}
+		printCollectors(c.Stdout, table, members, *wide)
+		printSendingSites(c.Stderr, members.Sites) // standard output has one line per collector
+		return nil
+	})
+}
+
+// collectorsReport is the response of GET /v1/clusters plus the names of the nodes and the reports of
+// the sites.
+type collectorsReport struct {
+	httpapi.Clusters
+	Named map[string]namedCluster `json:"clusters"` // hides the embedded field
+	Sites []httpapi.Site          `json:"sites,omitempty"`
+}
+
+type namedCluster struct {
+	httpapi.Cluster
+	Collectors []namedCollector `json:"collectors"`
+}
+
+type namedCollector struct {
+	httpapi.ClusterCollector
+	NodeName string `json:"node_name,omitempty"`
+}
+
+func newCollectorsReport(table httpapi.Clusters, members httpapi.Members) collectorsReport {
+	report, names := collectorsReport{Clusters: table, Named: map[string]namedCluster{}, Sites: members.Sites}, lookup.NamesOfMembers(members)
+	for name, cluster := range table.Clusters {
+		collectors := make([]namedCollector, len(cluster.Collectors))
+		for i, m := range cluster.Collectors {
+			collectors[i] = namedCollector{m, cmp.Or(names[m.Node], m.NodeName)}
+		}
+		report.Named[name] = namedCluster{cluster, collectors}
+	}
+	return report
+}
+
+// maxSendingSites limits the sites without a collector that the command collectors prints.
+const maxSendingSites = 10
+
+// printSendingSites prints the sites that have outboxes and no collector.
+func printSendingSites(w io.Writer, sites []httpapi.Site) {
+	isInbox := func(s httpapi.Spool) bool { return s.Kind == httpapi.KindInbox }
+	sites = slices.DeleteFunc(slices.Clone(sites), func(s httpapi.Site) bool {
+		return len(s.Collectors) > 0 || len(s.Spools) == 0 || slices.ContainsFunc(s.Spools, isInbox)
+	})
+	if len(sites) == 0 {
+		return
+	}
+	slices.SortFunc(sites, httpapi.WorstSiteFirst)
+	shown := min(len(sites), maxSendingSites)
+	fmt.Fprintln(w, "\nsites that only send:")
+	view.PrintSomeSites(w, sites[:shown], len(sites)-shown)
+}
+
+func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members, wide bool) {
+	names, sites := table.NodeNames(), map[string]httpapi.Site{}
+	maps.Copy(names, lookup.NamesOfMembers(members))
+	for _, s := range members.Sites {
+		sites[s.NodeID] = s
+	}
+	collectorNames := table.CollectorNames(names)
+	label := func(m httpapi.ClusterCollector) string { return cmp.Or(collectorNames.Name(m.ID), m.ID) }
+	out := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
+	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
+		collectors := slices.Clone(table.Clusters[name].Collectors)
+		slices.SortFunc(collectors, func(a, b httpapi.ClusterCollector) int { return httpapi.CompareNames(label(a), label(b)) })
+		for _, m := range collectors {
+			state := string(m.State)
+			switch {
+			case !m.AbsentSince.IsZero():
+				state += ", absent for " + console.Age(time.Since(m.AbsentSince))
+			case !m.Alive:
+				state += ", not in sight"
+			}
+			if m.External {
+				state += ", external"
+			}
+			if s, isSite := sites[m.Node]; isSite {
+				state += "; " + view.DescribeSite(s)
+			}
+			out.Add(view.WithID(collectorNames.Name(m.ID), m.ID, wide), name, m.Where(), nameOr(names, m.Node), state)
+		}
+	}
+	cli.PrintOr(w, out, "there are no collectors")
+}
+
+func nameOr(names map[string]string, id string) string {
+	if name := names[id]; name != "" {
+		return name
+	}
+	return id
+}
+
+func newCollectorsRemove() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:     "rm COLLECTOR",
+		Aliases: []string{"remove"},
+		Short:   "Remove a collector permanently",
+		Long: `Remove a collector that will not return. Stop the collector first, because a
+running collector registers again immediately. To take a running collector out
+of service, use 'bucket-relay drain'.
+
+The files that are queued for the collector are not lost. In a cluster of mode
+one or key, they go to other collectors. In a cluster of mode all, they stay in
+the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
+stuck. They are delivered if a collector with the same id returns. Otherwise,
+redirect them with 'queue move' or discard them with 'queue drop'.
+
+The same applies to the files that senders retain until they are processed.
+They are sent again, flagged as possible duplicates.
+
+If another node is waiting to register the same id, such as a client node whose
+data directory was wiped, that node gets the collector and its queued files. The
+output reports this, and the JSON output has the field handed_over_to.
+
+` + cli.CollectorHelp,
+		Example: `  bucket-relay collectors rm prices@shop-4
+  bucket-relay collectors rm json_consumer_1`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
+	}, func(ctx context.Context, c *cli.Call) error {
+		known := lookup.LoadCollectors(ctx, c.Node)
+		_, id, err := known.Find(c.Args[0])
+		if err != nil {
+			return err
+		}
+		successor, err := removeCollector(ctx, c, id, known.Label(id))
+		switch {
+		case err != nil:
+			return lookup.WithCollectorHint(err)
+		case successor == "":
+			return c.DoneWith("removed", id, known.Label(id), "collector %s is removed")
+		case c.JSON:
+			return c.PrintJSON(map[string]string{"removed": id, "handed_over_to": successor})
+		}
+		return c.Done("removed", known.Label(id), "collector %s passed to node "+nameOr(lookup.NodeNames(ctx, c.Node), successor)+
+			", which was waiting for it; do not repeat this command")
+	})
+}
+
+// removeCollector removes a collector from the table. If another node was waiting to register the
+// same collector id and now has it, removeCollector returns the id of that node.
+func removeCollector(ctx context.Context, c *cli.Call, id, label string) (successor string, err error) {
+	before, err := c.Node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return "", err
+	}
+	cluster, owner := findCollector(before, id)
+	if err := c.Node.DeleteCollector(ctx, cluster, id); err != nil {
+		return "", err
+	}
+	after, err := c.Node.ClustersConsistent(ctx)
+	if err != nil {
+		fmt.Fprintf(c.Stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", label, err)
+		return "", nil
+	}
+	if _, now := findCollector(after, id); now != owner {
+		return now, nil
+	}
+	return "", nil
+}
+
+// findCollector returns the cluster and the node of a collector, or empty strings.
+func findCollector(table httpapi.Clusters, id string) (cluster, node string) {
+	for name, one := range table.Clusters {
+		for _, m := range one.Collectors {
+			if m.ID == id {
+				return name, m.Node
+			}
+		}
+	}
+	return "", ""
+}
+
+// NewDrain returns the command drain.
+func NewDrain() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drain COLLECTOR [--undo]",
+		Short: "Stop routing new files to a collector",
+		Long: `Stop routing new files to a collector. Files that are already queued for it are
+still delivered. You can stop the collector when 'bucket-relay spools --all'
+shows no files queued for it. With 'acknowledge: processed', also wait until no
+file is delivered and not processed: senders send such files again after the
+collector is removed.
+
+The collector stays in the state draining, even if its node restarts, until you
+run the command with --undo.
+
+` + cli.CollectorHelp,
+		Example: `  bucket-relay drain shop-4
+  bucket-relay drain json_consumer_1 --undo`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteCollectors)),
+	}
+	undo := cmd.Flags().Bool("undo", false, "route new files to the collector again")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		change, key, sentence := c.Node.Drain, "drained", "collector %s is draining and receives no new files"
+		if *undo {
+			change, key, sentence = c.Node.Undrain, "active", "collector %s is active again"
+		}
+		known := lookup.LoadCollectors(ctx, c.Node)
+		_, id, err := known.Find(c.Args[0])
+		if err != nil {
+			return err
+		}
+		if err := change(ctx, id); err != nil {
+			return lookup.WithCollectorHint(err)
+		}
+		return c.DoneWith(key, id, known.Label(id), sentence)
+	})
+}

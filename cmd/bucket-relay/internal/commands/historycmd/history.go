@@ -1,0 +1,231 @@
+package historycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const historyHelp = `List the deliveries that all nodes have recorded, oldest first, with time, name,
+size, SHA-256, sender and collector. A file has one line for each collector that
+has published it. The sender is the caller that authenticated. Nodes
+that a sender merely names are shown as unverified.
+
+A collector is named by its cluster and the receiving node. --to selects that
+node by name or pattern, or a collector as CLUSTER@NODE or by id. Sites are then
+queried only with --site or --all-sites.
+
+If the collector has 'acknowledge: processed', the outcome follows the name. Its
+time is when the sender learned it. Only the sender records the outcome, so
+--outcome queries all sites, or with more than 10 those in --site or --all-sites.
+
+` + cli.TimeHelp + `
+
+The settings history_size and history_keep limit each node's history. The
+command names on standard error each node whose history does not cover the
+period or that did not respond, and each period that a power cut or a failed
+disk may have left incomplete. With --strict, the exit code is then 1.
+
+Members record all deliveries to and from members. A delivery to a site from
+any other sender is listed only if that site is queried. If more than 10 sites
+collect, they are queried only with --site or --all-sites, because their links
+may be metered. With --cluster, only the sites of that cluster count.
+
+Use --excel for a spreadsheet and --csv for a script. In both, a name that a
+spreadsheet would take for a formula, a number or a date gets a leading
+apostrophe. Use --json for the exact names.`
+
+// historyFlags is the command line of history.
+type historyFlags struct {
+	selected                         httpapi.HistoryFilter
+	period                           func() (since, until time.Time, err error)
+	wide                             *bool
+	allSites, asCSV, asExcel, strict bool
+}
+
+// NewHistory returns the command history.
+func NewHistory() *cobra.Command {
+	var o historyFlags
+	cmd := &cobra.Command{
+		Use:   "history",
+		Short: "List the files that were delivered",
+		Long:  historyHelp,
+		Example: `  bucket-relay history --since 24h --match 'invoice-*.pdf'
+  bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
+  bucket-relay history --to shop-4 --since 7d
+  bucket-relay history --outcome failed --since 24h
+  bucket-relay history --cluster orders --json | jq '.deliveries | length'`,
+	}
+	o.period = cli.PeriodFlags(cmd, "delivered")
+	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&o.selected.Cluster, "cluster", "", "select deliveries to this cluster")
+	cmd.Flags().StringVar(&o.selected.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
+	cmd.Flags().StringVar(&o.selected.Outcome, "outcome", "", "select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
+	cli.CompleteFlag(cmd, "outcome", cobra.FixedCompletions(httpapi.OutcomeFilters(), cobra.ShellCompDirectiveNoFileComp))
+	o.wide = cli.WideFlag(cmd)
+	cmd.Flags().StringSliceVar(&o.selected.Sites, "site", nil, "also query the site with this `name` (repeatable)")
+	cmd.Flags().BoolVar(&o.allSites, "all-sites", false, "query all sites that collect, however many there are")
+	cmd.Flags().BoolVar(&o.asCSV, "csv", false, "print the output as CSV")
+	cmd.Flags().BoolVar(&o.asExcel, "excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
+	cmd.Flags().BoolVar(&o.strict, "strict", false, "exit with code 1 if the list may be incomplete")
+	cli.CompleteFlag(cmd, "cluster", cli.CompleteFromNode(lookup.CompleteClusters))
+	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteSites))
+	cli.NoCompletion(cmd, "match")
+	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
+	return cli.NodeCommand(cmd, o.run)
+}
+
+func (o *historyFlags) run(ctx context.Context, c *cli.Call) error {
+	f, err := o.filter(c)
+	if err != nil {
+		return err
+	}
+	table := &historyTable{w: c.Stdout, wide: *o.wide}
+	out, err := o.writer(c, table)
+	if err != nil {
+		return err
+	}
+	isEmpty, withoutOutcome := true, 0
+	nodes, err := c.Node.History(ctx, f, func(d httpapi.Delivery) error {
+		if isEmpty = false; d.Retained && d.Outcome == "" {
+			withoutOutcome++
+		}
+		return out.Add(d)
+	})
+	if err != nil {
+		_ = table.flush() // the first error says why the list is incomplete
+		return explainOlderNode(err)
+	}
+	err = out.End(nodes)
+	if isEmpty && f.Cluster != "" {
+		warnOfUnknownCluster(ctx, c, f.Cluster)
+	}
+	if isEmpty && f.To != "" {
+		warnOfUnknownReceiver(ctx, c, f.To)
+	}
+	if withoutOutcome > 0 {
+		fmt.Fprintf(c.Stderr, "%s no outcome, which only the sender records; to query the sites that send, add --outcome any\n",
+			console.Count(withoutOutcome, "delivery shows", "deliveries show"))
+	}
+	printHistoryGaps(c.Stderr, f, nodes)
+	return cli.FailUnless(!o.strict || httpapi.CountGaps(nodes) == 0, err)
+}
+
+// filter checks the flags that select deliveries.
+func (o *historyFlags) filter(c *cli.Call) (f httpapi.HistoryFilter, err error) {
+	f = o.selected
+	if f.Since, f.Until, err = o.period(); err != nil {
+		return f, err
+	}
+	if c.Cmd.Flags().Changed("to") && f.To == "" { // an unset variable in a script would select too much
+		return f, cli.Usage(errors.New("--to is empty"))
+	}
+	if c.Cmd.Flags().Changed("outcome") && f.Outcome == "" {
+		return f, cli.Usage(errors.New("--outcome is empty"))
+	}
+	if o.allSites {
+		f.Sites = append(f.Sites, httpapi.AllSites)
+	}
+	if err := errors.Join(f.Check(), spool.CheckNoList(f.Match)); err != nil {
+		return f, cli.Usage(err)
+	}
+	return f, nil
+}
+
+// writer returns the writer for the chosen format, which is the table by default.
+func (o *historyFlags) writer(c *cli.Call, table *historyTable) (httpapi.HistoryWriter, error) {
+	switch {
+	case c.JSON && o.asCSV:
+		return nil, cli.Usage(errors.New("--json and --csv cannot be combined"))
+	case c.JSON && o.asExcel:
+		return nil, cli.Usage(errors.New("--json and --excel cannot be combined"))
+	case o.asExcel:
+		return httpapi.NewHistoryExcel(c.Stdout), nil
+	case c.JSON:
+		return httpapi.NewHistoryJSON(c.Stdout), nil
+	case o.asCSV:
+		return httpapi.NewHistoryCSV(c.Stdout), nil
+	}
+	return table, nil
+}
+
+// explainOlderNode replaces the error of a node that lacks the history or one of its filters.
+func explainOlderNode(err error) error {
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
+	}
+	for _, filter := range []string{"to", "outcome"} {
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown parameter "+strconv.Quote(filter)) {
+			return fmt.Errorf("the node runs an older version that has no filter --%s; use --addr to query a newer node", filter)
+		}
+	}
+	return err
+}
+
+// warnOfUnknownCluster points out a likely typo. An unknown cluster is no error, because the history
+// outlives a removed cluster.
+func warnOfUnknownCluster(ctx context.Context, c *cli.Call, name string) {
+	table, err := c.Node.Clusters(ctx, 0, 0)
+	if _, known := table.Clusters[name]; err == nil && !known {
+		fmt.Fprintf(c.Stderr, "the node knows no cluster named %s; 'bucket-relay clusters' lists the names\n", console.Printable(name))
+	}
+}
+
+// warnOfUnknownReceiver is like warnOfUnknownCluster for the value of --to.
+func warnOfUnknownReceiver(ctx context.Context, c *cli.Call, to string) {
+	known := lookup.LoadCollectors(ctx, c.Node)
+	if queue, err := known.FindQueue(to, known.Queues); queue == "" && err == nil && len(known.Queues) > 0 && !spool.HasWildcards(to) {
+		fmt.Fprintf(c.Stderr, "no registered collector has the name or node %s; 'bucket-relay collectors' lists the names\n", console.Printable(to))
+	}
+}
+
+// printHistoryGaps prints why the list may be incomplete. Without --since, no period was requested, so
+// it prints from when the list is complete.
+func printHistoryGaps(w io.Writer, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) {
+	var youngest httpapi.HistoryNode
+	var skipped []string
+	if slices.ContainsFunc(nodes, func(n httpapi.HistoryNode) bool { return n.Gap == httpapi.NeedsReadScope }) {
+		fmt.Fprintln(w, onlyOwnEvents)
+	}
+	for _, n := range nodes {
+		if n.Skipped {
+			skipped = append(skipped, console.Printable(n.Name))
+		} else if n.Gap != "" && n.Gap != httpapi.NeedsReadScope {
+			fmt.Fprintf(w, "the list may be incomplete: %s: %s\n", console.Printable(n.Name), console.Printable(n.Gap))
+		}
+		if n.Since != nil && !n.FromStart && (youngest.Since == nil || n.Since.After(*youngest.Since)) {
+			youngest = n
+		}
+	}
+	printSkippedSites(w, skipped)
+	if f.Since.IsZero() && youngest.Since != nil {
+		fmt.Fprintf(w, "the history of %s begins at %s UTC, so earlier deliveries may be missing\n",
+			console.Printable(youngest.Name), youngest.Since.UTC().Format(time.DateTime))
+	}
+}
+
+// printSkippedSites prints one line for the sites that were not queried, because there may be thousands.
+func printSkippedSites(w io.Writer, names []string) {
+	const shown = 5
+	if len(names) == 0 {
+		return
+	}
+	list := strings.Join(names[:min(len(names), shown)], ", ")
+	if len(names) > shown {
+		list += fmt.Sprintf(" and %d more (--json lists all)", len(names)-shown)
+	}
+	fmt.Fprintf(w, "the list may be incomplete: these sites were not queried: %s; add --site NAME or --all-sites\n", list)
+}

@@ -1,0 +1,376 @@
+package historycmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// exitSearchFailed is the exit code of a trace that could not search, as in grep.
+const exitSearchFailed = 2
+
+// NewTrace returns the command trace.
+func NewTrace() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "trace NAME",
+		Short: "Show where a file is and how it got there",
+		Long: `Query all nodes for the history of a file: when it was queued, which collectors
+received it and under which names, what it is waiting for, or why it became a
+dead letter.
+
+NAME is the full file name, or a file id from a log or 'bucket-relay dead ls'.
+If a collector renamed the file because its name was in use, trace the new name
+to follow the file further. NAME may also be a pattern, such as 'order-*.json'.
+
+Current states are read from the outboxes and inboxes. Past events come from
+each node's history, whose size is limited by the setting history_size, so old
+files may be missing. If the file is not found, the command shows how far back
+each node's history reaches. It also lists the nodes that did not respond.
+
+If the collector has 'acknowledge: processed', the sender also reports whether
+the file was processed, has failed or was discarded. The time of that step is
+when the sender learned it. A site shows these steps even while it is offline.
+
+A large history is searched in parts, newest first, until the file is found. If
+older parts remain, the first line says how to continue with --before.
+
+For a file with several collectors, the first line says how many have it and
+which lack it or have not processed it. If it goes to several sites, they are not
+queried. With more than 10 collectors, the table has only the first of those.
+--wide prints all names and steps, and the ids of the collectors.
+
+A site with a tunnel is queried only if an event names it. Use --site for a file
+that has not left a site, or that went from one site to another. A second table,
+on standard error, has the last reports of up to 10 sites that the trace
+involves, worst first. 'bucket-relay sites --help' explains its columns.
+
+As with grep, the exit code is 0 if the file was found, 1 if it was not found,
+and 2 if the search failed. A file that has failed counts as found. To see where
+a file would be sent, use 'bucket-relay route'.`,
+		Example: `  bucket-relay trace order-17.json
+  bucket-relay trace 'order-17*'
+  bucket-relay trace order-17.json --json | jq -r '.steps[-1].node'`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	site := cmd.Flags().String("site", "", "also query this site through its tunnel")
+	before := cmd.Flags().String("before", "", "continue an incomplete search, with the `time` that it has printed")
+	wide := cmd.Flags().Bool("wide", false, "show all collectors and steps, and the ids of collectors")
+	cli.NoCompletion(cmd, "site", "before")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		if c.Args[0] == "" { // probably an unset variable in a script
+			return cli.Usage(errors.New("the file name is empty"))
+		}
+		q := httpapi.TraceQuery{Name: c.Args[0], Site: *site}
+		var err error
+		if *before != "" {
+			if q.Before, err = cli.ParseTime(*before, time.Now()); err != nil {
+				return cli.Usage(fmt.Errorf("--before %q: %w", *before, err))
+			}
+		}
+		found, err := search(ctx, c, q)
+		printIncomplete(c, found)
+		if errors.Is(err, httpapi.ErrNotFound) {
+			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
+		}
+		if err = cli.Show(c, found, err, func(w io.Writer, found httpapi.Trace) { printTrace(w, found, *site, *wide) }); err != nil {
+			return cli.WithExitCode(err, exitSearchFailed)
+		}
+		printTraceGaps(c, found)
+		if len(found.Sites) > 0 && !c.JSON { // standard output has only the steps, because scripts parse it
+			fmt.Fprintln(c.Stderr)
+			view.PrintSomeSites(c.Stderr, found.Sites, found.MoreSites)
+		}
+		return cli.FailUnless(len(found.Steps) > 0, nil)
+	})
+}
+
+// search continues a trace until it has a step or all histories are searched.
+func search(ctx context.Context, c *cli.Call, q httpapi.TraceQuery) (httpapi.Trace, error) {
+	gaps := map[string]httpapi.TracedNode{} // by name; a continued search does not repeat them
+	for {
+		found, err := c.Node.Search(ctx, q)
+		for i := range found.Nodes {
+			n := &found.Nodes[i]
+			n.Gap, n.Missed = cmp.Or(gaps[n.Name].Gap, n.Gap), max(gaps[n.Name].Missed, n.Missed)
+			gaps[n.Name] = *n
+		}
+		next := found.ContinueBefore()
+		if err != nil || len(found.Steps) > 0 || next.IsZero() || !q.Before.IsZero() && !next.Before(q.Before) {
+			return found, err
+		}
+		fmt.Fprintf(c.Stderr, "no record since %s UTC; searching older history\n", next.UTC().Format(time.DateTime))
+		q.Before = next
+	}
+}
+
+// printIncomplete says on standard error that older history is still to be searched.
+func printIncomplete(c *cli.Call, found httpapi.Trace) {
+	if next := found.ContinueBefore(); !next.IsZero() {
+		fmt.Fprintf(c.Stderr, "the search is incomplete: it reached back to %s UTC; to continue, repeat the command with --before %s\n",
+			next.UTC().Format(time.DateTime), next.UTC().Format(time.RFC3339Nano))
+	}
+}
+
+// stepTime is the time layout for steps.
+const stepTime = "2006-01-02 15:04:05.000"
+
+func printTrace(w io.Writer, found httpapi.Trace, site string, wide bool) {
+	steps := found.Steps
+	if len(steps) == 0 {
+		return
+	}
+	if found.Summary != nil {
+		printSummary(w, *found.Summary, wide)
+	}
+	if !wide {
+		steps = mainSteps(found, site)
+	}
+	t := console.NewTable("TIME (UTC)", "NODE", "FILE", "WHAT HAPPENED")
+	for _, s := range steps {
+		at := "now"
+		if !s.Now && s.At != nil {
+			at = s.At.UTC().Format(stepTime)
+		}
+		t.Add(at, s.Node, s.Name, describeStep(s, wide))
+		view.AddRemedy(t, s.Remedy)
+	}
+	if t.Print(w); len(steps) < len(found.Steps) {
+		fmt.Fprintf(w, "%s not shown; add --wide, or --site NAME for one site\n", console.Count(len(found.Steps)-len(steps), "step is", "steps are"))
+	}
+}
+
+// maxFailedNodes limits the nodes whose errors a trace prints, because a file may go to thousands of sites.
+const maxFailedNodes = 10
+
+// printTraceGaps prints to standard error why the trace may be incomplete.
+func printTraceGaps(c *cli.Call, found httpapi.Trace) {
+	printFailedNodes(c, found)
+	if len(found.Steps) == 0 {
+		fmt.Fprintln(c.Stderr, "no responding node has a record of "+console.Printable(c.Args[0]))
+		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
+			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
+		}
+		defer fmt.Fprintln(c.Stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another client node or a static node, run this command there")
+	}
+	for _, n := range found.Nodes {
+		printf := func(format string, args ...any) {
+			fmt.Fprintf(c.Stderr, "%s %s\n", console.Printable(n.Name), console.Printable(fmt.Sprintf(format, args...)))
+		}
+		switch {
+		case n.Error != "" || len(found.Steps) > 0:
+		case n.Since == nil:
+			printf("has no history")
+		default:
+			printf("has history since %s UTC", n.Since.UTC().Format("2006-01-02 15:04"))
+		}
+		if n.Gap != "" {
+			printf("%s", n.Gap)
+		}
+		if n.Missed > 0 {
+			printf("failed to record %s", console.Count(int(n.Missed), "event", "events"))
+		}
+		if n.More {
+			printf("has older events that are not shown")
+		}
+	}
+}
+
+// onlyOwnEvents is the note on a node that may not query the other nodes.
+const onlyOwnEvents = "note: these are only this node's events; to include the other nodes, run the command on a member"
+
+// printFailedNodes prints the nodes whose results are missing or incomplete.
+func printFailedNodes(c *cli.Call, found httpapi.Trace) {
+	if slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Error == httpapi.NeedsReadScope }) {
+		fmt.Fprintln(c.Stderr, onlyOwnEvents)
+	}
+	failed := 0
+	for _, n := range found.Nodes {
+		if n.Error == "" || n.Error == httpapi.NeedsReadScope {
+			continue
+		}
+		results := "no results"
+		if n.Since != nil || slices.ContainsFunc(found.Steps, func(s httpapi.Step) bool { return s.Node == n.Name }) {
+			results = "incomplete results"
+		}
+		if failed++; failed <= maxFailedNodes {
+			fmt.Fprintf(c.Stderr, "%s from %s: %s\n", results, console.Printable(n.Name), console.Printable(n.Error))
+		}
+	}
+	if failed > maxFailedNodes {
+		fmt.Fprintf(c.Stderr, "results from %s are missing or incomplete; --json lists all nodes\n", console.Count(failed-maxFailedNodes, "more node", "more nodes"))
+	}
+}
+
+// describeStep describes a step, as a phrase that follows the file's name.
+func describeStep(s httpapi.Step, wide bool) string {
+	_, collector, _ := httpapi.CutQueueName(s.Queue)
+	recipient, peer := "collector "+view.WithID(s.CollectorName, collector, wide), ""
+	if s.CollectorName == "" {
+		peer = onNode(s.Peer)
+	}
+	queue := view.WithID(s.CollectorName, s.Queue, wide)
+	if collector == "" {
+		recipient = "any collector of cluster " + strings.TrimSuffix(s.Queue, "@")
+	}
+	switch s.Step {
+	case httpapi.StepFetched:
+		return "was fetched into outbox " + s.Spool + " from " + s.From
+	case httpapi.StepTaken:
+		return "was taken from outbox " + s.Spool
+	case httpapi.StepDelivered:
+		if s.Repeated {
+			return "was confirmed by " + recipient + peer + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+		}
+		return "was delivered to " + recipient + peer + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+	case httpapi.StepReceived:
+		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
+	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
+		return describeOutcomeStep(s, queue)
+	case httpapi.StepMoved:
+		return fmt.Sprintf("was moved from queue %s to %s%s", queue, view.WithID(s.ToName, s.To, wide), because(s.Reason))
+	case httpapi.StepSetAside:
+		verb, where := "became", "for "+recipient
+		if s.Now && s.At != nil {
+			verb = "has been"
+		} else if s.Now {
+			verb = "is"
+		}
+		if s.From != "" { // a download of `fetch`
+			where = "in outbox " + s.Spool
+		} else if s.Queue == "" {
+			where = "in inbox " + view.WithID(s.CollectorName, s.Spool, wide)
+		}
+		return verb + " a dead letter " + where + sinceText(s) + because(s.Reason) + attemptsText(s)
+	case httpapi.StepRetried:
+		return "was requeued for a retry"
+	case httpapi.StepRemoved:
+		if s.Queue != "" {
+			return "was removed from the queue for " + recipient + because(s.Reason)
+		}
+		return "was removed" + because(s.Reason)
+	case httpapi.StepVanished:
+		return fmt.Sprintf("disappeared from queue %s for an unknown reason", queue)
+	case httpapi.StepWaiting:
+		if s.Retained {
+			return fmt.Sprintf("is retained in outbox %s, and will be sent again to check that %s still has it%s%s%s", s.Spool, queue, because(s.Reason), attemptsText(s), nextRetryText(s))
+		}
+		return fmt.Sprintf("is waiting in outbox %s for %s%s%s%s%s", s.Spool, recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
+	case httpapi.StepNotTaken:
+		return fmt.Sprintf("is in outbox %s%s but is not queued%s", s.Spool, sinceText(s), because(s.Reason))
+	case httpapi.StepUnread:
+		return "is in the inbox of " + recipient + sinceText(s) + ": " + cmp.Or(s.Reason, "no consumer has taken it yet")
+	case httpapi.StepTried:
+		return fmt.Sprintf("was taken from the inbox of %s by 'bucket-relay each'%s%s%s", recipient, because(s.Reason), attemptsText(s), nextRetryText(s))
+	}
+	return s.Step + because(s.Reason) // a step from a newer version
+}
+
+// describeOutcomeStep describes what a sender knows about the processing of a file at a collector.
+func describeOutcomeStep(s httpapi.Step, collector string) string {
+	switch {
+	case s.Step == httpapi.StepProcessed:
+		return "was processed at " + collector
+	case s.Step == httpapi.StepFailed:
+		return "failed at " + collector + because(s.Reason)
+	case s.Step == httpapi.StepDiscarded:
+		return "was discarded at " + collector + " by an operator"
+	case s.Outcome == httpapi.OutcomeFailed:
+		return "is a dead letter at " + collector + because(s.Reason) + "; outbox " + s.Spool + " retains it"
+	case s.Outcome == httpapi.OutcomeProcessed || s.Outcome == httpapi.OutcomeDiscarded:
+		return "was " + s.Outcome + " at " + collector + "; outbox " + s.Spool + " retains it until the earlier files are processed"
+	}
+	return "is delivered, not yet processed at " + collector + "; outbox " + s.Spool + " retains it" + because(s.Reason)
+}
+
+func duplicateNote(s httpapi.Step) string {
+	if !s.PossibleDuplicate {
+		return ""
+	}
+	return "; possible duplicate: it may have been published before"
+}
+
+func because(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return ": " + reason
+}
+
+func onNode(node string) string {
+	if node == "" {
+		return ""
+	}
+	return " on " + node
+}
+
+// fromSender names the sender of a received file, and marks what the sender has only stated.
+func fromSender(s httpapi.Step) (text string) {
+	if s.Peer != "" {
+		text = ", from " + s.Peer
+	}
+	if s.Peer != "" && !s.PeerVerified {
+		text += " (not verified)"
+	}
+	if len(s.ClaimedHops) > 0 {
+		text += " (unverified route: " + strings.Join(s.ClaimedHops, ", ") + ")"
+	}
+	return text
+}
+
+func publishedAs(s httpapi.Step) string {
+	if s.PublishedAs == "" {
+		return ""
+	}
+	return " as " + s.PublishedAs
+}
+
+// sinceText returns " since <time>" for a current state, and otherwise "".
+func sinceText(s httpapi.Step) string {
+	if !s.Now || s.At == nil {
+		return ""
+	}
+	return " since " + s.At.UTC().Format(stepTime[:len(stepTime)-4])
+}
+
+func attemptsText(s httpapi.Step) string {
+	if s.Attempts < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d attempts)", s.Attempts)
+}
+
+// earlierAttemptsText describes the failures that preceded a delivery.
+func earlierAttemptsText(s httpapi.Step) string {
+	if s.Attempts < 2 {
+		return ""
+	}
+	text := fmt.Sprintf(" after %d attempts", s.Attempts)
+	if s.Reason != "" {
+		text += "; last error: " + s.Reason
+	}
+	return text
+}
+
+func nextRetryText(s httpapi.Step) string {
+	if s.Next == nil {
+		return ""
+	}
+	if wait := time.Until(*s.Next); wait > 0 {
+		return "; retrying in " + console.Took(wait)
+	}
+	return "; retrying now"
+}

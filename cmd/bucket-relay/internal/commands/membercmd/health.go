@@ -1,0 +1,92 @@
+package membercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewHealth returns the command health.
+func NewHealth() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "health",
+		Short: "Show the network's health and failure tolerance",
+		Long: `Show the health of the network as the leader sees it. For each node, the table
+shows whether it is alive, whether it is a voter, when it last responded to the
+leader, and how many log entries it is behind (LAG). Below the table are the
+number of nodes that can fail before the quorum is lost, and any warnings.
+
+Without a quorum, the table of collectors cannot change, but nodes continue to
+deliver files with their last copy of it.
+
+The exit code is 1 if the network is not healthy.`,
+		Example: `  bucket-relay health
+  bucket-relay health --json | jq .failure_tolerance`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		health, err := c.Node.Health(ctx)
+		return cli.FailUnless(health.Healthy, cli.Show(c, health, err, printHealth))
+	})
+}
+
+func printHealth(w io.Writer, h httpapi.Health) {
+	if len(h.Nodes) > 0 {
+		out := console.NewTable("NODE", "ALIVE", "VOTER", console.Right+"LAST CONTACT", console.Right+"LAG", "NOTE")
+		for _, n := range h.Nodes {
+			alive, voter, lag := "no", yesOrDash(n.Voter), "-"
+			if n.Alive {
+				alive = "yes"
+			}
+			if n.Leader {
+				voter = "leader"
+			}
+			if n.Lag != nil {
+				lag = strconv.FormatUint(*n.Lag, 10)
+			}
+			out.Add(cmp.Or(n.Name, n.NodeID), alive, voter, contactText(n), lag, n.Reason)
+		}
+		out.Print(w)
+	}
+	leader := "no leader"
+	if h.Leader != "" {
+		leader = "leader " + console.Printable(h.Leader)
+	}
+	fmt.Fprintf(w, "%s, %s: %s\n", leader, console.Count(h.Voters, "voter", "voters"), toleranceText(h))
+	for _, text := range h.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", console.Printable(text))
+	}
+	if !h.Healthy {
+		fmt.Fprintln(w, "not healthy")
+	}
+}
+
+// toleranceText describes how many nodes can fail before the network loses its quorum.
+func toleranceText(h httpapi.Health) string {
+	switch {
+	case h.Leader == "":
+		return "the table of collectors cannot be changed"
+	case h.FailureTolerance <= 0:
+		return "can lose no more nodes"
+	}
+	return "can lose " + console.Count(h.FailureTolerance, "more node", "more nodes")
+}
+
+// contactText formats the time since a node last responded to the leader. It returns "-" if that is
+// unknown or the node is the leader.
+func contactText(n httpapi.NodeHealth) string {
+	switch {
+	case n.LastContactMS == nil || n.Leader:
+		return "-"
+	case *n.LastContactMS < 1000:
+		return fmt.Sprintf("%.0fms", *n.LastContactMS)
+	}
+	return console.Age(time.Duration(*n.LastContactMS * float64(time.Millisecond)))
+}

@@ -1,0 +1,77 @@
+package membercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// stopWait limits how long leave waits for the node to stop.
+const stopWait = time.Minute
+
+// NewLeave returns the command leave.
+func NewLeave() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Make a node leave its network permanently",
+		Long: `Make the queried node leave its network permanently, and wait until it has
+stopped. If it is started again, it is a new node with a new id. To stop a node
+temporarily, stop its process instead; it then remains a member.
+
+The node's collectors are removed from the table. In clusters of mode one or
+key, the files that other nodes have queued for them go to other collectors. In
+mode all, these files stay in stuck queues until the collector's id returns or
+you move or drop them; see 'bucket-relay queue --help'. To avoid this, run
+'bucket-relay drain' for each collector first, and wait until its queues are
+empty.
+
+No file is deleted from the node's outboxes and inboxes. Undelivered files stay
+in an outbox until a node is started with that outbox again. The command
+therefore fails while an outbox holds files, unless you give --force. That
+includes the files that an outbox retains until they are processed.
+
+If a collector of the node has 'acknowledge: processed', let its consumer empty
+the inbox first. Senders treat unprocessed files as undelivered when their
+collector leaves, so these files may be processed twice.`,
+		Example: `  bucket-relay leave --addr http://10.0.0.7:10088
+  bucket-relay leave --force`,
+	}
+	force := cmd.Flags().Bool("force", false, "leave even if outboxes hold undelivered or retained files")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		status, err := c.Node.Status(ctx)
+		if err != nil {
+			return err
+		}
+		// A node of a static network rejects the request anyway, with a more useful error.
+		if !*force && status.Role != httpapi.RoleStatic {
+			if err := assess.RequireEmptyOutboxes(ctx, c.Node); err != nil {
+				return err
+			}
+		}
+		if err := c.Node.Leave(ctx); err != nil {
+			return err
+		}
+		if err := awaitStop(ctx, c.Node, status.NodeID); err != nil {
+			fmt.Fprintln(c.Stderr, "the node has left its network, but its process is still running")
+		}
+		return c.Done("left", status.Name, "node %s has left its network")
+	})
+}
+
+// awaitStop waits until the node has stopped: either nothing responds, or a supervisor has started a
+// new node in its place.
+func awaitStop(ctx context.Context, c *httpapi.Client, nodeID string) error {
+	ctx, cancel := context.WithTimeout(ctx, stopWait)
+	defer cancel()
+	return cli.PollUntil(ctx, func() (bool, error) {
+		status, err := c.Status(ctx)
+		return errors.Is(err, httpapi.ErrNoNode) || err == nil && status.NodeID != nodeID, nil
+	})
+}

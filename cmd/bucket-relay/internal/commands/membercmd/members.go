@@ -1,0 +1,136 @@
+package membercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewMembers returns the command members.
+func NewMembers() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "members",
+		Short: "List the members and the sites of the network",
+		Long: `List the members of the network, as the queried node sees them through gossip.
+
+STATE is alive, suspect (not responding at the moment), failed or left.
+
+ROLE is one of:
+  leader     the voter that coordinates changes to the table of collectors
+  voter      votes on changes to the table
+  nonvoter   is about to become a voter
+  follower   keeps a copy of the table without voting
+
+The sites, which are the client nodes of the network, follow in a second table.
+'bucket-relay sites --help' explains its columns.
+
+If the queried node has not joined a network or is not ready, the reason appears
+below the list. So do the nodes that were refused membership, with the reasons.`,
+		Example: `  bucket-relay members
+  bucket-relay members --json | jq -r '.members[] | select(.state != "alive") | .name'`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		seen, err := fetchMembers(ctx, c.Node)
+		return cli.Show(c, seen, err, printMembers)
+	})
+}
+
+// membersReport is the response of GET /v1/members plus the node's readiness.
+type membersReport struct {
+	httpapi.Members
+	NetworkID string `json:"network_id"`       // empty: the node is not in a network yet
+	Reason    string `json:"reason,omitempty"` // why the node is not in a network or not ready
+}
+
+// fetchMembers lists the members of the network. For a node that has not joined one yet, it returns
+// the reason instead of an error.
+func fetchMembers(ctx context.Context, c *httpapi.Client) (membersReport, error) {
+	members, err := c.Members(ctx)
+	if err != nil && !errors.Is(err, httpapi.ErrNotInNetwork) {
+		return membersReport{}, err
+	}
+	status, err := c.Status(ctx)
+	if members.Members == nil {
+		members.Members = []httpapi.Member{}
+	}
+	return membersReport{members, status.NetworkID, status.Reason}, err
+}
+
+func printMembers(w io.Writer, seen membersReport) {
+	if len(seen.Members.Members) > 0 {
+		out := console.NewTable("NAME", "STATE", "ROLE", "LEADER", "ADDRESS", "HTTP", "NODE ID")
+		for _, m := range seen.Members.Members {
+			out.Add(m.Name, m.State, string(m.Role), yesOrDash(m.Leader), m.Address, m.HTTP, m.NodeID)
+		}
+		out.Print(w)
+	}
+	for _, m := range seen.Members.Members {
+		if m.Reason != "" {
+			fmt.Fprintf(w, "%s: %s\n", console.Printable(cmp.Or(m.Name, m.NodeID)), console.Printable(m.Reason))
+		}
+	}
+	switch {
+	case seen.NetworkID == "":
+		fmt.Fprintf(w, "not in a network yet: %s\n", console.Printable(cmp.Or(seen.Reason, "no reason given")))
+	case seen.Reason != "":
+		fmt.Fprintf(w, "not ready: %s\n", console.Printable(seen.Reason))
+	}
+	for _, r := range seen.Refused {
+		who := cmp.Or(r.Name, r.NodeID, "a node")
+		if r.Address != "" {
+			who += " at " + r.Address
+		}
+		fmt.Fprintf(w, "refused: %s, %s ago: %s\n", console.Printable(who), console.Age(time.Since(r.At)), console.Printable(r.Reason))
+	}
+	if len(seen.Sites) > 0 {
+		fmt.Fprintln(w)
+		view.SitesTable(seen.Sites).Print(w)
+	}
+}
+
+func yesOrDash(is bool) string {
+	if is {
+		return "yes"
+	}
+	return "-"
+}
+
+// NewRemove returns the command remove.
+func NewRemove() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "remove NODE",
+		Short: "Remove a failed node from the network",
+		Long: `Remove a node that will not return, and its collectors, from the network. NODE
+is a name or a node id. To remove a running node, use
+'bucket-relay leave --addr ADDRESS' instead. To remove a client node, use
+'bucket-relay sites rm'.
+
+The files that are queued for the node's collectors are not lost. They go to
+other collectors of the cluster, or stay in queues that 'bucket-relay queue ls'
+shows as stuck on each sender. 'bucket-relay sites --problems' lists the sites
+with such a queue. See 'bucket-relay collectors rm --help'.
+
+The removal is rejected if the remaining voters would have no quorum. A node
+that has been unreachable for 72 hours is removed automatically.`,
+		Example:           `  bucket-relay remove n3`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteMembers)),
+	}, func(ctx context.Context, c *cli.Call) error {
+		lost := lookup.CollectorsOfNode(ctx, c.Node, c.Args[0])
+		if err := c.Node.RemoveMember(ctx, c.Args[0]); err != nil {
+			return lookup.WithSiteHint(ctx, c, err, "rm")
+		}
+		view.WarnOfRemovedCollectors(c.Stderr, lost)
+		return c.Done("removed", c.Args[0], "node %s is removed")
+	})
+}

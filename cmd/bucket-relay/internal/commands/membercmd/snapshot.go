@@ -1,0 +1,179 @@
+package membercmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/restore"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// NewSnapshot returns the command snapshot.
+func NewSnapshot() *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "snapshot",
+		Short: "Save, restore or inspect the network's state",
+		Long: `Save, restore or inspect a snapshot of the network's replicated state: the
+network id, clusters, collectors, nodes and token records. The token records
+cannot be used to gain access. A snapshot does not contain the files in outboxes
+and inboxes.`,
+	}, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
+}
+
+func newSnapshotSave() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "save FILE|-",
+		Short: "Save the network's state to a file",
+		Long: `Save a snapshot of the network's current state to FILE, or to standard output if
+FILE is -. You can query any node. The snapshot includes every change that was
+acknowledged before the command started.
+
+The snapshot is verified before it is written. FILE is replaced atomically and
+synced to disk, so it never holds a partial snapshot.`,
+		Example: `  bucket-relay snapshot save /backup/network.snap
+  bucket-relay snapshot save - | gzip > network.snap.gz`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.AnyFiles,
+	}, func(ctx context.Context, c *cli.Call) error {
+		var snap bytes.Buffer
+		if err := c.Node.SaveSnapshot(ctx, &snap); err != nil {
+			return err
+		}
+		info, err := node.InspectSnapshot(bytes.NewReader(snap.Bytes()))
+		if err != nil {
+			return fmt.Errorf("%s returned an incomplete or invalid snapshot, so nothing was written: %w", c.Node.Addr(), err)
+		}
+		if c.Args[0] == restore.StandardStream {
+			_, err := snap.WriteTo(console.Raw(c.Stdout))
+			return err
+		}
+		size := int64(snap.Len())
+		err = datadir.SaveFile(c.Args[0], func(w io.Writer) error {
+			_, err := snap.WriteTo(w)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("save snapshot: %w", err)
+		}
+		return c.Done("saved", c.Args[0], "%s saved, "+console.Bytes(size)+": "+contents(info))
+	})
+}
+
+func newSnapshotRestore() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore FILE|-",
+		Short: "Restore the network's state from a snapshot",
+		Long: `Replace the network's clusters, collectors and nodes with the contents of a
+snapshot. If FILE is -, the snapshot is read from standard input.
+
+Collectors that are currently registered are kept, because files may be queued
+for them. Use 'bucket-relay collectors rm' for collectors that will not return.
+
+The snapshot is verified before it is sent to the node. A snapshot of another
+network is rejected unless you give --force, in which case this network
+continues with the other network's state. It keeps its own id, so the sites of
+the other network still reject it. To replace the only member of a network, use
+'bucket-relay sites adopt --snapshot FILE' instead.
+
+The command waits up to 10 seconds for a leader, for example after a restart.`,
+		Example: `  bucket-relay snapshot inspect /backup/network.snap
+  bucket-relay snapshot restore /backup/network.snap`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.AnyFiles,
+	}
+	force := cmd.Flags().Bool("force", false, "accept a snapshot of another network")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		snap, info, err := readSnapshot(c)
+		if err != nil {
+			return err
+		}
+		if err := restore.Snapshot(ctx, c.Node, snap, *force); err != nil {
+			return err
+		}
+		return c.Done("restored", c.Args[0], "%s restored: "+contents(info))
+	})
+}
+
+func newSnapshotInspect() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "inspect FILE|-",
+		Short: "Show the contents of a snapshot",
+		Long: `Verify a snapshot's checksum and show its contents: the network id, the index of
+the last change, and the clusters, collectors, nodes and tokens. If FILE is -,
+the snapshot is read from standard input. No running node is required.`,
+		Example: `  bucket-relay snapshot inspect network.snap
+  gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.AnyFiles,
+	}
+	wide := cli.WideFlag(cmd)
+	return cli.LocalCommand(cmd, func(_ context.Context, c *cli.Call) error {
+		_, info, err := readSnapshot(c)
+		return cli.Show(c, info, err, func(w io.Writer, info node.SnapshotInfo) { printSnapshot(w, info, *wide) })
+	})
+}
+
+// readSnapshot reads and verifies the snapshot named by the command's argument.
+func readSnapshot(c *cli.Call) ([]byte, node.SnapshotInfo, error) {
+	return restore.ReadSnapshot(c, c.Args[0])
+}
+
+// contents summarizes a snapshot in one line.
+func contents(s node.SnapshotInfo) string {
+	collectors := 0
+	for _, c := range s.Clusters {
+		collectors += len(c.Collectors)
+	}
+	return fmt.Sprintf("network %s at index %d, %s, %s, %s, %s", console.Printable(s.NetworkID), s.Index,
+		console.Count(len(s.Clusters), "cluster", "clusters"), console.Count(collectors, "collector", "collectors"),
+		console.Count(len(s.Nodes), "node", "nodes"), console.Count(len(s.Tokens), "token", "tokens"))
+}
+
+func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
+	fmt.Fprintln(w, contents(s))
+	nodes := console.NewTable("NODE", "HTTP", "NODE ID")
+	slices.SortFunc(s.Nodes, func(a, b node.SnapshotNode) int { return httpapi.CompareNames(a.Name, b.Name) })
+	for _, n := range s.Nodes {
+		nodes.Add(n.Name, n.HTTP, n.NodeID)
+	}
+	clusters := console.NewTable("CLUSTER", "MODE", "KEY", "FAILOVER")
+	collectors := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
+	for _, c := range s.Clusters {
+		clusters.Add(c.Name, c.Mode, c.Key, c.FailoverAfter)
+		slices.SortFunc(c.Collectors, func(a, b node.SnapshotCollector) int {
+			return httpapi.CompareNames(cmp.Or(a.Name, a.ID), cmp.Or(b.Name, b.ID))
+		})
+		for _, m := range c.Collectors {
+			state := m.State
+			if m.External {
+				state += ", external"
+			}
+			if m.Tunnel {
+				m.Address = "tunnel"
+			}
+			collectors.Add(view.WithID(m.Name, m.ID, wide), c.Name, m.Address, cmp.Or(m.NodeName, m.Node), state)
+		}
+	}
+	tokens := console.NewTable("TOKEN", "SCOPES", "ENDS", "STATE")
+	for _, t := range s.Tokens {
+		tokens.Add(t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format(view.ExpiryLayout), view.TokenState(t.Expires, t.Revoked))
+	}
+	for _, t := range []*console.Table{nodes, clusters, collectors, tokens} {
+		if !t.Empty() {
+			fmt.Fprintln(w)
+			t.Print(w)
+		}
+	}
+}

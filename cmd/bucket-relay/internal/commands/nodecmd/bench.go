@@ -1,0 +1,158 @@
+package nodecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/bench"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+)
+
+const benchHelp = `Measure how fast files move through a relay on this machine, and compare the
+result with the limit: the fastest equally durable copy within one process
+(create, write, sync, rename, sync the directory, remove the source).
+
+The relay consists of two nodes with default settings, an uploader and a
+collector, that are connected over HTTP on loopback. Each run measures both the
+limit and the relay, in alternating order, and then verifies every file byte for
+byte. RATIO is the relay's speed as a fraction of the limit. The table shows the
+median ratio of all runs, followed by the lowest and the highest.
+
+The small and medium workloads also report a floor: the local copy plus the
+relay's claims and checksums, without the network and the collector's ledger.
+
+Workloads:
+  small     10,000 files of 1 KiB
+  medium    10,000 files of 100 KiB
+  large     one file of 2 GiB
+  latency   400 files of 1 KiB, one every 50 ms; measures the time from the
+            rename into the outbox until the file is visible in the inbox
+  queue     200,000 files of 1 KiB that are in the outbox before the uploader
+            starts; compared with the rate of small, which is also measured
+  backlog   like queue, with 1,000,000 files; measured only on request, and only
+            in the last run
+  ordered, ordered-backlog
+            like small and backlog, from an outbox with 'ordered: true'; compared
+            with the rate of small, and measured only on request
+  processed, processed-each
+            like small, with 'acknowledge: processed' and a consumer that renames
+            the files, or with 2,000 files and 'each'; compared with a relay
+            without that setting, and measured only on request
+  retained  like processed, with 100,000 files and without a consumer; shows the
+            memory that retained files need
+
+The default workloads take about ten minutes, or longer on a slow disk. The
+backlog takes about ten more. --quick takes a minute and gives rough figures.
+If a workload fails, the others continue, and the exit code is 1.
+
+Source files are created and synced before the clock starts. All files are kept
+in a directory bucket-relay-bench.* under --dir, which is removed at the end.
+After SIGINT or SIGTERM, the command cleans up and exits with code 1.
+
+Some virtual machines have a root file system without a journal, which creates
+files slowly for a minute after many were deleted. To avoid this, use --ext4 or
+--xfs, which mount a journaled image under --dir on a loop device.`
+
+// benchFlags is the command line of bench.
+type benchFlags struct {
+	cfg             bench.Config
+	names           []string
+	scale           float64
+	quick, markdown bool
+	ext4, xfs       string
+}
+
+// NewBench returns the command bench.
+func NewBench(version string) *cobra.Command {
+	var o benchFlags
+	cmd := &cobra.Command{
+		Use:   "bench [--dir DIR]",
+		Short: "Benchmark a relay against a local copy on the same disk",
+		Long:  benchHelp,
+		Example: `  bucket-relay bench --quick
+  bucket-relay bench --dir /srv/gateway --workload small,latency
+  bucket-relay bench --workload small,large --key
+  bucket-relay bench --workload backlog --runs 1
+  bucket-relay bench --workload ordered --runs 5
+  sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
+	}
+	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
+	o.cfg = bench.Config{Binary: self, Version: version}
+	cmd.Flags().StringVar(&o.cfg.Dir, "dir", "", "directory on the disk to measure (default: $TMPDIR)")
+	cmd.Flags().StringSliceVar(&o.names, "workload", []string{"small", "medium", "large", "latency", "queue"}, "comma-separated workloads to measure")
+	cmd.Flags().IntVar(&o.cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
+	cmd.Flags().Float64Var(&o.scale, "scale", 1, "multiply the number of files, or the size of the large file, by this factor")
+	cmd.Flags().Bool("drain", true, "no effect: the backlog is always drained")
+	cmd.Flags().BoolVar(&o.quick, "quick", false, "use fewer and smaller files, and one run")
+	cmd.Flags().StringVar(&o.ext4, "ext4", "", "measure on an ext4 image of this size, such as 8GiB; needs root and Linux")
+	cmd.Flags().StringVar(&o.xfs, "xfs", "", "like --ext4, with an XFS image")
+	cmd.Flags().StringVar(&o.cfg.ProfileDir, "profile", "", "write a CPU profile of each node and run to this directory")
+	cmd.Flags().BoolVar(&o.cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
+	cmd.Flags().Uint64Var(&o.cfg.Seed, "seed", 1, "seed for the random file content")
+	cmd.Flags().BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
+	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
+	cli.CompleteFlag(cmd, "dir", cli.Directories)
+	cli.CompleteFlag(cmd, "profile", cli.Directories)
+	cli.CompleteFlag(cmd, "workload", cli.OneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog",
+		"processed", "processed-each", "retained"))
+	cli.NoCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
+	return cli.LocalCommand(cmd, o.run)
+}
+
+func (o *benchFlags) run(ctx context.Context, c *cli.Call) (err error) {
+	cfg, all := o.cfg, bench.Standard()
+	if o.quick {
+		all = bench.Quick()
+	}
+	if o.quick && !c.Cmd.Flags().Changed("runs") {
+		cfg.Runs = 1
+	}
+	if cfg.Runs < 1 || cfg.Runs > 100 {
+		return cli.Usage(fmt.Errorf("--runs %d: want 1 to 100", cfg.Runs))
+	}
+	if c.JSON && o.markdown {
+		return cli.Usage(errors.New("give --json or --markdown, not both"))
+	}
+	if o.ext4 != "" && o.xfs != "" {
+		return cli.Usage(errors.New("give --ext4 or --xfs, not both"))
+	}
+	if cfg.Workloads, err = bench.Pick(all, o.names, o.scale); err != nil {
+		return cli.Usage(err)
+	}
+	size := o.ext4
+	if cfg.Image = "ext4"; o.xfs != "" {
+		cfg.Image, size = "xfs", o.xfs
+	}
+	if cfg.ImageBytes, err = bench.ParseImageSize(size); err != nil {
+		return cli.Usage(fmt.Errorf("--%s %q: %w", cfg.Image, size, err))
+	}
+	return measure(ctx, c, cfg, o.markdown)
+}
+
+// measure runs the benchmark and prints the report. An interrupt stops it cleanly. Further
+// interrupts are ignored, because the benchmark's files must be removed.
+func measure(ctx context.Context, c *cli.Call, cfg bench.Config, markdown bool) error {
+	if cfg.ProfileDir != "" {
+		if err := os.MkdirAll(cfg.ProfileDir, 0o750); err != nil {
+			return err
+		}
+	}
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	cfg.Progress = func(text string) { fmt.Fprintln(c.Stderr, text) }
+	report, err := bench.Run(ctx, cfg)
+	switch {
+	case errors.Is(err, context.Canceled):
+		return fmt.Errorf("interrupted; temporary files were removed: %w", err)
+	case len(report.Rows) == 0:
+		return err
+	}
+	return errors.Join(err, cli.Show(c, report, nil, func(w io.Writer, r bench.Report) { bench.Print(w, r, markdown) }))
+}

@@ -1,0 +1,134 @@
+package nodecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// NewCheck returns the command check.
+func NewCheck() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check --config FILE",
+		Short: "Validate a configuration",
+		Long: `Validate a configuration and run the routing tests that it contains. Every error
+is reported with its position and a suggested fix. The exit code is 2 if there
+is an error or a test fails.
+
+Problems that are specific to this machine are reported as warnings: files and
+directories that the node's user cannot access, and ports that another program
+uses. The ports of a running node are not reported. With such a problem, the
+last line does not call the file valid. The exit code is still 0, because the
+file may be meant for another machine; --json counts them as "obstacles".
+
+When root runs the check on Linux, it tests the permissions of the user that
+owns data_dir, with the groups of the systemd service. Use --user to test
+another user.
+
+On a site with the setting managed, the check also lists the outboxes and
+inboxes that the site derives from its token.
+
+Environment variables override the file, as they do for 'start', so run both
+commands in the same environment. The check changes nothing, except that it
+tests an archive directory on NFS or FUSE with a temporary file.`,
+		Example: `  bucket-relay check --config relay.yaml
+  sudo bucket-relay check --config relay.yaml --user bucket-relay`,
+	}
+	path := cli.ConfigFlag(cmd)
+	userName := cmd.Flags().String("user", "", "test the permissions of this user; needs root (default: the owner of data_dir)")
+	cli.NoCompletion(cmd, "user")
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		cfg, err := cli.LoadConfigFile(*path)
+		if err == nil {
+			if failed := config.RunTests(cfg); len(failed) > 0 {
+				err = failed
+			}
+		}
+		var obstacles config.Problems
+		if err == nil {
+			account, err := cfg.ServiceAccount(ctx, *userName)
+			if err != nil {
+				return cli.Usage(fmt.Errorf("--user: %w", err))
+			}
+			obstacles = node.ObstaclesFor(ctx, cfg, account)
+			cfg.Warnings = append(cfg.Warnings, obstacles...)
+		}
+		if c.JSON {
+			return printCheck(c, cfg, len(obstacles), err)
+		}
+		if err != nil {
+			return err
+		}
+		for _, p := range cfg.Warnings {
+			fmt.Fprintf(c.Stderr, "warning: %s\n", p)
+		}
+		for _, d := range managedDirectories(cfg) {
+			fmt.Fprintf(c.Stdout, "managed %s %s, for the cluster %s\n", d.Kind, d.Path, d.Cluster)
+		}
+		if len(obstacles) > 0 {
+			fmt.Fprintf(c.Stdout, "%s is not ready to run on this machine: correct %s above\n", cfg.File, console.Count(len(obstacles), "problem", "problems"))
+			return nil
+		}
+		fmt.Fprintf(c.Stdout, "%s is valid: %s\n", cfg.File, summary(cfg))
+		return nil
+	})
+}
+
+// summary describes what a configuration would run.
+func summary(c config.Config) string {
+	text := console.Count(len(c.Uploaders), "outbox", "outboxes") + ", " + console.Count(len(c.Collectors), "inbox", "inboxes")
+	switch n := len(c.Tests); n {
+	case 0:
+		return text
+	case 1:
+		return text + ", 1 test passed"
+	default:
+		return fmt.Sprintf("%s, %d tests passed", text, n)
+	}
+}
+
+// managedDirectory is an outbox or inbox that a site derives from its token.
+type managedDirectory struct {
+	Kind    string `json:"kind"`
+	Path    string `json:"path"`
+	Cluster string `json:"cluster"`
+}
+
+func managedDirectories(c config.Config) []managedDirectory {
+	all := []managedDirectory{}
+	for _, u := range c.Uploaders {
+		if u.Managed {
+			all = append(all, managedDirectory{"outbox", u.Spool, string(u.Nexthop.Clusters()[0])})
+		}
+	}
+	for _, col := range c.Collectors {
+		if col.Managed {
+			all = append(all, managedDirectory{"inbox", col.Spool, string(col.Cluster)})
+		}
+	}
+	return all
+}
+
+// printCheck prints the result as JSON. The result includes the errors, so they are not printed
+// separately. The exit code is the same as without --json.
+func printCheck(c *cli.Call, cfg config.Config, obstacles int, err error) error {
+	problems, ok := errors.AsType[config.Problems](err)
+	if err != nil && !ok {
+		return err
+	}
+	shown := c.PrintJSON(map[string]any{
+		"ok": err == nil, "problems": cli.Findings(problems), "warnings": cli.Findings(cfg.Warnings), "obstacles": obstacles, "tests": len(cfg.Tests),
+		"managed": managedDirectories(cfg),
+	})
+	if shown == nil && err != nil {
+		return cli.Usage(cli.ErrShown)
+	}
+	return shown
+}

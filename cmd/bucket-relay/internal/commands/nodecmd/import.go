@@ -1,0 +1,98 @@
+package nodecmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/importer"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+)
+
+// NewImport returns the command import.
+func NewImport() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "import FILE.js…",
+		Short: "Convert configurations of bucket-relay for Node.js",
+		Long: `Convert the JavaScript configuration files of bucket-relay for Node.js to one
+YAML configuration. Give the files of all programs that run on one machine:
+uploaders, collectors, and the network server or static network.
+
+The configuration goes to standard output, or to the file given with --out.
+Standard error lists the settings that were omitted or need your attention. A
+static network becomes a separate file, ` + importer.StaticFile + `, next to the --out file.
+
+The command requires Node.js. It executes the files, including any side effects
+that they have when they are loaded.
+
+The filter and nexthop functions are converted to rules that route every file
+name in the same way. The functions' results for the files in the outbox and for
+some generated names become tests in the new configuration.
+
+A value that cannot be converted exactly becomes a placeholder that states the
+reason, and the exit code is 1. 'bucket-relay check' and 'bucket-relay start'
+reject the configuration until you replace the placeholder.`,
+		Example: `  bucket-relay import uploader.js collector.js --out relay.yaml
+  bucket-relay check --config relay.yaml`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: cobra.FixedCompletions([]string{"js"}, cobra.ShellCompDirectiveFilterFileExt),
+	}
+	out := cmd.Flags().String("out", "", "write the configuration to this file, which must not exist")
+	force := cmd.Flags().Bool("force", false, "overwrite existing files")
+	cmd.RunE = func(cmd *cobra.Command, files []string) error {
+		result, err := importer.Import(cmd.Context(), files)
+		if err != nil {
+			return err
+		}
+		if err := writeImport(cmd, result, *out, *force); err != nil {
+			return err
+		}
+		for _, note := range result.Notes {
+			fmt.Fprintln(cmd.ErrOrStderr(), note)
+		}
+		if result.Placeholders > 0 {
+			return fmt.Errorf("%s to be written by hand; 'bucket-relay check' shows where", console.Count(result.Placeholders, "value has", "values have"))
+		}
+		return nil
+	}
+	return cmd
+}
+
+// writeImport writes the configuration and the static network, each if there is one.
+func writeImport(cmd *cobra.Command, r importer.Result, out string, force bool) error {
+	if len(r.Config) == 0 {
+		r.Config, r.Static = r.Static, nil
+	}
+	if out == "" {
+		if len(r.Static) > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s was not written because --out is missing; import the static network separately with --out %[1]s\n", importer.StaticFile)
+		}
+		_, err := cmd.OutOrStdout().Write(r.Config)
+		return err
+	}
+	files := map[string][]byte{out: r.Config}
+	if len(r.Static) > 0 {
+		files[filepath.Join(filepath.Dir(out), importer.StaticFile)] = r.Static
+	}
+	for path := range files {
+		if _, err := os.Lstat(path); !force && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%s already exists; use --force to overwrite it", path)
+		}
+	}
+	for path, content := range files {
+		err := datadir.SaveFile(path, func(w io.Writer) error {
+			_, err := w.Write(content)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package nodecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewReload returns the command reload.
+func NewReload() *cobra.Command {
+	return cli.NodeCommand(&cobra.Command{
+		Use:   "reload",
+		Short: "Reload a node's configuration",
+		Long: `Make a running node read its configuration file again and apply the changes. The
+command lists the settings that changed and the settings that need a restart.
+'bucket-relay status' also lists the latter until the node is restarted.
+
+If the configuration is invalid, nothing changes. All errors are listed, and the
+exit code is 2.
+
+If an outbox or inbox cannot be opened, the other changes still apply, and the
+exit code is 1. Correct the cause, then check with 'bucket-relay spools'.
+
+Warnings, such as a rule for a cluster that the node's token does not permit, do
+not change the exit code.
+
+An inbox with a new path keeps its collector and the files queued for it.
+
+SIGHUP also reloads the configuration, but reports the result only in the log.`,
+		Example: `  bucket-relay reload
+  bucket-relay reload --json | jq .restart`,
+	}, func(ctx context.Context, c *cli.Call) error {
+		done, err := c.Node.Reload(ctx)
+		if p, ok := errors.AsType[*httpapi.Problem](err); ok && len(p.Mistakes) > 0 {
+			for _, m := range p.Mistakes {
+				fmt.Fprintln(c.Stderr, console.Printable(m))
+			}
+			fmt.Fprintf(c.Stderr, "%s: %s; nothing was changed\n", c.Cmd.CommandPath(), console.Count(len(p.Mistakes), "error", "errors"))
+			return cli.Usage(cli.ErrShown)
+		}
+		return cli.FailUnless(len(done.Failed) == 0, cli.Show(c, done, err, func(w io.Writer, done httpapi.Reloaded) {
+			if len(done.Changed)+len(done.Failed) > 0 {
+				spools, _ := c.Node.Spools(ctx) // without the names, the paths stay
+				nameSpools(done.Changed, spools.Spools)
+				nameSpools(done.Failed, spools.Spools)
+			}
+			for _, warning := range done.Warnings {
+				fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
+			}
+			printReloaded(w, done)
+		}))
+	})
+}
+
+// nameSpools replaces the paths of outboxes and inboxes in lines by their names. An inbox without a name keeps
+// its path, unless the operator has chosen its id.
+func nameSpools(lines []string, spools []httpapi.Spool) {
+	for _, s := range spools {
+		cluster := s.Name[:max(0, strings.LastIndex(s.Name, "-"))] // if the id is derived
+		if s.CollectorName == "" && s.Kind == httpapi.KindInbox && httpapi.IsDerivedID(cluster, s.Name) {
+			continue
+		}
+		for _, next := range []string{":", " was added"} { // so that /out does not match /out2
+			for i, line := range lines {
+				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, cmp.Or(s.CollectorName, s.Name), next), 1)
+			}
+		}
+	}
+}
+
+func printReloaded(w io.Writer, done httpapi.Reloaded) {
+	for _, what := range done.Changed {
+		fmt.Fprintf(w, "changed: %s\n", console.Printable(what))
+	}
+	for _, what := range done.Restart {
+		fmt.Fprintf(w, "needs a restart: %s\n", console.Printable(what))
+	}
+	for _, what := range done.Failed {
+		fmt.Fprintf(w, "does not run: %s\n", console.Printable(what))
+	}
+	if len(done.Failed) > 0 {
+		fmt.Fprintln(w, "correct the cause and reload again; no restart is needed")
+	}
+	if len(done.Changed)+len(done.Restart)+len(done.Failed) == 0 {
+		fmt.Fprintln(w, "nothing has changed")
+	}
+}

@@ -1,0 +1,77 @@
+package nodecmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/routing"
+)
+
+// NewRoute returns the command route.
+func NewRoute() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "route --config FILE NAME…",
+		Short: "Show how file names would be routed",
+		Long: `Show how files with the given names would be routed: the rule that matches, the
+cluster that it selects, and the collectors that would receive the file. The
+files do not have to exist, and no running node is required.
+
+The exit code is 1 if any file would stay in its outbox. To find out what
+happened to a real file, use 'bucket-relay trace'.`,
+		Example: `  bucket-relay route --config relay.yaml order-17.json access.log
+  bucket-relay route --config relay.yaml --size 5000000 --outbox gateway video.mp4`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: cli.AnyFiles,
+	}
+	var facts routing.FileFacts
+	path := cli.ConfigFlag(cmd)
+	cmd.Flags().StringVar(&facts.Outbox, "outbox", "", "name or path of the outbox (default: all outboxes)")
+	cmd.Flags().Int64Var(&facts.Size, "size", 0, "file size in bytes, for rules that depend on it")
+	cli.NoCompletion(cmd, "size")
+	cli.CompleteFlag(cmd, "outbox", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		c, _ := cli.LoadConfigFile(*path) // an invalid configuration yields no completions
+		return outboxes(c), cobra.ShellCompDirectiveNoFileComp
+	})
+	return cli.LocalCommand(cmd, func(_ context.Context, c *cli.Call) error {
+		cfg, err := cli.LoadConfigFile(*path)
+		if err != nil {
+			return err
+		}
+		return showRoutes(c, cfg, facts)
+	})
+}
+
+func outboxes(c config.Config) (names []string) {
+	for _, u := range c.Uploaders {
+		names = append(names, u.Name)
+	}
+	return names
+}
+
+func showRoutes(c *cli.Call, cfg config.Config, facts routing.FileFacts) error {
+	if len(cfg.Uploaders) == 0 {
+		return fmt.Errorf("%s has no uploaders, so there is nothing to route", cfg.File)
+	}
+	var routes []config.Route
+	var text strings.Builder
+	allRouted := true
+	for _, name := range c.Args {
+		facts.Name = name
+		found := config.Explain(cfg, facts)
+		if len(found) == 0 {
+			return cli.Usage(fmt.Errorf("--outbox %q: no such outbox; the configuration has %q", facts.Outbox, outboxes(cfg)))
+		}
+		for _, r := range found {
+			allRouted = allRouted && r.Reason == ""
+			fmt.Fprintln(&text, r)
+		}
+		routes = append(routes, found...)
+	}
+	return cli.FailUnless(allRouted, cli.Show(c, routes, nil, func(w io.Writer, _ []config.Route) { fmt.Fprint(w, text.String()) }))
+}

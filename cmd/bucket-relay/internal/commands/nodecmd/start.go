@@ -1,0 +1,214 @@
+package nodecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"runtime/pprof"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/heap"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+// NewStart returns the command start.
+func NewStart(version string) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "start [--config FILE]",
+		Short: "Run a node",
+		Long: `Run a node in the foreground. The node sends the files in its outboxes and
+publishes the files that it receives in its inboxes. It logs to standard error.
+
+By default, the node forms a network by itself. To form a network of three
+nodes, start all three with the same flags:
+
+  --bootstrap-expect 3 --join n1:10090,n2:10090,n3:10090
+
+The network forms when all three are running, and then tolerates the failure of
+any one node. Until then, 'bucket-relay members' shows what the nodes are
+waiting for. The flags have no effect on later starts and can stay in place.
+
+To join an existing network, give the gossip address of at least one member:
+
+  --join n1:10090
+
+A node that has only --join never forms a new network.
+
+To run a client node, which reads the table of collectors over HTTP without
+becoming a member, list some members in the configuration file:
+
+  network: { servers: [http://n1:10088, http://n2:10088] }
+
+If the network has a network key, use https:// URLs and give --token-file.
+
+A node listens only on loopback by default. For a network of several machines,
+set --http, --raft, --gossip and --advertise, and either give --key-file or set
+'insecure: true' in the configuration file.
+
+Flags override environment variables, which override the configuration file.
+
+Signals:
+  SIGTERM, SIGINT   Finish the transfers in flight, then stop. A second signal
+                    stops the node immediately. No file is lost in either case.
+  SIGHUP            Reload the configuration, like 'bucket-relay reload'.
+
+To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
+file name.`,
+		Example: `  bucket-relay start --config relay.yaml
+  bucket-relay start --config relay.yaml --join n1:10090,n2:10090
+  BUCKET_RELAY_HTTP=127.0.0.1:0 bucket-relay start --config relay.yaml --log-format json`,
+		Args: cobra.NoArgs,
+	}
+	path := cli.ConfigFlag(cmd)
+	overrides := overrideFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		cfg, err := config.Load(*path, os.Getenv, overrides())
+		if err != nil {
+			return err
+		}
+		return start(cmd.Context(), cfg, version, cmd.ErrOrStderr())
+	}
+	return cmd
+}
+
+// overrideFlags adds the flags that override the configuration. The returned function yields the
+// flags that were set. config.Load validates them, so that all errors are reported together.
+func overrideFlags(cmd *cobra.Command) func() config.Overrides {
+	var overrides config.Overrides
+	var collect []func()
+	flag := func(to **string, name, usage string, complete cobra.CompletionFunc) {
+		env := "BUCKET_RELAY_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		value := cmd.Flags().String(name, "", usage+" ($"+env+")")
+		cli.CompleteFlag(cmd, name, complete)
+		collect = append(collect, func() {
+			if cmd.Flags().Changed(name) {
+				*to = value
+			}
+		})
+	}
+	nothing := cobra.NoFileCompletions
+	flag(&overrides.Name, "name", "name of this node; default: the host name", nothing)
+	flag(&overrides.DataDir, "data-dir", "directory for the node's identity and state", cli.Directories)
+	flag(&overrides.HTTP, "http", "host:port of the admin API; default: "+config.DefaultHTTP, nothing)
+	flag(&overrides.Raft, "raft", "host:port for raft; default: "+config.DefaultRaft, nothing)
+	flag(&overrides.Gossip, "gossip", "host:port for gossip; default: "+config.DefaultGossip, nothing)
+	flag(&overrides.Advertise, "advertise", "IP address or DNS name at which other nodes reach this node", nothing)
+	flag(&overrides.Join, "join", "comma-separated gossip addresses of members; may include this node", nothing)
+	flag(&overrides.BootstrapExpect, "bootstrap-expect", "number of nodes that form a new network; must be the same on all of them", nothing)
+	flag(&overrides.KeyFile, "key-file", "file with the network key; see 'bucket-relay key --help'", cli.AnyFiles)
+	flag(&overrides.TokenFile, "token-file", "file with the token of a client node", cli.AnyFiles)
+	flag(&overrides.HTTPSCert, "https-cert", "file with your own TLS certificate for browsers and curl", cli.AnyFiles)
+	flag(&overrides.HTTPSKey, "https-key", "file with the private key for --https-cert", cli.AnyFiles)
+	flag(&overrides.LogFormat, "log-format", "log format: text or json; default: text", cli.OneOf("text", "json"))
+	flag(&overrides.LogLevel, "log-level", "log level: debug, info, warn or error; default: info", cli.OneOf("debug", "info", "warn", "error"))
+	return func() config.Overrides {
+		for _, f := range collect {
+			f()
+		}
+		return overrides
+	}
+}
+
+// start runs a node until it is stopped or fails.
+func start(ctx context.Context, cfg config.Config, version string, stderr io.Writer) (err error) {
+	stopProfile, err := startProfile()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stopProfile()) }()
+	heap.LimitGrowth()
+	log := newLogger(stderr, cfg.Log)
+	// Register before the node opens, because an unhandled SIGHUP terminates the process.
+	reload := make(chan os.Signal, 1)
+	signal.Notify(reload, syscall.SIGHUP) // which Windows never sends
+	defer signal.Stop(reload)
+	ctx, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer restore()
+
+	n, err := node.Open(ctx, cfg, version, log)
+	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
+		log.Info("stopped during the start") // a requested stop is not a failure
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	err = serve(ctx, n, reload, log)
+	restore() // a second signal now terminates the process
+	return errors.Join(err, n.Close())
+}
+
+// serve waits and reloads until the context ends or the node fails.
+func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog.Logger) error {
+	for {
+		select {
+		case <-ctx.Done():
+			log.Info("stopping: waiting for the transfers in flight; a second signal stops the node immediately")
+			return nil
+		case err := <-n.Failed():
+			return err
+		case <-n.Gone():
+			log.Info("stopping: the node has left its network")
+			return nil
+		case <-reload:
+			_, _ = n.ReloadFile(ctx) // the node logs the result
+		}
+	}
+}
+
+// levelHandler is a log handler whose minimum level a reload can change.
+type levelHandler struct {
+	slog.Handler
+	*slog.LevelVar
+}
+
+// newLogger returns the node's logger. Times are UTC.
+func newLogger(w io.Writer, cfg config.Log) *slog.Logger {
+	level := new(slog.LevelVar)
+	level.Set(cfg.Level)
+	options := &slog.HandlerOptions{
+		Level: level,
+		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+			if len(groups) == 0 && a.Key == slog.TimeKey {
+				a.Value = slog.TimeValue(a.Value.Time().UTC())
+			}
+			return a
+		},
+	}
+	if cfg.Format == "json" {
+		return slog.New(levelHandler{slog.NewJSONHandler(w, options), level})
+	}
+	return slog.New(levelHandler{slog.NewTextHandler(w, options), level})
+}
+
+// profileVar is the environment variable that names a file for a CPU profile of the node's whole
+// run. It is for developers and for `bench --profile`.
+const profileVar = "BUCKET_RELAY_CPUPROFILE"
+
+// startProfile starts a CPU profile if profileVar is set. The caller must call stop once.
+func startProfile() (stop func() error, err error) {
+	path := os.Getenv(profileVar)
+	if path == "" {
+		return func() error { return nil }, nil
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o640)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", profileVar, err)
+	}
+	if err := pprof.StartCPUProfile(f); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", profileVar, err), f.Close())
+	}
+	return func() error {
+		pprof.StopCPUProfile()
+		return f.Close()
+	}, nil
+}

@@ -1,0 +1,177 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// NewQueue returns the command queue.
+func NewQueue() *cobra.Command {
+	return cli.ParentCommand(&cobra.Command{
+		Use:   "queue",
+		Short: "List, move, drop or skip queued files",
+		Long: `An outbox has one queue for each collector with undelivered files. Each queue is
+a directory under .relay/queues/ in the outbox, named after its destination:
+
+  cluster1@json_consumer_1   files for collector json_consumer_1 of cluster1
+  cluster1@                  files for any collector of cluster1
+
+Commands call a queue by its collector's name, as in 'prices on shop-4', if that
+name is known. 'bucket-relay queue ls --wide' adds the directory names.
+
+A queue is kept when its collector is removed, and is delivered if a collector
+with the same id returns. If the collector will not return, redirect the files
+with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.
+
+Each node has its own queues. On a member, --site selects a site's queues.`,
+	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueSkip(), newQueueUnpack())
+}
+
+func newQueueList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List queues and their status",
+		Long: `List the queues of a node's outboxes. Stuck queues come first, each with a
+reason and a remedy. A stuck queue needs an operator. A waiting queue resumes by
+itself.
+
+FILES and OLDEST cover the undelivered files. A line below a queue counts the
+files that it has delivered and retains until they are processed.`,
+		Example: `  bucket-relay queue ls
+  bucket-relay queue ls --site shop-3
+  bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
+	}
+	outbox := outboxFlag(cmd, "list only the queues of this outbox")
+	wide, site := cli.WideFlag(cmd), queueSiteFlag(cmd, "list the queues of this `site`, through its tunnel")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		list, err := lookup.Queues(ctx, c.Node, *site, *outbox)
+		return cli.Show(c, list, err, func(w io.Writer, list httpapi.QueueList) {
+			switch {
+			case len(list.Queues) > 0:
+				printQueues(w, list, *wide)
+			case *outbox != "":
+				fmt.Fprintf(w, "there are no queues in an outbox named %s on %s\n", console.Printable(*outbox), lookup.QueueOwner(ctx, c.Node, *site))
+			default:
+				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for a collector\n", lookup.QueueOwner(ctx, c.Node, *site))
+			}
+		})
+	})
+}
+
+func outboxFlag(cmd *cobra.Command, usage string) *string {
+	outbox := cmd.Flags().String("outbox", "", usage)
+	cli.NoCompletion(cmd, "outbox")
+	return outbox
+}
+
+func queueSiteFlag(cmd *cobra.Command, usage string) *string {
+	site := cmd.Flags().String("site", "", usage)
+	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
+	return site
+}
+
+func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
+	queues := list.Queues
+	slices.SortStableFunc(queues, func(a, b httpapi.Queue) int {
+		return cmp.Or(
+			spool.WorstFirst(a.Condition().Status, b.Condition().Status),
+			httpapi.CompareNames(a.Spool, b.Spool), httpapi.CompareNames(a.Label(), b.Label()))
+	})
+	t := console.NewTable("QUEUE", "OUTBOX", console.Right+"FILES", console.Right+"OLDEST", "STATE")
+	for _, q := range queues {
+		files := strconv.Itoa(q.Files)
+		if q.AtLeast {
+			files += "+"
+		}
+		t.Add(view.WithID(q.CollectorName, q.Queue, wide), q.Spool, files, view.Oldest(q.Files, q.OldestS), view.ConditionTextWithAge(q.Condition()))
+		view.AddRemedy(t, q.Remedy)
+		view.AddRetained(t, q.Retained)
+	}
+	t.Print(w)
+}
+
+// queueNames completes the names of queues.
+func queueNames(ctx context.Context, c *httpapi.Client) ([]string, error) {
+	list, err := c.Queues(ctx)
+	var found []string
+	for _, q := range list.Queues {
+		found = append(found, cobra.CompletionWithDesc(q.Queue, console.Count(q.Files, "file", "files")+" of outbox "+console.Printable(q.Spool)))
+	}
+	return found, err
+}
+
+// queueTargets completes the destinations of 'queue move'.
+func queueTargets(ctx context.Context, c *httpapi.Client) ([]string, error) {
+	table, err := c.Clusters(ctx, 0, 0)
+	var found []string
+	for name, cluster := range table.Clusters {
+		found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, ""), "any collector of cluster "+name))
+		for _, m := range cluster.Collectors {
+			found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, m.ID), "collector "+m.ID))
+		}
+	}
+	return found, err
+}
+
+func newQueueUnpack() *cobra.Command {
+	return cli.LocalCommand(&cobra.Command{
+		Use:   "unpack DIRECTORY",
+		Short: "Move queued files back into an outbox before a downgrade",
+		Long: `Move all queued files of an outbox back into the outbox directory, under their
+own names. Do this before an older version of bucket-relay or another tool takes
+over the outbox, because those programs cannot read the queues. It is not needed
+for a restart.
+
+Stop the node first. The command works directly on the directory, and fails if a
+node has the outbox open. If the command is interrupted, run it again.
+
+The next program sends the files to every collector, so a collector that already
+has a file receives it twice. The command reports how many files this affects.
+The files of an ordered outbox lose their order.
+
+If a newer file has the same name, the older file is renamed: a.json becomes
+a~2.json. Dead letters remain dead letters, in the format of the older version.
+In an outbox with 'ready: done-file', each file needs a new .done file.`,
+		Example:           `  bucket-relay queue unpack /srv/camera/out`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
+	}, func(ctx context.Context, c *cli.Call) error {
+		done, err := node.UnpackOutbox(ctx, c.Args[0])
+		if err != nil && done == (node.Unpacked{}) {
+			return err
+		}
+		if err = errors.Join(err, cli.Show(c, done, nil, printUnpacked)); err != nil {
+			return fmt.Errorf("%w\nThe remaining files are still queued. Run the command again", err)
+		}
+		return nil
+	})
+}
+
+func printUnpacked(w io.Writer, u node.Unpacked) {
+	fmt.Fprintf(w, "%s back in the outbox\n", console.Count(u.Files, "file is", "files are"))
+	if u.Renamed > 0 {
+		fmt.Fprintf(w, "%s renamed because a newer file has the same name\n", console.Count(u.Renamed, "file was", "files were"))
+	}
+	if u.Again > 0 {
+		fmt.Fprintf(w, "%s may be delivered to some collectors a second time\n", console.Count(u.Again, "file", "files"))
+	}
+	if u.Dead > 0 {
+		fmt.Fprintf(w, "%s in .relay/dead/\n", console.Count(u.Dead, "dead letter remains", "dead letters remain"))
+	}
+}

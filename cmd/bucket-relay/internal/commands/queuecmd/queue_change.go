@@ -1,0 +1,250 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// siteQueueHelp ends the help of the commands that can change a site's queue.
+const siteQueueHelp = `On a member, --site changes a queue of a site. A site permits this if the
+queue's collector has left the table, unless the site has 'managed: false'.`
+
+func newQueueMove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "move QUEUE [--to COLLECTOR]",
+		Short: "Move a queue's files to another collector",
+		Long: `Move the files of a queue to another collector. Without --to, the files are
+routed again by the current rules, as if they were new. A file that is also
+addressed to other clusters goes to another collector of this queue's cluster.
+In a cluster of mode all, files that the other collectors also receive need --to.
+
+For an ordered queue, drain the collector and omit --to. The files then keep
+their order, and no file is moved past a file that cannot be routed.
+
+QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
+collector's id or the cluster alone is enough if it matches only one queue.
+--to accepts these forms, where COLLECTOR is a node or an id:
+
+  COLLECTOR           a collector of the same cluster
+  CLUSTER@COLLECTOR   a collector of another cluster
+  CLUSTER@            any collector of that cluster
+
+The new collector receives all the files. In a cluster of mode all, it may
+already have some of them, and publishes those again under new names. If no
+collector needs the files, use 'bucket-relay queue drop' instead.
+
+Files that are in flight, or that arrive while the command runs, stay in the
+queue. Run the command again to move them. If a receipt was lost, the old
+collector may already have a file, and both collectors then publish it.
+
+Files that are delivered and not processed ('acknowledge: processed') move too.
+They also stay in the old inbox, so they are flagged as possible duplicates.
+Files that have already failed over to a working collector are not moved.
+
+` + siteQueueHelp,
+		Example: `  bucket-relay queue move prices@shop-4 --dry-run
+  bucket-relay queue move sales@hub-2 --site shop-3 --to hub-1
+  bucket-relay queue move json_consumer_1 --to json_consumer_2
+  bucket-relay queue move cluster1@json_consumer_1 --to archive@`,
+	}
+	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true,
+		ifDelivered: "the destination gets such files too, flagged as possible duplicates"}
+	cmd.Flags().StringVar(&q.to, "to", "", "destination collector or cluster (default: route the files again)")
+	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(queueTargets))
+	return q.command(cmd)
+}
+
+func newQueueDrop() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drop QUEUE [--yes]",
+		Short: "Discard a queue's files permanently",
+		Long: `Discard the files of a queue, so that its collector never receives them. Other
+collectors that are waiting for the same files still receive them. A file that
+is in no other queue is deleted, unless another collector has received it and
+the outbox has an archive. The file is then archived. To redirect the files
+instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
+fetched a discarded file, it deletes the original on the server too.
+
+Files that are delivered and not processed ('acknowledge: processed') are
+discarded too. The collector's inbox then has the only copy. If that inbox is
+lost, the files are lost too.
+
+QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
+collector's id or the cluster alone is enough if it matches only one queue.
+
+The command shows the number and age of the files and asks you to confirm by
+typing that number. Without a terminal, it requires --yes.
+
+` + siteQueueHelp,
+		Example: `  bucket-relay queue drop json_consumer_1 --dry-run
+  bucket-relay queue drop cluster1@json_consumer_1 --yes`,
+	}
+	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue,
+		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them"}
+	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
+	return q.command(cmd)
+}
+
+// queueChange is a command that applies one action to all files of a queue.
+type queueChange struct {
+	verb, past  string
+	ifDelivered string // what the action means for retained files
+	act         func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
+	to          string // the value of --to
+	site        string // the value of --site
+	confirmed   bool   // no confirmation is needed
+}
+
+func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.ValidArgsFunction = cli.FirstArgOnly(cli.CompleteFromNode(queueNames))
+	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
+	site := queueSiteFlag(cmd, "change a queue of this `site`, through its tunnel")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		q.site = *site
+		queue, err := lookup.FindQueue(ctx, c.Node, q.site, *outbox, c.Args[0])
+		if err != nil {
+			return err
+		}
+		return q.run(ctx, c, queue, *dryRun)
+	})
+}
+
+// run counts the files and then changes them. Files that arrive after the count are not affected.
+func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue, dryRun bool) (err error) {
+	change := httpapi.QueueChange{Spool: queue.Spool, Queue: queue.Queue, DryRun: true}
+	var known lookup.Collectors
+	if c.Cmd.Flags().Changed("to") {
+		known = lookup.LoadCollectors(ctx, c.Node)
+		if change.To, err = lookup.MoveTarget(known, queue, q.to); err != nil {
+			return err
+		}
+	}
+	found, err := q.act(c.Node.QueuesAt(q.site), ctx, change)
+	if err != nil {
+		return lookup.WithLabel(err, queue.Queue, queue.Label())
+	}
+	what := q.describe(ctx, c, queue, found, known.QueueLabel(change.To))
+	q.warn(c.Stderr, queue, found)
+	if dryRun {
+		return cli.Show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
+			fmt.Fprintf(w, "this would %s\n", what)
+			if found.Left > 0 { // in a dry run, only files also queued for other collectors
+				fmt.Fprintf(w, "%s would stay, because files that other collectors also receive cannot be routed again; use --to\n", console.Count(found.Left, "file", "files"))
+			}
+		})
+	}
+	shared := found.Left
+	switch {
+	case found.Files == 0 && found.Left+found.AtStandIns > 0: // another message explains why no file moves
+	case q.confirmed || found.Files == 0:
+		fmt.Fprintf(c.Stderr, "about to %s\n", what)
+	default:
+		if err := confirm(ctx, c, found.Files, what); err != nil {
+			return err
+		}
+	}
+	// The user is not asked to confirm if the queue was empty. Without a confirmation, do not touch
+	// files that may have arrived since.
+	if q.confirmed || found.Files > 0 {
+		change.DryRun, change.Before = false, found.Time
+		if found, err = q.act(c.Node.QueuesAt(q.site), ctx, change); err != nil {
+			return err
+		}
+	}
+	return q.report(c, queue, found, shared)
+}
+
+// describe completes the sentence "This will". The argument "to" names the destination, if there is one.
+func (q *queueChange) describe(ctx context.Context, c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged, to string) string {
+	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
+		console.Printable(queue.Label()), console.Printable(queue.Spool))
+	if q.site != "" {
+		what += " of site " + console.Printable(q.site)
+	} else if q.verb == "drop" { // other nodes have queues of the same name
+		what += " on " + lookup.QueueOwner(ctx, c.Node, "")
+	}
+	if to != "" {
+		what += " to " + console.Printable(to)
+	}
+	if found.Files > 0 && queue.OldestS > 0 {
+		what += ", the oldest " + console.Age(console.Seconds(queue.OldestS)) + " old"
+	}
+	return what
+}
+
+// warn prints the consequences that the dry run has found.
+func (q *queueChange) warn(w io.Writer, queue httpapi.Queue, found httpapi.QueueChanged) {
+	if found.Delivered > 0 {
+		fmt.Fprintf(w, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
+			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
+	}
+	if found.AtStandIns > 0 {
+		fmt.Fprintf(w, "no move is needed for %s failed over to %s; the queue retains such files until they are processed\n",
+			console.Count(found.AtStandIns, "file that has", "files that have"), console.Printable(cmp.Or(queue.Retained.StandIns, "another collector")))
+	}
+	if queue.Ordered && q.verb == "move" && found.Files > 0 {
+		fmt.Fprintln(w, "warning: the queue is ordered; the moved files may be processed before earlier files that are still unread in the old inbox")
+		if q.to != "" {
+			fmt.Fprintln(w, "warning: the moved files arrive after any later files that the destination already has")
+		}
+	}
+	if !q.confirmed && found.Files > 0 {
+		fmt.Fprintln(w, "if another collector needs these files, use 'bucket-relay queue move' with --to instead")
+	}
+}
+
+// report prints the result. shared counts the files that the dry run expected to stay.
+func (q *queueChange) report(c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged, shared int) error {
+	err := cli.Show(c, found, nil, func(w io.Writer, done httpapi.QueueChanged) {
+		fmt.Fprintf(w, "%s %s", console.Count(done.Files, "file", "files"), q.past)
+		if done.Delivered > 0 {
+			fmt.Fprintf(w, ", %d of them already delivered", done.Delivered)
+		}
+		fmt.Fprintln(w)
+	})
+	if found.Left > 0 {
+		fmt.Fprintf(c.Stderr, "%s stayed: %s\n", console.Count(found.Left, "file", "files"), q.whyUnchanged(queue, found.Left <= shared))
+	}
+	return cli.FailUnless(found.Left == 0, err)
+}
+
+// whyUnchanged explains why files stayed in their queue and what to do. allShared means that the dry
+// run already counted them as files that other collectors also receive.
+func (q *queueChange) whyUnchanged(queue httpapi.Queue, allShared bool) string {
+	switch {
+	case allShared:
+		return "files that other collectors also receive cannot be routed again; use --to"
+	case q.verb == "move" && q.to == "" && queue.Ordered:
+		return "drain the collector, check that the rules lead to an active collector, and run the command again; " +
+			"if the files still stay, the rules cannot route the first of them, so use --to"
+	case q.verb == "move" && q.to == "":
+		return "run the command again, and if they still stay, the rules cannot route them, so use --to"
+	}
+	return "they are in flight, or a disk operation failed; run the command again"
+}
+
+// confirm asks the user to type the number of files that will be lost. Without a terminal it returns
+// an error that asks for --yes.
+func confirm(ctx context.Context, c *cli.Call, files int, what string) error {
+	answer, err := cli.Ask(ctx, c, "This will permanently "+what+".\nType the number of files to confirm: ")
+	switch {
+	case errors.Is(err, cli.ErrNoAnswer):
+		return cli.Usage(fmt.Errorf("this would permanently %s; add --yes to confirm", what))
+	case err == nil && answer != strconv.Itoa(files):
+		return fmt.Errorf("%.20q is not %d; nothing was changed", answer, files)
+	}
+	return err
+}

@@ -1,0 +1,210 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+const resendHelp = `Send files from the archives of a node's outboxes again, under their original
+names and oldest first. Run the command against the node that sent the files.
+The archive stays unchanged. Files that are not archived yet, because they wait
+for another collector or are dead letters there, are included. An ordered outbox
+repeats the order in which its files were completed.
+
+The files are routed like new files, so in a cluster of mode all every collector
+gets them again. With --to, only that collector gets the files that the rules
+send to its cluster. Use --to to refill an inbox whose disk was lost.
+
+` + cli.CollectorHelp + `
+
+` + cli.TimeHelp + `
+
+The command shows the number of files and asks before it sends them. Without a
+terminal, it requires --yes. It ends when the files are queued, and
+'bucket-relay spools' shows how many are left to deliver.`
+
+// resendFlags is the command line of resend.
+type resendFlags struct {
+	selected    httpapi.Resend
+	period      func() (since, until time.Time, err error)
+	outbox      *string
+	dryRun, yes bool
+}
+
+// NewResend returns the command resend.
+func NewResend() *cobra.Command {
+	var o resendFlags
+	cmd := &cobra.Command{
+		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
+		Short: "Send archived files again",
+		Long:  resendHelp,
+		Example: `  bucket-relay resend --since 7d --match stock.csv --dry-run
+  bucket-relay resend --since 2026-07-01 --match '*.csv'
+  bucket-relay resend --since 30d --to shop-4 --yes`,
+	}
+	o.period = cli.PeriodFlags(cmd, "archived")
+	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
+	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
+	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
+	o.outbox = outboxFlag(cmd, "use only this outbox's archive")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show how many files would be sent, and send nothing")
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
+	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteCollectors))
+	cli.NoCompletion(cmd, "match")
+	return cli.NodeCommand(cmd, o.run)
+}
+
+func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
+	r, recipient, err := o.request(ctx, c)
+	if err != nil {
+		return err
+	}
+	r.Spool, r.DryRun = *o.outbox, true
+	found, err := c.Node.Resend(ctx, r, nil)
+	// Only the detail distinguishes the missing route of an older node from a missing o.outbox.
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
+		return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
+	}
+	if err != nil {
+		return err
+	}
+	printResendProblems(c.Stderr, r, found)
+	what := describeResend(recipient, found)
+	switch {
+	case found.Files == 0:
+		return cli.FailUnless(o.dryRun, cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
+	case o.dryRun:
+		return cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
+	case o.yes:
+		fmt.Fprintf(c.Stderr, "about to %s\n", what)
+	default:
+		if err := confirmResend(ctx, c, what); err != nil {
+			return err
+		}
+	}
+	// An unarchived file that enters the archive from now on would fall outside the counted o.period.
+	if r.DryRun = false; found.Unarchived == 0 {
+		r.Until = found.Until
+	}
+	return resend(ctx, c, r, len(found.Problems))
+}
+
+// request checks the flags that select files. recipient is the name of the collector in --to.
+func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resend, recipient string, err error) {
+	r = o.selected
+	if r.Since, r.Until, err = o.period(); err != nil {
+		return r, "", err
+	}
+	for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
+		if f := c.Cmd.Flag(flag); f.Changed && f.Value.String() == "" {
+			return r, "", cli.Usage(fmt.Errorf("--%s is empty", flag))
+		}
+	}
+	if r.Since.IsZero() {
+		return r, "", cli.Usage(errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d"))
+	}
+	if r.To != "" {
+		known := lookup.LoadCollectors(ctx, c.Node)
+		queue, err := known.FindQueue(r.To, known.Queues)
+		if err != nil {
+			return r, "", err
+		}
+		recipient = cmp.Or(known.OfQueue(queue), r.To)
+		r.To = cmp.Or(queue, r.To)
+	}
+	if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
+		return r, "", cli.Usage(err)
+	}
+	return r, recipient, nil
+}
+
+// resend queues the files and shows the progress. The first few problems have been printed already.
+func resend(ctx context.Context, c *cli.Call, r httpapi.Resend, printed int) error {
+	line := console.NewLine(c.Stderr)
+	done, err := c.Node.Resend(ctx, r, func(s httpapi.Resent) {
+		line.Show(float64(s.Queued+s.Failed)/float64(max(s.Files, 1)), func() string {
+			text := fmt.Sprintf("%d of %d files queued", s.Queued, s.Files)
+			if s.Waiting != "" {
+				text += "; waiting " + s.Waiting
+			}
+			return text
+		})
+	})
+	line.Erase()
+	if err == nil && done.Error != "" {
+		err = errors.New(done.Error)
+	}
+	for _, problem := range done.Problems[min(printed, len(done.Problems)):] {
+		fmt.Fprintln(c.Stderr, console.Printable(problem))
+	}
+	if err != nil {
+		return fmt.Errorf("stopped after at least %d of %d files, which stay queued: %w", done.Queued, done.Files, err)
+	}
+	if done.Failed > 0 {
+		fmt.Fprintf(c.Stderr, "%s could not be queued\n", console.Count(done.Failed, "file", "files"))
+	}
+	return cli.FailUnless(done.Failed == 0, cli.Show(c, done, nil, func(w io.Writer, done httpapi.Resent) {
+		fmt.Fprintf(w, "%s queued\n", console.Count(done.Queued, "file", "files"))
+	}))
+}
+
+func describeResend(recipient string, found httpapi.Resent) string {
+	to := "to the collectors that the rules choose"
+	if recipient != "" {
+		to = "to collector " + console.Printable(recipient)
+	}
+	files := console.Count(found.Files-found.Unarchived, "archived file", "archived files")
+	if found.Unarchived > 0 {
+		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other collectors have yet to receive"
+	}
+	return fmt.Sprintf("resend %s (%s) %s, starting with %s", files,
+		console.Bytes(found.Bytes), to, console.Printable(strings.Join(found.Sample, ", ")))
+}
+
+func printResendProblems(w io.Writer, r httpapi.Resend, found httpapi.Resent) {
+	for _, problem := range found.Problems {
+		fmt.Fprintln(w, console.Printable(problem))
+	}
+	if found.Skipped > 0 {
+		remedy := "use --to and --ignore-rules to include them"
+		if r.To != "" {
+			remedy = "add --ignore-rules to include them"
+		}
+		fmt.Fprintf(w, "the rules exclude %s; %s\n", console.Count(found.Skipped, "matching file", "matching files"), remedy)
+	}
+	if found.Approximate > 0 {
+		fmt.Fprintf(w, "warning: the order is approximate for %s without a recorded position; version 0.4.0 and earlier recorded none\n",
+			console.Count(found.Approximate, "file", "files"))
+	}
+	if found.Ordered {
+		fmt.Fprintln(w, "note: the outbox is ordered, and the resent files arrive after any newer files that are already queued or delivered")
+	}
+	if found.Shortened > 0 {
+		fmt.Fprintf(w, "the archive may have shortened the names of %s, and the full names are unknown\n", console.Count(found.Shortened, "file", "files"))
+	}
+}
+
+func confirmResend(ctx context.Context, c *cli.Call, what string) error {
+	answer, err := cli.Ask(ctx, c, "This will "+what+".\nContinue? [y/N] ")
+	switch {
+	case errors.Is(err, cli.ErrNoAnswer):
+		return cli.Usage(fmt.Errorf("this would %s; add --yes to confirm", what))
+	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
+		return errors.New("not confirmed; nothing was sent")
+	}
+	return err
+}

@@ -1,0 +1,2 @@
+// Package sendcmd has the command send. Package send transfers the files.
+package sendcmd

@@ -1,0 +1,268 @@
+package sendcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/compress"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+)
+
+const sendHelp = `Send files directly to the collectors of a cluster, without an outbox. The
+command reads the table of collectors from a node and distributes the files
+according to the cluster's mode. The source files are not changed or removed.
+
+Only regular files are sent; directories are not searched. A failed upload is
+retried until the collector has made no progress for --timeout.
+
+The exit code is 0 if every file was acknowledged by all of its collectors,
+which means that it is stored durably. With --json, the command prints one line
+of JSON for each file.
+
+Retries do not create duplicates at a collector, but a second run sends the
+files again. If delivery must survive a crash of this machine, use an outbox.
+
+` + sendWaitHelp + `
+
+A collector behind a tunnel is reached through the member in --addr. With
+--tunnel, all collectors are, which suits a firewall or proxy that allows only
+that member's port. On a node with network.tunnel, the command uses the node's
+servers in the same way.
+
+On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
+token file, and give --addr with http://, as in the last example.`
+
+// sendFlags is the command line of send.
+type sendFlags struct {
+	to, modeName         string
+	timeout, waitTimeout time.Duration
+	parallel             int
+	wait, alwaysTunnel   bool
+}
+
+// NewSend returns the command send.
+func NewSend() *cobra.Command {
+	var o sendFlags
+	cmd := &cobra.Command{
+		Use:   "send --to CLUSTER FILE…",
+		Short: "Send files directly to a cluster",
+		Long:  sendHelp,
+		Example: `  bucket-relay send --to images photo.jpg
+  bucket-relay send --to logs --timeout 10m /var/log/app/*.gz
+  bucket-relay send --to orders --wait --wait-timeout 5m order-17.json
+  bucket-relay send --addr https://hub:10088 --proxy env --tunnel --to logs a.gz
+  BUCKET_RELAY_TOKEN_FILE=/etc/bucket-relay/token \
+    bucket-relay send --addr http://127.0.0.1:10088 --to images photo.jpg`,
+		Args: cobra.MinimumNArgs(1),
+	}
+	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")
+	cli.DurationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry a collector that makes no progress")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files")
+	cli.DurationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
+	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of files in flight")
+	cmd.Flags().StringVar(&o.modeName, "compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
+	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all collectors")
+	cli.CompleteFlag(cmd, "compress", cli.OneOf("auto", "never", "always"))
+	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteClusters))
+	cli.NoCompletion(cmd, "timeout", "wait-timeout", "parallel")
+	return cli.NodeCommand(cmd, o.run)
+}
+
+func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
+	switch {
+	case o.to == "":
+		return cli.Usage(errors.New("--to CLUSTER is required"))
+	case o.parallel < 1 || o.parallel > 100:
+		return cli.Usage(fmt.Errorf("--parallel %d: want 1 to 100", o.parallel))
+	case o.timeout < 0:
+		return cli.Usage(fmt.Errorf("--timeout %s is negative", o.timeout))
+	case c.Cmd.Flags().Changed("wait-timeout") && !o.wait:
+		return cli.Usage(errors.New("--wait-timeout needs --wait"))
+	case o.waitTimeout <= 0 || o.waitTimeout > send.MaxWait:
+		return cli.Usage(fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because a collector remembers a file for only a day", o.waitTimeout))
+	}
+	mode, err := compress.ParseMode(o.modeName)
+	if err != nil {
+		return cli.Usage(fmt.Errorf("--compress: %w", err))
+	}
+	route, err := cli.ProxyRoute(c.Cmd)
+	if err != nil {
+		return err
+	}
+	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, o.alwaysTunnel)
+	if errors.Is(err, credentials.ErrNoGateway) {
+		return cli.Usage(err)
+	}
+	if err != nil {
+		return err
+	}
+	source := newSendSource(c.Node, o.to)
+	sender, err := send.Open(ctx, send.Config{
+		Source: source, Cluster: o.to, Timeout: o.timeout, Parallel: o.parallel, Access: access, Compress: mode,
+		NoTokenRemedy: "set " + credentials.TokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.Node.Addr()),
+	})
+	if err != nil {
+		return err
+	}
+	defer sender.Close()
+	s := &sendProgress{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), waits: o.wait, label: source.label}
+	s.suggestTunnel.Store(!o.alwaysTunnel)
+	if !o.wait {
+		return sendFiles(ctx, sender, s)
+	}
+	return sendAndWait(ctx, sender, s, o.waitTimeout)
+}
+
+// sendFiles sends the files of the command line, and returns the command's result.
+func sendFiles(ctx context.Context, sender *send.Sender, s *sendProgress) error {
+	arrived := sender.Send(ctx, s.Args, s, s.printResult)
+	s.line.Erase()
+	if !s.JSON && len(s.Args) > 1 {
+		fmt.Fprintf(s.Stderr, "%d of %s acknowledged, %s in %s (%s/s)\n", s.arrived, console.Count(len(s.Args), "file", "files"),
+			console.Bytes(s.moved), console.Took(time.Since(s.started)), console.Bytes(int64(s.rate())))
+	}
+	return cli.FailUnless(arrived, s.err)
+}
+
+// plainURL returns a node's address with the scheme http, which a command that has a token does not
+// use by default.
+func plainURL(addr string) string { return "http://" + strings.TrimPrefix(addr, "http://") }
+
+// sendProgress shows the progress of a send: a progress bar, and a line for each finished file. It
+// implements send.Progress and is safe for concurrent use.
+type sendProgress struct {
+	*cli.Call
+	line    *console.Line
+	started time.Time
+	label   func(collectorID string) string
+	waits   bool // a wait follows, which prints the JSON
+	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
+	suggestTunnel atomic.Bool
+
+	mu              sync.Mutex    // guards the fields below
+	expected, moved int64         // bytes
+	ended, arrived  int           // files
+	err             error         // errors from writing the output
+	sent            []send.Result // the results so far, if waits is set
+}
+
+// Expect adjusts the total number of bytes to send.
+func (s *sendProgress) Expect(bytes int64) { s.add(bytes, 0) }
+
+// Moved adds to the number of bytes sent.
+func (s *sendProgress) Moved(bytes int64) { s.add(0, bytes) }
+
+func (s *sendProgress) add(expected, moved int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expected += expected
+	s.moved += moved
+	share := min(max(float64(s.moved)/float64(max(s.expected, 1)), 0), 1)
+	s.line.Show(share, func() string {
+		text := fmt.Sprintf("%3.0f%%  %s of %s  %s/s", 100*share, console.Bytes(s.moved), console.Bytes(s.expected), console.Bytes(int64(s.rate())))
+		if len(s.Args) > 1 {
+			text = fmt.Sprintf("%d/%d files  ", s.ended, len(s.Args)) + text
+		}
+		left := float64(s.expected-s.moved) / max(s.rate(), 1)
+		if left > 0 && left < (100*time.Hour).Seconds() { // a longer estimate is meaningless
+			text += "  " + console.Age(console.Seconds(left)) + " left"
+		}
+		return text
+	})
+}
+
+// rate returns the average bytes sent per second.
+func (s *sendProgress) rate() float64 {
+	return max(float64(s.moved)/max(time.Since(s.started).Seconds(), 0.001), 0)
+}
+
+// Reading shows the progress of hashing a file, which precedes its upload. It shows nothing once any
+// bytes have been sent.
+func (s *sendProgress) Reading(file string, upTo, size int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.moved == 0 && size > 0 {
+		s.line.Show(-1, func() string {
+			return fmt.Sprintf("reading %s  %3.0f%%", console.Printable(file), 100*float64(upTo)/float64(size))
+		})
+	}
+}
+
+// Waits prints why an attempt failed and when the next one follows.
+func (s *sendProgress) Waits(file, collector string, err error, pause time.Duration) {
+	s.line.Above(s.Stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), s.collectorName(collector), cli.Explain(err), pause.Round(10*time.Millisecond)))
+	if errors.Is(err, proxy.ErrDenied) && s.suggestTunnel.Swap(false) {
+		s.line.Above(s.Stderr, "If the proxy allows only the port in --addr, add --tunnel.")
+	}
+}
+
+// collectorName returns the name of a collector, or else its id.
+func (s *sendProgress) collectorName(id string) string {
+	return console.Printable(s.label(id))
+}
+
+// printResult prints the result for one file.
+func (s *sendProgress) printResult(d send.Result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended++
+	if d.Arrived() {
+		s.arrived++
+	}
+	if s.waits {
+		s.sent = append(s.sent, d)
+	} else if s.JSON {
+		s.printJSONLocked(d)
+	}
+	if !s.JSON && len(d.Receipts) > 0 {
+		s.line.Above(s.Stdout, deliveryText(d, s.collectorName))
+	}
+	for _, id := range slices.Sorted(maps.Keys(d.Errors)) {
+		who := ""
+		if id != "" {
+			who = s.collectorName(id) + ": "
+		}
+		s.line.Above(s.Stderr, fmt.Sprintf("%s: %snot sent: %s", console.Printable(d.File), who, d.Errors[id]))
+	}
+}
+
+// printJSONLocked prints the result for one file as a line of JSON.
+func (s *sendProgress) printJSONLocked(d send.Result) {
+	s.err = errors.Join(s.err, json.NewEncoder(s.Stdout).Encode(d))
+}
+
+// deliveryText lists the recipients of a file, with its size and the time taken.
+func deliveryText(d send.Result, nameOf func(id string) string) string {
+	var to []string
+	for _, r := range d.Receipts {
+		who := nameOf(r.Collector)
+		switch {
+		case r.Legacy:
+			who += " (sends no receipts)"
+		case r.PublishedAs != "" && r.PublishedAs != d.Name:
+			who += " as " + r.PublishedAs
+		}
+		if d.PossibleDuplicate {
+			who += " (possible duplicate)"
+		}
+		to = append(to, who)
+	}
+	slices.SortFunc(to, httpapi.CompareNames)
+	return fmt.Sprintf("%s -> %s  %s in %s", console.Printable(d.File), console.Printable(strings.Join(to, ", ")), console.Bytes(d.Size), console.Took(d.Took))
+}

@@ -1,0 +1,168 @@
+package sendcmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/send"
+)
+
+const sendWaitHelp = `With --wait, the command then waits until the consumers have processed the
+files. That needs collectors with 'acknowledge: processed'. The wait outlasts an
+unreachable collector. If an inbox has lost a file, the file is sent again as a
+possible duplicate, so leave it unchanged until the command ends. The wait ends
+after --wait-timeout, and after 23 hours at the latest. If several of these exit
+codes apply, the command uses the lowest one above 0:
+
+  0  Every file was processed at all of its collectors.
+  1  A file was not delivered or was lost, or a signal has ended the command.
+  2  The command line is invalid.
+  3  A file has failed at its consumer, or was discarded.
+  4  The files were delivered, but the outcome of one is not known.
+  5  A collector does not acknowledge processed files. Nothing was sent.
+
+The first consumer decides the outcome. With 'each --out', a failure at a
+later hop only prolongs the wait, until the dead letter is retried or removed.`
+
+// The exit codes of send --wait beyond the common ones.
+const (
+	exitNotProcessed    = 3
+	exitOutcomeUnknown  = 4
+	exitNotAcknowledged = 5
+)
+
+// checkWait returns an error if a collector that would receive a file cannot report on it.
+func checkWait(ctx context.Context, sender *send.Sender, s *sendProgress) error {
+	unable := sender.CheckWait(ctx, s.Args)
+	if len(unable) == 0 {
+		return nil
+	}
+	for _, id := range slices.Sorted(maps.Keys(unable)) {
+		fmt.Fprintf(s.Stderr, "%s: %s\n", s.collectorName(id), cli.Explain(unable[id]))
+	}
+	return cli.WithExitCode(fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "collector", "collectors")), exitNotAcknowledged)
+}
+
+// sendAndWait sends the files, waits until they are processed, and returns the command's result.
+func sendAndWait(ctx context.Context, sender *send.Sender, s *sendProgress, timeout time.Duration) error {
+	if err := checkWait(ctx, sender, s); err != nil {
+		return err
+	}
+	_ = sendFiles(ctx, sender, s) // s.sent and s.err hold its errors
+	w := &waitProgress{sendProgress: s, since: time.Now(), files: len(s.sent)}
+	sender.Wait(ctx, s.sent, timeout, w, w.recordResult)
+	s.line.Erase()
+	if !s.JSON && len(s.Args) > 1 {
+		fmt.Fprintf(s.Stderr, "%d of %s processed\n", w.processed, console.Count(len(s.Args), "file", "files"))
+	}
+	switch {
+	case s.err != nil || w.exitCode == 0:
+		return s.err
+	case ctx.Err() != nil:
+		return cli.ErrShown
+	}
+	return cli.WithExitCode(cli.ErrShown, w.exitCode)
+}
+
+// waitProgress shows the progress of a wait. It implements send.WaitProgress and is safe for concurrent use.
+type waitProgress struct {
+	*sendProgress
+	since time.Time
+	files int
+
+	// Only the goroutine that calls Wait uses the fields below.
+	shown     int // the number of waiting files in the last progress line
+	processed int // files
+	exitCode  int
+}
+
+// Waiting shows the progress line. It skips an unchanged line, which would fill a log during a long wait.
+func (w *waitProgress) Waiting(files int) {
+	if files == w.shown {
+		return
+	}
+	w.line.Show(float64(w.files-files)/float64(w.files), func() string {
+		w.shown = files
+		return fmt.Sprintf("waiting for %d of %s to be processed", files, console.Count(w.files, "file", "files"))
+	})
+}
+
+// QueryFailed prints why a collector cannot be queried.
+func (w *waitProgress) QueryFailed(collector string, err error) {
+	w.line.Above(w.Stderr, fmt.Sprintf("%s: %s; still waiting", w.collectorName(collector), console.Printable(cli.Explain(err))))
+}
+
+// Resending prints why a file is sent again.
+func (w *waitProgress) Resending(file, collector, cause string) {
+	w.line.Above(w.Stderr, fmt.Sprintf("%s: %s: %s; sending the file again as a possible duplicate", console.Printable(file), w.collectorName(collector), cause))
+}
+
+// Ended prints the outcome for one copy of a file.
+func (w *waitProgress) Ended(file string, p send.Processing) {
+	if w.JSON && p.State == send.Processed {
+		return
+	}
+	at, waited, out := w.collectorName(p.Collector), console.Took(time.Since(w.since)), w.Stderr
+	var text string
+	switch p.State {
+	case send.Processed:
+		text, out = fmt.Sprintf("processed at %s after %s", at, waited), w.Stdout
+	case send.Pending:
+		text = fmt.Sprintf("delivered to %s, but not reported as processed after %s", at, waited)
+	case send.Unknown:
+		text = fmt.Sprintf("delivered to %s, but the outcome is unknown", at)
+	case send.Failed, send.Discarded, send.Lost:
+		text = fmt.Sprintf("%s at %s", p.State, at)
+	}
+	if p.Reason != "" {
+		text += ": " + console.Printable(p.Reason)
+	}
+	w.line.Above(out, console.Printable(file)+": "+text)
+}
+
+// recordResult counts a file whose wait has ended, and prints its line of JSON.
+func (w *waitProgress) recordResult(r send.Result) {
+	code := exitCodeOf(r)
+	if code == 0 {
+		w.processed++
+	}
+	w.exitCode = lowestFailure(w.exitCode, code)
+	if w.JSON {
+		w.line.Erase()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.printJSONLocked(r)
+	}
+}
+
+// exitCodeOf returns the exit code of send --wait for one file.
+func exitCodeOf(r send.Result) (code int) {
+	if !r.Arrived() {
+		return 1
+	}
+	for _, p := range r.Processing {
+		switch p.State {
+		case send.Processed:
+		case send.Lost:
+			return 1
+		case send.Failed, send.Discarded:
+			code = exitNotProcessed
+		case send.Pending, send.Unknown:
+			code = lowestFailure(code, exitOutcomeUnknown)
+		}
+	}
+	return code
+}
+
+// lowestFailure returns the lower of two exit codes that is not 0, or 0 if both are.
+func lowestFailure(a, b int) int {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}

@@ -1,0 +1,226 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// spoolFlags holds the flags with which init, invite and join describe outboxes and inboxes.
+type spoolFlags struct {
+	send, collect  []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options of an inbox
+	subdirectories bool
+}
+
+func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
+	f, flags := &spoolFlags{}, cmd.Flags()
+	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory]`; can be repeated")
+	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,option]...`; can be repeated")
+	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
+	cli.CompleteFlag(cmd, "send", cli.CompleteFromNode(lookup.CompleteClusters))
+	cli.CompleteFlag(cmd, "collect", cli.CompleteFromNode(lookup.CompleteClusters))
+	return f
+}
+
+// addTo adds the flags to an invitation. Their directories replace the invitation's for the same
+// cluster. The function "resolve" checks and normalizes a directory.
+func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
+	inv.Subdirectories = inv.Subdirectories || f.subdirectories
+	if err := f.takeOptions(inv); err != nil {
+		return cli.Usage(err)
+	}
+	if err := addSpools(&inv.Send, &inv.SendDirs, f.send, resolve); err != nil {
+		return cli.Usage(fmt.Errorf("--send %w", err))
+	}
+	if err := addSpools(&inv.Collect, &inv.CollectDirs, f.collect, resolve); err != nil {
+		return cli.Usage(fmt.Errorf("--collect %w", err))
+	}
+	if err := inv.CheckNames(); err != nil {
+		return cli.Usage(err)
+	}
+	return nil
+}
+
+func addSpools(clusters *[]string, dirs *[]setup.Spool, values []string, resolve func(string) (string, error)) error {
+	var named []setup.Spool
+	for _, value := range values {
+		cluster, dir, hasDir := strings.Cut(value, "=")
+		if !hasDir {
+			continue
+		}
+		if dir == "" || cluster == "*" {
+			return fmt.Errorf("%q: want CLUSTER or CLUSTER=DIRECTORY, with the name of one cluster", value)
+		}
+		dir, err := resolve(dir)
+		if err != nil {
+			return fmt.Errorf("%s: %w", cluster, err)
+		}
+		*dirs = slices.DeleteFunc(*dirs, func(s setup.Spool) bool { return s.Cluster == cluster })
+		if s := (setup.Spool{Cluster: cluster, Path: dir}); !slices.Contains(named, s) {
+			named = append(named, s)
+		}
+	}
+	*clusters, *dirs = setup.NamedClusters(slices.Concat(*clusters, clustersOf(values))), append(*dirs, named...)
+	return nil
+}
+
+// clustersOf removes the directories from the values of --send or --collect.
+func clustersOf(values []string) (clusters []string) {
+	for _, value := range values {
+		if cluster, _, _ := strings.Cut(value, "="); !slices.Contains(clusters, cluster) {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return clusters
+}
+
+// scopes returns the scopes that a site's token needs for the flags.
+func (f *spoolFlags) scopes() []string {
+	return setup.ClusterScopes(clustersOf(f.send), clustersOf(f.collect))
+}
+
+// checkPermitted rejects a cluster that a site's token does not permit.
+func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
+	if inv.IsMember() {
+		return nil
+	}
+	_, token, err := keyring.FromToken(inv.Token)
+	if err != nil {
+		return err
+	}
+	for _, scope := range f.scopes() {
+		verb, cluster, _ := strings.Cut(scope, ":")
+		if !slices.Contains(token.Scopes, scope) && !slices.Contains(token.Scopes, verb+":*") {
+			return cli.Usage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s --replace'",
+				strings.Join(token.Scopes, " "), verb, inv.Name, shellWord(cluster)))
+		}
+	}
+	return nil
+}
+
+// resolveInvited resolves the directories that came from an invitation and not from the flags. It
+// returns the inboxes among them.
+func resolveInvited(inv *setup.Invitation, f *spoolFlags) (inboxes []setup.Spool, err error) {
+	for _, dirs := range [][]setup.Spool{inv.SendDirs, inv.CollectDirs} {
+		for i, s := range dirs {
+			if dirs[i].Path, err = setup.LocalDir(s.Path); err != nil {
+				return nil, fmt.Errorf("the invitation's directory for the cluster %s: %w", s.Cluster, err)
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(inv.CollectDirs), func(s setup.Spool) bool {
+		return slices.ContainsFunc(f.collect, func(value string) bool { return strings.HasPrefix(value, s.Cluster+"=") })
+	}), nil
+}
+
+// confirmDirectories asks before the node gets directories that are in use: outboxes with files, and
+// inboxes with any content that the invitation chose.
+func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.Plan, invitedInboxes []setup.Spool) error {
+	if p.Existing == setup.Renew || p.IsConfigured() {
+		return nil
+	}
+	var consequences []string
+	for _, s := range p.SendDirs {
+		content, err := setup.Survey(s.Path, p.Subdirectories, func(name string) bool { return spool.IncompleteSuffix(name) == "" })
+		if err != nil {
+			return explainSetup(err, p)
+		}
+		if content.SkippedDirs > 0 {
+			fmt.Fprintf(c.Stderr, "note: %s contains %s, whose files are sent only with --subdirectories on both machines\n",
+				s.Path, console.Count(content.SkippedDirs, "subdirectory", "subdirectories"))
+		}
+		if content.Files > 0 {
+			consequences = append(consequences, describeMove(s, content.Files, p.Archive))
+		}
+	}
+	for _, s := range invitedInboxes {
+		if entries, _ := os.ReadDir(s.Path); len(entries) > 0 { // Apply reports an unreadable directory
+			consequences = append(consequences, fmt.Sprintf("The invitation lets other machines add files to %s, which is not empty; to choose another directory, add --collect %s=DIRECTORY.", s.Path, s.Cluster))
+		}
+	}
+	if len(consequences) == 0 {
+		return nil
+	}
+	fmt.Fprintln(c.Stderr, strings.Join(consequences, "\n"))
+	if m.yes {
+		return nil
+	}
+	return confirmSetup(ctx, *c)
+}
+
+func describeMove(s setup.Spool, files int, archive string) string {
+	start := fmt.Sprintf("%s contains %s, which will be MOVED to the cluster %s", s.Path, console.Count(files, "file", "files"), s.Cluster)
+	if archive != "" {
+		return start + "; a copy of each stays in the archive " + archive + "."
+	}
+	return start + " and deleted here; to keep a copy of each in an archive, add --archive DIRECTORY."
+}
+
+// confirmSetup asks on the terminal whether to continue, and returns an error unless the answer is yes.
+func confirmSetup(ctx context.Context, c cli.Call) error {
+	if tty, err := os.Open("/dev/tty"); err == nil { // standard input may have held the invitation
+		defer func() { _ = tty.Close() }() // only read
+		c.Stdin = tty
+	}
+	answer, err := cli.Ask(ctx, &c, "Continue? [y/N] ")
+	switch {
+	case errors.Is(err, cli.ErrNoAnswer):
+		return cli.Usage(errors.New("not confirmed; add --yes to continue without a question; nothing was changed"))
+	case err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes"):
+		return errors.New("not confirmed; nothing was changed")
+	}
+	return err
+}
+
+// noteUnreadableFiles explains the cases in which an ACL cannot help a node that runs as another user.
+func noteUnreadableFiles(w io.Writer, p setup.Plan) {
+	for _, s := range p.SendDirs {
+		owner := setup.OwnerOf(s.Path)
+		if p.Owner == nil || owner.UID == p.Owner.UID {
+			continue
+		}
+		if info, err := os.Stat(s.Path); err == nil && info.Mode()&fs.ModeSticky != 0 {
+			fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", s.Path, shellWord(s.Path))
+		}
+		what := "a private file (mode 0600)"
+		if p.Subdirectories {
+			what += ", or a directory that is copied or moved in,"
+		}
+		fmt.Fprintf(w, "note: %s waits in %s until you run: sudo bucket-relay grant %s %s\n",
+			what, s.Path, shellWord(p.Owner.Name), shellWord(s.Path))
+		if owner.UID != 0 {
+			fmt.Fprintf(w, "note: to avoid that, run the node as the directory's owner with --user %s --start\n", shellWord(owner.Name))
+		}
+	}
+}
+
+// takeOptions moves the options in the values of --collect to the invitation.
+func (f *spoolFlags) takeOptions(inv *setup.Invitation) error {
+	for i, value := range f.collect {
+		rest, options, err := setup.CutInboxOptions(value, config.InboxOptionNames())
+		if err != nil {
+			return err
+		}
+		cluster, _, _ := strings.Cut(rest, "=")
+		f.collect[i], inv.Options = rest, inv.Options.Edited(config.OptionsByCluster{cluster: options}, nil)
+	}
+	if err := config.CheckInboxOptions(inv.AllOptions()); err != nil {
+		return fmt.Errorf("--collect: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// NewInit returns the command init.
+func NewInit() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init [NAME]",
+		Short: "Configure this machine as the first member of a new network",
+		Long: `Create a network key and configure this machine as the first member of a new
+network. The node's name defaults to the host name. Run the command on only one
+machine. Add the others with 'bucket-relay invite' and 'bucket-relay join'.
+
+The node listens on every interface. Other machines reach it by its host name,
+unless you give --advertise.
+
+` + cli.InboxOptionsHelp + `
+
+` + directoriesHelp + `
+
+Nothing is changed if the machine already has a configuration or a network key.
+A configuration that has only comments, as the package installs it, is kept
+below the new settings. If you repeat the same command with --start, it keeps
+the network key and starts the node.`,
+		Example: `  sudo bucket-relay init --collect files=/srv/B --start
+  sudo bucket-relay init --collect sales=/srv/sales,by-sender --start
+  sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	spools := addSpoolFlags(cmd)
+	machine := machineFlags(cmd)
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
+		inv := setup.Invitation{Keys: keyring.NewKey(time.Now()).Secret()}
+		if len(c.Args) > 0 {
+			inv.Name = c.Args[0]
+		} else if inv.Name, err = os.Hostname(); err != nil {
+			return cli.Usage(fmt.Errorf("give the node a name, because the host name is unknown: %w", err))
+		}
+		if err := spools.addTo(&inv, setup.LocalDir); err != nil {
+			return err
+		}
+		plan, err := machine.plan(ctx, inv, false)
+		if err != nil {
+			return err
+		}
+		if machine.start && !machine.force { // without --start, scripts may rely on a second run failing
+			plan = plan.WithExistingKey()
+		}
+		if err := plan.Check(); errors.Is(err, setup.ErrExists) {
+			return fmt.Errorf("%w; nothing was changed\nThis machine is already configured. To change a setting, edit %s and run 'bucket-relay reload'.\n"+
+				"--force creates a new network key, which existing members and sites do not accept, and keeps backups", err, plan.ConfigFile)
+		}
+		if err := checkMachine(plan); err != nil {
+			return err
+		}
+		if err := machine.confirmDirectories(ctx, c, plan, nil); err != nil {
+			return err
+		}
+		return machine.apply(ctx, c, plan)
+	})
+}

@@ -1,0 +1,329 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+const inviteHelp = `Create an invitation and print it on standard output, as one line. On the new
+machine, 'bucket-relay join' turns it into a working configuration.
+
+By default, the invitation is for a site: a client node that needs no open port.
+It contains a new token that is tied to NAME and permits only the given
+clusters. The site gets an outbox for each --send and an inbox for each
+--collect. The cluster '*' permits all clusters and creates no directory.
+CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
+override. The invitation also carries --subdirectories. To change a site's
+clusters or options later, use 'bucket-relay sites set'.
+
+` + cli.InboxOptionsHelp + `
+With processed, a machine that runs version 0.4.0 rejects the invitation.
+
+A site connects to two of the members, at their advertised addresses. If it must
+use other addresses, such as public DNS names, give them with --server.
+If this machine is advertised by its host name, the invitation also has its IP
+addresses, for a site that cannot resolve the name.
+
+With --replace, the invitation is for the next device of an existing site, even a
+revoked one. It has the site's current rights and options, and those that --send
+and --collect add. All other tokens of the site are revoked at once, so run the
+command when the old device is no longer needed. Files for the site wait until
+the new device starts and takes over its name and its collectors. The network
+does not know the old device's directories or its --server addresses, so give
+them again.
+
+With --member, the invitation contains the network key. Run the command on a
+member's machine, as a user who can read the key file.
+
+Keep an invitation as secret as a password. If standard output is a file, the
+command makes it private. To cancel all invitations and tokens of a site, run
+'bucket-relay sites revoke'.`
+
+// inviteFlags is the command line of invite.
+type inviteFlags struct {
+	spools                  *spoolFlags
+	servers                 []string
+	expires                 string
+	member, replace, dryRun bool
+	path                    func() string // of the configuration
+}
+
+// NewInvite returns the command invite.
+func NewInvite() *cobra.Command {
+	var o inviteFlags
+	cmd := &cobra.Command{
+		Use:   "invite NAME --send CLUSTER | --collect CLUSTER | --replace | --member",
+		Short: "Create an invitation for a new site or member, or for a site's new device",
+		Long:  inviteHelp,
+		Example: `  sudo bucket-relay invite a --send files > a.invite
+  bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
+  bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
+  bucket-relay invite shop-2 --replace > shop-2.invite
+  bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	o.spools = addSpoolFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringArrayVar(&o.servers, "server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
+	flags.StringVar(&o.expires, "expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
+	flags.BoolVar(&o.member, "member", false, "invite a member instead of a site")
+	flags.BoolVar(&o.replace, "replace", false, "invite a new device for an existing site, and revoke the site's other tokens")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "with --replace, show what would change, and change nothing")
+	o.path = cli.ConfigPathFlag(cmd, "with --member, the configuration that names the key file", false)
+	cli.NoCompletion(cmd, "server", "expires")
+	return cli.NodeCommand(cmd, o.run)
+}
+
+func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
+	inv := setup.Invitation{Name: c.Args[0]}
+	valid, err := cli.ParseDuration(o.expires)
+	switch {
+	case err != nil:
+		return cli.Usage(fmt.Errorf("--expires %w", err))
+	case o.member && c.Cmd.Flags().Changed("expires"):
+		return cli.Usage(errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key"))
+	case o.member && o.replace:
+		return cli.Usage(errors.New("--replace applies only to a site; a new member replaces a stopped member of the same name by itself"))
+	case o.dryRun && !o.replace:
+		return cli.Usage(errors.New("--dry-run applies only to --replace; any other invitation changes nothing that exists"))
+	case !o.member && !o.replace && len(o.spools.scopes()) == 0:
+		return cli.Usage(errors.New("give --send CLUSTER or --collect CLUSTER for a site, --replace for a site's new device, or --member for a member"))
+	}
+	if inv.Servers, err = serverURLs(o.servers); err != nil {
+		return cli.Usage(err)
+	}
+	if err := o.spools.addTo(&inv, setup.RemoteDir); err != nil {
+		return err
+	}
+	members, err := describeNetwork(ctx, c, &inv)
+	if err != nil {
+		return err
+	}
+	if !o.dryRun {
+		protectOutput(c)
+	}
+	if o.replace {
+		req := httpapi.SiteReplacement{
+			Send: clustersOf(o.spools.send), Collect: clustersOf(o.spools.collect), Options: inv.Options,
+			Subdirectories: inv.Subdirectories, DryRun: o.dryRun,
+		}
+		if c.Cmd.Flags().Changed("expires") {
+			req.Valid = valid.String()
+		}
+		return inviteReplacement(ctx, c, inv, members, req)
+	}
+	if o.member {
+		noteServersOfSites(ctx, c, inv.Name, members)
+		return inviteMember(c, inv, members, o.path())
+	}
+	return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
+		Scopes: o.spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !c.Cmd.Flags().Changed("expires"),
+		Options: inv.Options, Subdirectories: inv.Subdirectories,
+	})
+}
+
+// invited is the JSON output of invite.
+type invited struct {
+	Invitation string    `json:"invitation"`
+	Name       string    `json:"name"`
+	Servers    []string  `json:"servers"`
+	TokenID    string    `json:"token_id,omitempty"`
+	Expires    time.Time `json:"expires,omitzero"`
+	// Replaces describes the old device, with --replace.
+	Replaces *httpapi.RevokedSite `json:"replaces,omitempty"`
+}
+
+func printInvited(w io.Writer, i invited) { fmt.Fprintln(w, i.Invitation) }
+
+// describeNetwork sets the invitation's network id, and returns the members that are alive.
+func describeNetwork(ctx context.Context, c *cli.Call, inv *setup.Invitation) ([]httpapi.Member, error) {
+	status, err := c.Node.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if status.Role == httpapi.RoleClient || status.Role == httpapi.RoleStatic {
+		return nil, fmt.Errorf("node %s is a %s node; run the command on a member", status.Name, status.Role)
+	}
+	all, err := c.Node.Members(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inv.NetworkID = status.NetworkID
+	alive := slices.DeleteFunc(all.Members, func(m httpapi.Member) bool { return m.State != "alive" || m.Raft == "" })
+	switch {
+	case len(alive) == 0 || inv.NetworkID == "":
+		return nil, fmt.Errorf("node %s has no network yet (%s); try again when 'bucket-relay status' reports that it is ready", status.Name, status.Reason)
+	case slices.ContainsFunc(alive, func(m httpapi.Member) bool { return m.Name == inv.Name }):
+		return nil, fmt.Errorf("a running member is already named %s; choose another name, or stop that member to replace it", inv.Name)
+	}
+	table, err := c.Node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	for _, cluster := range inv.Send {
+		if _, known := table.Clusters[cluster]; !known && !slices.Contains(inv.Collect, cluster) {
+			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+		}
+	}
+	return alive, nil
+}
+
+func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members []httpapi.Member, req httpapi.TokenRequest) error {
+	chooseSiteServers(c, &inv, members)
+	noteUsedName(ctx, c, inv.Name)
+	token, err := c.Node.NewToken(ctx, req)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // release 0.4.0; join applies the options
+		token, err = c.Node.NewToken(ctx, httpapi.TokenRequest{Scopes: req.Scopes, Valid: req.Valid, Site: req.Site})
+	}
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // it does not know the field site
+		return fmt.Errorf("the member at %s runs an older version that cannot invite sites; upgrade the members first", c.Node.Addr())
+	}
+	if err != nil {
+		return err
+	}
+	inv.Token = token.Text
+	describeInvitation(c.Stderr, inv, req, token)
+	fmt.Fprintf(c.Stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
+	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
+}
+
+// chooseSiteServers sets the servers of a site's invitation, unless --server has named them.
+func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Member) {
+	if len(inv.Servers) == 0 {
+		inv.Servers = httpapi.ChooseServers(members, inv.Name, httpapi.SiteServers)
+		inv.Fallbacks = setup.LocalFallbacks(inv.Servers)
+		warnAboutLoopback(c, members)
+	}
+}
+
+func describeInvitation(w io.Writer, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
+	validity := "until " + token.Expires.Local().Format(view.ExpiryLayout)
+	if token.Renews {
+		validity = "with a token that renews itself"
+	} else if req.Renew {
+		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
+	}
+	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options), strings.Join(inv.Servers, " and "), validity)
+}
+
+// noteUsedName points to --replace if a site or a valid invitation already has the name. It prints nothing if
+// the node cannot list them.
+func noteUsedName(ctx context.Context, c *cli.Call, name string) {
+	sites, _ := c.Node.Sites(ctx)
+	if i := slices.IndexFunc(sites.Sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
+		fmt.Fprintf(c.Stderr, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run 'bucket-relay invite %[1]s --replace' instead\n", sites.Sites[i].Name)
+		return
+	}
+	all, _ := c.Node.Tokens(ctx)
+	for _, t := range all.Tokens {
+		if strings.EqualFold(t.Site, name) && !t.Revoked && time.Now().Before(t.Expires) {
+			fmt.Fprintf(c.Stderr, "warning: the invitation for %s of %s is still valid, and two devices with one name mix their files; to cancel it, run 'bucket-relay token revoke %s'\n",
+				t.Site, t.Made.Local().Format(view.ExpiryLayout), t.ID)
+		}
+	}
+}
+
+// noteServersOfSites points out that a second member does not by itself protect the existing sites. It prints
+// nothing if the node cannot list them.
+func noteServersOfSites(ctx context.Context, c *cli.Call, name string, members []httpapi.Member) {
+	if len(members) > 1 {
+		return
+	}
+	if sites, _ := c.Node.Sites(ctx); len(sites.Sites) > 0 {
+		fmt.Fprintf(c.Stderr, "note: sites do not learn of new members; to keep a site working while %s is down, list %s in network.servers at that site\n", members[0].Name, name)
+	}
+}
+
+func inviteMember(c *cli.Call, inv setup.Invitation, members []httpapi.Member, configFile string) error {
+	cfg, err := config.Load(configFile, os.Getenv, config.Overrides{})
+	if err != nil {
+		return err
+	}
+	if cfg.Security.Keys == nil {
+		return fmt.Errorf("%s names no network key, which an invitation requires; see 'bucket-relay key --help'", cfg.File)
+	}
+	keys, err := os.ReadFile(cfg.Security.KeyFile)
+	if err != nil {
+		return err
+	}
+	inv.Keys = string(keys)
+	if len(inv.Servers) == 0 {
+		inv.Servers = httpapi.ChooseServers(members, inv.Name, setup.MaxServers)
+		warnAboutLoopback(c, members)
+	}
+	for _, m := range members[:min(len(members), setup.MaxSeeds)] {
+		inv.Seeds = append(inv.Seeds, setup.SeedOf(m))
+	}
+	fmt.Fprintf(c.Stderr, "invitation for the member %s: it contains the network key, so keep it secret, and pass it to 'sudo bucket-relay join' on %[1]s\n", inv.Name)
+	return cli.Show(c, invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers}, nil, printInvited)
+}
+
+// protectOutput makes standard output private if it is a file. A shell creates it readable by everyone.
+func protectOutput(c *cli.Call) {
+	f, ok := console.Raw(c.Stdout).(*os.File)
+	if !ok || runtime.GOOS == "windows" {
+		return
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o077 == 0 {
+		return
+	}
+	if err := f.Chmod(info.Mode() &^ 0o077); err != nil {
+		fmt.Fprintf(c.Stderr, "warning: other users can read the output file: %v\n", err)
+		return
+	}
+	fmt.Fprintln(c.Stderr, "note: the output file is now readable only by its owner")
+}
+
+func warnAboutLoopback(c *cli.Call, members []httpapi.Member) {
+	for _, m := range members {
+		if host, _, err := net.SplitHostPort(m.HTTP); err == nil && config.IsLoopback(host) {
+			fmt.Fprintf(c.Stderr, "warning: other machines cannot reach member %s at %s; set its http and advertise, or give --server\n", m.Name, m.HTTP)
+		}
+	}
+}
+
+// serverURLs converts the values of --server to URLs.
+func serverURLs(addresses []string) (urls []string, err error) {
+	for _, address := range addresses {
+		if strings.Contains(address, ",") {
+			return nil, fmt.Errorf("--server %q: want one address; repeat --server for each member", address)
+		}
+		url, ok := httpapi.ServerURL(address)
+		if !ok {
+			return nil, fmt.Errorf("--server %q: want host, host:port or https://host:port", address)
+		}
+		urls = append(urls, url)
+	}
+	return urls, nil
+}
+
+// describeScopes lists scopes, each with the options of its inbox, as in collect:orders,processed.
+func describeScopes(scopes []string, options config.OptionsByCluster) string {
+	words := slices.Clone(scopes)
+	for i, scope := range scopes {
+		if cluster, ok := strings.CutPrefix(scope, keyring.ScopeCollect); ok {
+			words[i] = strings.Join(append([]string{scope}, options[cluster]...), ",")
+		}
+	}
+	return strings.Join(words, " ")
+}

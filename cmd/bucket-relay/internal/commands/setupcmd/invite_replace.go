@@ -1,0 +1,99 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// replacementPreview is the JSON output of invite --replace --dry-run.
+type replacementPreview struct {
+	Name     string              `json:"name"`
+	Scopes   []string            `json:"scopes"`            // of the new token
+	Options  map[string][]string `json:"options,omitempty"` // of its inboxes
+	Replaces httpapi.RevokedSite `json:"replaces"`
+	DryRun   bool                `json:"dry_run"`
+
+	Subdirectories bool      `json:"subdirectories,omitempty"`
+	Renews         bool      `json:"renews"`
+	Expires        time.Time `json:"expires,omitzero"` // of a token that does not renew itself
+}
+
+func newReplacementPreview(r httpapi.ReplacedSite) replacementPreview {
+	p := replacementPreview{
+		Name: r.Old.Name, Scopes: r.Request.Scopes, Options: r.Request.Options, Replaces: r.Old, DryRun: true,
+		Subdirectories: r.Request.Subdirectories, Renews: r.Request.Renew,
+	}
+	if valid, err := time.ParseDuration(r.Request.Valid); err == nil && !p.Renews {
+		p.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)
+	}
+	return p
+}
+
+func (p replacementPreview) print(w io.Writer) {
+	fmt.Fprintf(w, "this would invite a new device for the site %s: %s\n", p.Name, describeScopes(p.Scopes, p.Options))
+	if p.Subdirectories {
+		fmt.Fprintln(w, "its outboxes and inboxes would include subdirectories")
+	}
+	if !p.Expires.IsZero() {
+		fmt.Fprintf(w, "its token would expire at %s, without renewal\n", p.Expires.Local().Format(view.ExpiryLayout))
+	}
+	if len(p.Replaces.Tokens) > 0 {
+		fmt.Fprintf(w, "this would revoke the old device's %s\n", view.DescribeTokens(p.Replaces.Tokens))
+	}
+}
+
+// inviteReplacement invites the next device of a site. inv has the clusters and directories from the flags,
+// and gets the site's current clusters in addition.
+func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, members []httpapi.Member, req httpapi.SiteReplacement) error {
+	result, err := c.Node.ReplaceSite(ctx, inv.Name, req)
+	if err != nil {
+		return explainReplacement(ctx, c, inv.Name, err)
+	}
+	name, scopes := result.Old.Name, result.Request.Scopes
+	if req.DryRun {
+		return cli.Show(c, newReplacementPreview(result), nil, func(w io.Writer, p replacementPreview) {
+			p.print(w)
+			view.PrintFateOfFiles(w, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
+		})
+	}
+	if result.Token == nil {
+		return fmt.Errorf("the member at %s returned no token; repeat the command", c.Node.Addr())
+	}
+	inv.Name, inv.Token, inv.Subdirectories = name, result.Token.Text, result.Request.Subdirectories
+	inv.Options = result.Request.Options
+	inv.Send, inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend)), setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
+	chooseSiteServers(c, &inv, members)
+	describeInvitation(c.Stderr, inv, result.Request, *result.Token)
+	if len(result.Old.Tokens) > 0 {
+		fmt.Fprintf(c.Stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", view.DescribeTokens(result.Old.Tokens))
+	}
+	view.PrintFateOfFiles(c.Stderr, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
+	if len(inv.Collect) > 0 {
+		fmt.Fprintln(c.Stderr, "note: the network does not record a site's own directories; if the old device had any, repeat them, as in --collect CLUSTER=DIRECTORY")
+	}
+	if result.Token.Site == "" {
+		fmt.Fprintf(c.Stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)
+	}
+	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
+	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, result.Token.ID, result.Token.Expires, &result.Old}, nil, printInvited)
+}
+
+// explainReplacement distinguishes an unknown site from a member that lacks the route.
+func explainReplacement(ctx context.Context, c *cli.Call, name string, err error) error {
+	if !errors.Is(err, httpapi.ErrNotFound) {
+		return err
+	}
+	if _, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: []string{name}, DryRun: true}); errors.Is(err, httpapi.ErrMethod) {
+		return fmt.Errorf("the member at %s runs an older version that cannot replace sites; upgrade the members first", c.Node.Addr())
+	}
+	return fmt.Errorf("the network has no site %q; 'bucket-relay sites' lists the sites; to invite a new site, omit --replace", name)
+}

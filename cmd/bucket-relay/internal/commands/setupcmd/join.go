@@ -1,0 +1,211 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+)
+
+// NewJoin returns the command join.
+func NewJoin() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join [FILE]",
+		Short: "Configure this machine from an invitation",
+		Long: `Configure this machine as a site or member of a network. The command reads an
+invitation from 'bucket-relay invite' from FILE, or else from standard input.
+The invitation may be wrapped, in quotes or a code fence, or saved as UTF-16.
+
+It first verifies that the servers belong to the network and accept the
+invitation. It then writes the configuration and the token or network key,
+and sets up an outbox or inbox for each cluster of the invitation.
+
+` + directoriesHelp + `
+
+` + cli.InboxOptionsHelp + `
+
+Nothing is changed if no server can be verified, or if a file exists with other
+content. A configuration that has only comments, as the package installs it, is
+kept below the new settings. Running the command twice does no harm.
+
+When 'bucket-relay sites set' gives a site another cluster, the site opens its
+outbox or inbox under --dir by itself. To opt out, use --unmanaged.
+
+A site uses a tunnel, so it needs no open port and connects only to the HTTP
+ports of its servers. A configured site that is locked out needs an invitation
+from 'bucket-relay invite NAME --replace', and --renew.`,
+		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
+  sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
+  ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join
+  bucket-relay join laptop.invite --send photos=~/outgoing --archive ~/sent --start`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	spools := addSpoolFlags(cmd)
+	machine := machineFlags(cmd)
+	flags := cmd.Flags()
+	proxy := flags.String("proxy", "", "reach the servers through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
+	noTunnel := flags.Bool("no-tunnel", false, "connect to collectors directly, and receive files on open ports")
+	flags.BoolVar(&machine.offline, "offline", false, "do not verify the servers, for a device that is not connected yet")
+	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
+	unmanaged := flags.Bool("unmanaged", false, "do not let 'sites set' open outboxes and inboxes on this machine")
+	cli.NoCompletion(cmd, "proxy")
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		inv, err := readInvitation(ctx, c)
+		if err != nil {
+			return err
+		}
+		if err := checkJoinFlags(cmd, inv, *renew); err != nil {
+			return cli.Usage(err)
+		}
+		invitedInboxes, err := chooseDirectories(&inv, spools, *renew)
+		if err != nil {
+			return err
+		}
+		plan, err := machine.plan(ctx, inv, !inv.IsMember() && !*noTunnel)
+		if err != nil {
+			return err
+		}
+		plan.Proxy = *proxy
+		if *renew {
+			plan.Existing = setup.Renew
+		} else if !inv.IsMember() {
+			plan.Management = machine.management(c, plan, *unmanaged)
+		}
+		if err := machine.verify(ctx, c, &plan); err != nil {
+			return err
+		}
+		if err := machine.confirmDirectories(ctx, c, plan, invitedInboxes); err != nil {
+			return err
+		}
+		return machine.apply(ctx, c, plan)
+	})
+}
+
+// management chooses whether a site opens directories for the clusters that it gets later.
+func (m *machine) management(c *cli.Call, p setup.Plan, optOut bool) setup.Management {
+	if optOut {
+		return setup.OptedOut
+	}
+	management, needsDir := p.DefaultManagement(m.choices.Dir != "")
+	if needsDir {
+		fmt.Fprintln(c.Stderr, "note: without --dir, this site will not open directories for the clusters that it gets later")
+	}
+	return management
+}
+
+// verify checks the machine and the servers, and sets the servers that the node will use.
+func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err error) {
+	// An existing configuration may name a fallback, so a conflict is certain only after the servers are known.
+	conflict := checkMachine(*p)
+	if conflict != nil && (m.offline || len(p.Fallbacks) == 0 || !errors.Is(conflict, setup.ErrExists)) {
+		return conflict
+	}
+	if p.Servers, p.Proxy, err = p.Route(); err != nil || m.offline {
+		return err
+	}
+	if p.Servers, err = verifyServers(ctx, c, *p); err != nil {
+		return cmp.Or(conflict, err)
+	}
+	return checkMachine(*p)
+}
+
+// chooseDirectories combines an invitation's directories with the flags. It returns the inboxes that
+// the invitation chose.
+func chooseDirectories(inv *setup.Invitation, spools *spoolFlags, renew bool) ([]setup.Spool, error) {
+	if renew {
+		return nil, nil
+	}
+	if err := spools.addTo(inv, setup.LocalDir); err != nil {
+		return nil, err
+	}
+	if err := spools.checkPermitted(*inv); err != nil {
+		return nil, err
+	}
+	return resolveInvited(inv, spools)
+}
+
+// checkJoinFlags rejects flags that would have no effect.
+func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error {
+	unused, reason := []string{"raft", "gossip"}, "applies only to a member, but the invitation is for a site"
+	switch {
+	case inv.IsMember():
+		unused, reason = []string{"proxy", "no-tunnel", "renew", "unmanaged"}, "applies only to a site, but the invitation is for a member"
+	case renew:
+		unused = append(unused, "force", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "collect", "subdirectories", "archive", "start", "unmanaged")
+		reason = "cannot be combined with --renew, which keeps the configuration"
+	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
+		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")
+	}
+	for _, name := range unused {
+		if cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s %s", name, reason)
+		}
+	}
+	return nil
+}
+
+// ErrInvitationArgument is the error for an invitation on the command line.
+var ErrInvitationArgument = errors.New("give 'bucket-relay join' the invitation in a file or on standard input; other users can see the arguments of a command")
+
+// secretRun matches an argument that may be a token or a piece of an invitation, and must not be printed.
+var secretRun = regexp.MustCompile(`[\w-]{60}`)
+
+// readInvitation reads the invitation from the file that the argument names, or from standard input.
+func readInvitation(ctx context.Context, c *cli.Call) (setup.Invitation, error) {
+	source, in := "standard input", c.Stdin
+	if len(c.Args) > 0 && c.Args[0] != "-" {
+		f, err := os.Open(c.Args[0])
+		if err != nil && secretRun.MatchString(c.Args[0]) {
+			return setup.Invitation{}, cli.Usage(fmt.Errorf("the argument is not a readable file (%w); %w", errors.Unwrap(err), ErrInvitationArgument))
+		}
+		if err != nil {
+			return setup.Invitation{}, err
+		}
+		defer func() { _ = f.Close() }() // only read
+		source, in = c.Args[0], f
+	} else if f, ok := in.(*os.File); ok {
+		if _, isTerminal := console.Width(f); isTerminal {
+			fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter and Ctrl-D.")
+		}
+	}
+	text, err := readAtMost(ctx, in, setup.MaxBytes)
+	if err == nil && strings.TrimSpace(text) == "" {
+		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with 'bucket-relay invite' on a member", source)
+	}
+	var inv setup.Invitation
+	if err == nil {
+		inv, err = setup.Parse(text)
+	}
+	if err != nil {
+		return inv, fmt.Errorf("%s: %w", source, err)
+	}
+	return inv, nil
+}
+
+// readAtMost reads up to limit bytes. It returns when ctx ends, because a read from a terminal cannot
+// be interrupted.
+func readAtMost(ctx context.Context, r io.Reader, limit int64) (string, error) {
+	var text []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		text, err = io.ReadAll(io.LimitReader(r, limit))
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(text), err
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+}

@@ -1,0 +1,260 @@
+package setupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// directoriesHelp is the part of the help that init and join share.
+const directoriesHelp = `With CLUSTER=DIRECTORY, the outbox or inbox is a directory of your choice. The
+command gives the node's user and the directory's owner access to each other's
+files, opens the directory for the systemd service, and prints each change.
+An outbox MOVES its files. If it already has some, the command asks first.
+
+With --start, the command enables and starts the service, and waits until the
+node is ready. Without root or systemd, it starts a background process.`
+
+// machine holds the flags that describe this machine.
+type machine struct {
+	choices           setup.Plan
+	config            func() string
+	user              string
+	force, yes, start bool
+	offline           bool // only for join
+	useSystemd        bool // --start uses the unit; set by plan
+}
+
+func machineFlags(cmd *cobra.Command) *machine {
+	m, flags := &machine{}, cmd.Flags()
+	m.config = cli.ConfigPathFlag(cmd, "configuration file to write; the token or network key is stored beside it", true)
+	flags.StringVar(&m.choices.Dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: "+setup.ServiceDir+", or ~/relay without root)")
+	flags.StringVar(&m.choices.Archive, "archive", "", "move delivered files from the outboxes to this `directory` instead of deleting them")
+	flags.BoolVar(&m.yes, "yes", false, "do not ask about the files that a directory already contains")
+	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
+	cli.CompleteFlag(cmd, "archive", cli.Directories)
+	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
+	flags.StringVar(&m.user, "user", "", "user that runs the node (default: "+setup.ServiceUser+" if you are root and that user exists, otherwise you; for a site that sends subdirectories, their owner)")
+	flags.StringVar(&m.choices.Advertise, "advertise", "", "IP address or DNS name at which other nodes reach this node (default: the host name)")
+	flags.StringVar(&m.choices.HTTP, "http", "", "host:port of the admin API (default: :10088 for a member, "+config.DefaultHTTP+" for a site)")
+	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
+	flags.StringVar(&m.choices.Gossip, "gossip", "", "a member's host:port for gossip (default: :10090)")
+	flags.BoolVar(&m.force, "force", false, "replace existing files, and keep each as FILE.bak")
+	cli.CompleteFlag(cmd, "dir", cli.Directories)
+	cli.CompleteFlag(cmd, "data-dir", cli.Directories)
+	cli.NoCompletion(cmd, "user", "advertise", "http", "raft", "gossip")
+	return m
+}
+
+// plan combines the flags with an invitation.
+func (m *machine) plan(ctx context.Context, inv setup.Invitation, tunnel bool) (p setup.Plan, err error) {
+	p = m.choices
+	p.Invitation, p.ConfigFile, p.Tunnel = inv, m.config(), tunnel
+	if p.Dir == "" && p.ConfigFile == setup.UserConfig() {
+		p.Dir = "~/relay"
+	}
+	p.Dir = cmp.Or(p.Dir, setup.ServiceDir)
+	if m.force {
+		p.Existing = setup.Replace
+	}
+	if p.ConfigFile == "" {
+		return p, cli.Usage(errors.New("--config cannot be empty"))
+	}
+	if m.start && strings.HasSuffix(p.HTTP, ":0") {
+		return p, cli.Usage(errors.New("--start needs a fixed port in --http"))
+	}
+	if p.Archive != "" && len(p.Send) == 0 {
+		return p, cli.Usage(errors.New("--archive needs an outbox; add --send"))
+	} else if p.Archive != "" {
+		if p.Archive, err = setup.LocalDir(p.Archive); err != nil {
+			return p, cli.Usage(fmt.Errorf("--archive: %w", err))
+		}
+	}
+	for _, path := range []*string{&p.ConfigFile, &p.Dir, &p.DataDir} {
+		if *path, err = config.ExpandPath(*path, os.Getenv); err == nil && *path != "" {
+			*path, err = filepath.Abs(*path)
+		}
+		if err != nil {
+			return p, cli.Usage(err)
+		}
+	}
+	if p.Owner, err = setup.LookupOwner(m.user); err != nil {
+		return p, cli.Usage(fmt.Errorf("--user: %w", err))
+	}
+	if p.ConfigFile == setup.ServiceConfig && p.Owner != nil {
+		m.useSystemd = launch.PlanService(ctx, &p, m.user != "", m.start)
+	}
+	if p.Advertise == "" && (inv.IsMember() || !tunnel && len(inv.Collect) > 0) {
+		if p.Advertise, err = os.Hostname(); err != nil {
+			return p, cli.Usage(fmt.Errorf("give --advertise, because the host name is unknown: %w", err))
+		}
+	}
+	return p, nil
+}
+
+// checkMachine rejects a machine that already has another configuration, or a node of another network.
+func checkMachine(p setup.Plan) error {
+	if err := p.Check(); err != nil || p.Existing == setup.Renew {
+		return explainSetup(err, p)
+	}
+	return p.CheckDataDir()
+}
+
+// explainSetup adds the remedy to an error of package setup.
+func explainSetup(err error, p setup.Plan) error {
+	sharing, notShared := errors.AsType[*setup.ShareError](err)
+	switch {
+	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
+		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, shellWord(sharing.Owner.Name))
+	case notShared:
+		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, shellWord(p.Owner.Name), shellWord(sharing.Dir))
+	case errors.Is(err, setup.ErrExists) && p.IsMember():
+		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
+	case errors.Is(err, setup.ErrExists):
+		return fmt.Errorf("%w; nothing was changed\nUse --renew to replace only the token, or --force to replace the configuration too and keep backups", err)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w; nothing was changed\nRun the command with sudo, or choose your own directories with --config and --dir", err)
+	}
+	return err
+}
+
+// configured is the JSON output of init and join.
+type configured struct {
+	Name     string          `json:"name"`
+	Role     string          `json:"role"` // member or site
+	Config   string          `json:"config"`
+	Written  []string        `json:"written"`
+	Backups  []string        `json:"backups"`
+	Outboxes []setup.Spool   `json:"outboxes"`
+	Inboxes  []setup.Spool   `json:"inboxes"`
+	Warnings []cli.Finding   `json:"warnings"`
+	Next     []nextStep      `json:"next"`
+	Grants   []setup.Grant   `json:"grants"`
+	Opened   []string        `json:"opened"` // directories that the drop-in lets the service write to
+	Started  *launch.Started `json:"started,omitempty"`
+}
+
+// apply writes the files, starts the node on request, and reports the result.
+func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
+	if paths := p.ForeignPaths(); m.start && len(paths) > 0 {
+		return m.explainOtherUser(p, paths)
+	}
+	result, err := p.Apply()
+	if err != nil {
+		return explainSetup(err, p)
+	}
+	var running *launch.Started
+	var startErr error
+	if m.start { // before the warnings, because systemd adjusts the data directory's owner
+		how := launch.Options{UseSystemd: m.useSystemd, Offline: m.offline}
+		if running, startErr = launch.Start(ctx, p, result, how); startErr == nil && running.Condition.Status == spool.StatusStuck {
+			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", running.Condition.Reason, running.Condition.Remedy)
+		}
+		result.Config.DataDir = how.DataDir(p, result)
+	}
+	warnings := warningsFor(ctx, p, result.Config)
+	out := configured{
+		Name: p.Name, Role: "site", Config: p.ConfigFile, Written: append([]string{}, result.Written...), Backups: append([]string{}, result.Backups...),
+		Outboxes: p.Outboxes(), Inboxes: p.Inboxes(), Warnings: cli.Findings(warnings),
+		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Started: running, Next: nextSteps(p, result, running),
+	}
+	if p.IsMember() {
+		out.Role = "member"
+	}
+	if p.Existing == setup.Renew { // the configuration may name other directories
+		out.Outboxes, out.Inboxes = []setup.Spool{}, []setup.Spool{}
+	}
+	if slices.Contains(result.Written, p.DropIn) {
+		out.Opened = p.SandboxPaths()
+	}
+	for _, w := range warnings {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", w)
+	}
+	if m.user == "" && p.Owner != nil && p.Owner.Name != setup.ServiceUser {
+		fmt.Fprintf(c.Stderr, "note: the node runs as %s, who owns its directories; --user names another user\n", p.Owner.Name)
+	}
+	if p.Existing != setup.Renew {
+		noteUnreadableFiles(c.Stderr, p)
+	}
+	return cmp.Or(cli.Show(c, out, nil, printConfigured), startErr)
+}
+
+// explainOtherUser returns the error for a node that has run as another user.
+func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
+	command, first := "sudo chown -R "+shellWord(p.Owner.Name+":"), "Stop the node, run"
+	for _, path := range paths {
+		command += " " + shellWord(path)
+	}
+	if m.useSystemd {
+		command, first = "sudo systemctl stop bucket-relay && "+command, "Run"
+	}
+	return fmt.Errorf("the node's files belong to the user %s; nothing was changed\n%s this command to give them to %s, and try again:\n  %s",
+		setup.OwnerOf(paths[0]).Name, first, p.Owner.Name, command)
+}
+
+// warningsFor returns what 'check' would report, except that a new member may have no spools yet.
+func warningsFor(ctx context.Context, p setup.Plan, cfg config.Config) config.Problems {
+	warnings := slices.DeleteFunc(slices.Clone(cfg.Warnings), func(w config.Problem) bool { return p.IsMember() && w.Line == 0 })
+	var account *config.Account
+	if p.Owner != nil {
+		account, _ = cfg.ServiceAccount(ctx, p.Owner.Name) // on failure, test the caller's permissions
+	}
+	obstacles := node.ObstaclesFor(ctx, cfg, account)
+	if p.DropIn != "" && p.DataDir == "" { // systemd gives the default data directory to the unit's user
+		obstacles = slices.DeleteFunc(obstacles, func(o config.Problem) bool { return o.Inaccessible == cfg.DataDir })
+	}
+	return append(warnings, obstacles...)
+}
+
+func printConfigured(w io.Writer, c configured) {
+	for _, path := range c.Backups {
+		fmt.Fprintf(w, "backup   %s\n", path)
+	}
+	for _, path := range c.Written {
+		fmt.Fprintf(w, "wrote    %s\n", path)
+	}
+	printGrants(w, c.Grants)
+	for _, path := range c.Opened {
+		fmt.Fprintf(w, "opened   %s: the service may write here\n", path)
+	}
+	for _, s := range c.Outboxes {
+		fmt.Fprintf(w, "outbox   %s: files that you put here are moved to the cluster %s\n", s.Path, s.Cluster)
+	}
+	for _, s := range c.Inboxes {
+		fmt.Fprintf(w, "inbox    %s: files for the cluster %s arrive here\n", s.Path, s.Cluster)
+	}
+	already := ""
+	if len(c.Written) == 0 {
+		already = "already "
+	}
+	fmt.Fprintf(w, "\nThis machine is %sconfigured as the %s %s.\n", already, c.Role, c.Name)
+	if s := c.Started; s != nil {
+		state := "ready"
+		if !s.Ready {
+			state = "running, but not connected yet"
+		}
+		fmt.Fprintf(w, "The node is %s. Its page is at %s\n", state, s.Page)
+		if s.Log != "" {
+			fmt.Fprintf(w, "It runs in the background and logs to %s\n", s.Log)
+		}
+	}
+	for _, step := range c.Next {
+		fmt.Fprintf(w, "%s:\n  %s\n", step.Purpose, step.Command)
+	}
+}

@@ -1,0 +1,117 @@
+package setupcmd
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+)
+
+// accessSteps returns the command that gives a user access to the directories that belong to the node or to root.
+func accessSteps(p setup.Plan) []nextStep {
+	var dirs []string
+	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
+		if uid := setup.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == setup.ServiceUser) {
+			dirs = append(dirs, shellWord(s.Path))
+		}
+	}
+	if len(dirs) == 0 {
+		return nil
+	}
+	for _, dir := range p.ManagedParents() { // the directories of later clusters inherit the access
+		dirs = append(dirs, shellWord(dir))
+	}
+	user := os.Getenv("SUDO_USER")
+	if user == "" || user == "root" {
+		user = "USER"
+	}
+	return []nextStep{{"Let a user add, read and remove files", "sudo bucket-relay grant " + shellWord(user) + " " + strings.Join(dirs, " ")}}
+}
+
+// nextStep is a command that the operator should run next.
+type nextStep struct {
+	Purpose string `json:"purpose"`
+	Command string `json:"command"`
+}
+
+// nextSteps returns the commands that remain. s is nil unless the node has been started.
+func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
+	sudo, kill, address := "", "kill ", ""
+	if p.Owner != nil {
+		sudo, kill = "sudo ", "sudo kill "
+	}
+	if p.IsMember() && p.DataDir != "" {
+		sudo += "BUCKET_RELAY_DATA_DIR=" + shellWord(p.DataDir) + " "
+	}
+	if p.HTTP = r.Config.HTTP; p.LocalAddress() != cli.DefaultAddr { // a renewal has no flag for it
+		address = " --addr " + shellWord(p.LocalAddress())
+	}
+	if p.Existing == setup.Renew {
+		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
+	}
+	steps := accessSteps(p)
+	switch {
+	case s == nil:
+		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
+	case s.PID != 0:
+		steps = append(steps, nextStep{"Stop the node", fmt.Sprint(kill, s.PID)},
+			nextStep{"It does not start at boot. Start it again with", processCommand(p, r)})
+	}
+	if s != nil && p.IsMember() {
+		steps = append(steps, nextStep{"Get a link that opens the page logged in", sudo + "bucket-relay page" + address})
+	}
+	if !p.IsMember() || len(p.Seeds) > 0 {
+		return steps
+	}
+	if len(p.Collect) > 0 {
+		invite := sudo + "bucket-relay invite NAME --send " + shellWord(p.Collect[0])
+		if p.Subdirectories {
+			invite += " --subdirectories"
+		}
+		steps = append(steps, nextStep{"Invite a machine that sends files here", invite + address + " > NAME.invite"})
+	}
+	return append(steps, nextStep{"Invite each further member", sudo + "bucket-relay invite NAME --member" + address + configArgument(p)})
+}
+
+// startCommand returns the command that starts the node, as the service if it can.
+func startCommand(p setup.Plan, r setup.Result) string {
+	switch {
+	case p.DropIn == "":
+		return processCommand(p, r)
+	case len(r.Backups) > 0 || slices.Contains(r.Written, p.DropIn):
+		return "sudo systemctl enable bucket-relay && sudo systemctl restart bucket-relay" // enable reloads the unit
+	}
+	return "sudo systemctl enable --now bucket-relay"
+}
+
+// processCommand returns the command that runs the node without systemd.
+func processCommand(p setup.Plan, r setup.Result) string {
+	command := "bucket-relay start --config " + shellWord(p.ConfigFile)
+	if p.Owner == nil {
+		return command
+	}
+	if p.DataDir == "" { // the default depends on the user
+		command += " --data-dir " + shellWord(p.ProcessDataDir(r))
+	}
+	return "sudo -u " + shellWord(p.Owner.Name) + " " + command
+}
+
+func configArgument(p setup.Plan) string {
+	if p.ConfigFile == setup.ServiceConfig {
+		return ""
+	}
+	return " --config " + shellWord(p.ConfigFile)
+}
+
+// shellWord quotes a word for a POSIX shell if that is necessary.
+func shellWord(word string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:-"
+	if word != "" && strings.Trim(word, plain) == "" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

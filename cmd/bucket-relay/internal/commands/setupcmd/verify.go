@@ -1,0 +1,75 @@
+package setupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+)
+
+// verifyServers sends an authenticated request to each server of an invitation. The credential also
+// authenticates the server, so a server of another network never sees it. One working server is enough,
+// because the node tolerates the failure of the others. It returns the servers to configure, with a
+// fallback address in place of each host name that does not work.
+func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan) ([]string, error) {
+	access, err := launch.InvitedAccess(p)
+	if err != nil {
+		return nil, err
+	}
+	if access.Route, err = proxy.Route(p.Proxy); err != nil {
+		return nil, cli.Usage(fmt.Errorf("--proxy: %w", err))
+	}
+	fmt.Fprintf(c.Stderr, "verifying %s\n", strings.Join(p.Servers, ", "))
+	servers, errs := launch.FindServers(ctx, access, p)
+	var failures []string
+	rejected := false
+	for i, err := range errs {
+		if servers[i] != p.Servers[i] {
+			fmt.Fprintf(c.Stderr, "note: %s does not work from here, so the node will use %s; if that address changes, edit network.servers in %s\n", p.Servers[i], servers[i], p.ConfigFile)
+		}
+		if err != nil {
+			failures = append(failures, p.Servers[i]+": "+verifyFailure(err))
+			rejected = rejected || launch.IsRejection(err)
+		}
+	}
+	switch list := strings.Join(failures, "\n  "); {
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case rejected:
+		invite := "--replace"
+		if p.IsMember() {
+			invite = "--member"
+		}
+		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite %s %s'", list, p.Name, invite)
+	case len(failures) == len(p.Servers):
+		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
+	}
+	for _, failure := range failures {
+		fmt.Fprintf(c.Stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
+	}
+	return servers, nil
+}
+
+const verifyHint = "Check that this machine can reach these addresses. A site behind a proxy needs --proxy, and 'bucket-relay invite --server' " +
+	"names other addresses. To configure the machine without a connection, use --offline."
+
+// verifyFailure describes an error without the remedies that apply only to other commands.
+func verifyFailure(err error) string {
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Detail != "" {
+		return p.Detail
+	}
+	switch {
+	case errors.Is(err, keyring.ErrOtherKey):
+		return "the server belongs to another network, or the network key has been replaced"
+	case errors.Is(err, keyring.ErrPlain):
+		return "the server does not use encryption, so it is not a member of this network"
+	}
+	return err.Error()
+}

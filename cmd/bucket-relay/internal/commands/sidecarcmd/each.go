@@ -1,0 +1,263 @@
+package sidecarcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/each"
+)
+
+const eachHelp = `Run a command for each file that arrives in an inbox, until a signal stops it.
+No running node is required.
+
+{} is replaced by the path of the file, which ends in the file's own name.
+Without {}, the file is the command's standard input. The command is run
+directly, not by a shell. Its environment has these variables:
+
+  RELAY_NAME                the file's name in the inbox
+  RELAY_SENDER              the name of the site or member that sent the file;
+                            empty if it is unknown
+  RELAY_ATTEMPT             the number of the attempt, starting at 1
+  RELAY_FILE_ID             the same for all attempts and all copies of a file;
+                            deduplicate by it
+  RELAY_POSSIBLE_DUPLICATE  1 if another collector may also have the file,
+                            otherwise empty
+
+The command's exit code decides what happens to the file:
+
+  0         Success. The file is removed.
+  65        Invalid file. It becomes a dead letter immediately.
+  75        Temporary failure. The file is retried without limit.
+  126, 127  The command cannot run. The file is retried without limit, and all
+            other files wait.
+  other     Failure. The file is retried after 16 s, 31 s, 96 s and so on. It
+            becomes a dead letter after --tries attempts, four hours by default.
+            Termination by a signal or by --timeout also counts as a failure.
+
+On the inbox's node, 'bucket-relay dead ls' lists the dead letters, and
+'bucket-relay dead retry' returns them to the inbox.
+
+With --out, the command's standard output is published in that directory under
+the input's name (a~2.json if a.json exists). It is complete, durable and
+published once, even if the command ran several times. Empty output creates no
+file, except for an empty input with --keep-empty. Without --out, the output
+goes to standard output. If it cannot be written, the input is kept.
+
+If the collector has 'acknowledge: processed', the sender retains a file until
+its command or upload has succeeded, or until 'dead rm' has removed it. With
+--out, the output must also have left the outbox.
+
+Do not write results next to {}, as 'gzip {}' does. Such files are moved to
+.relay/each/leftovers in the inbox and are not delivered.
+
+A retry never gets a file that a failed command has changed. The file is
+restored, is delivered again by its sender, or becomes a dead letter.
+
+After a crash, the command runs again for unfinished files, so it should be safe
+to repeat. Files are processed oldest first, except for retries and with
+--parallel.
+
+With --ordered, a file starts only after the earlier files with its key are done.
+The collector needs 'numbered: true'. --key is a regular expression whose first
+group, or else whose whole match, is the key. Different keys run in parallel.
+With --by-sender, the sender is the key, or a part of it beside --key. Without
+either flag, all files have one key and run one at a time. A failing file holds
+back its key until it succeeds or 'bucket-relay dead rm' removes it. --key,
+RELAY_NAME and the output use the name without its number.
+
+` + eachToHelp + `
+
+After SIGTERM or Ctrl-C, running commands have --grace to finish. A second
+signal terminates them. An attempt that is terminated this way does not count.`
+
+// NewEach returns the command each.
+func NewEach() *cobra.Command {
+	var cfg each.Config
+	var to destinationFlags
+	cmd := &cobra.Command{
+		Use:   "each INBOX [flags] {-- COMMAND [ARG…] | --to URL}",
+		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
+		Long:  eachHelp,
+		Example: `  bucket-relay each /srv/orders/in -- import-order {}
+  bucket-relay each /srv/in --out /srv/out -- jq -c .items
+  bucket-relay each /srv/in --ordered --key '^order-(\d+)' --parallel 8 -- import-order {}
+  bucket-relay each /srv/in --ordered --by-sender --parallel 8 -- import-sales {}
+  bucket-relay each /srv/in --parallel 4 --timeout 10m -- sh -c 'gzip -c "$1" > /backup/"$RELAY_NAME".gz' sh {}
+  bucket-relay each /srv/in --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
+  bucket-relay each /srv/in --to sftp://acme@partner.example.com/drop --identity id_ed25519 --known-hosts hosts`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if to.url != "" && len(args) == 1 {
+				return nil
+			}
+			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
+				return cli.Usage(errors.New("give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order {}"))
+			}
+			return nil
+		},
+		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
+	}
+	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
+	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done sidecar is")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
+	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
+	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
+	cli.DurationVar(cmd, &cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
+	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories, as for every inbox with by_sender; $RELAY_NAME is then a relative path")
+	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
+	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
+	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
+	to.register(cmd)
+	cli.CompleteFlag(cmd, "out", cli.Directories)
+	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
+	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		cfg.Inbox, cfg.Command = c.Args[0], c.Args[1:]
+		server, err := to.open()
+		if err != nil {
+			return cli.Usage(err)
+		}
+		if server != nil {
+			defer func() { _ = server.Close() }() // all uploads have ended
+			cfg.To = server
+		}
+		if err := cfg.Validate(); err != nil {
+			return cli.Usage(err)
+		}
+		return runEach(ctx, c, cfg)
+	})
+}
+
+// runEach processes files until a signal arrives. A second signal terminates the running commands.
+func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
+	kill, killNow := context.WithCancel(context.WithoutCancel(ctx))
+	defer killNow()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	go func() {
+		for _, end := range []context.CancelFunc{stop, killNow} {
+			select {
+			case <-signals:
+				end()
+			case <-kill.Done():
+				return
+			}
+		}
+	}()
+	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}}
+	_, terminal := console.Width(c.Stderr)
+	t.progress = terminal && (cfg.Out != "" || cfg.To != nil) // otherwise commands write to the terminal
+	cfg.Report, cfg.OnError = t.report, errorPrinter(c.Stderr, "each")
+	cfg.Stdout, cfg.Stderr = &passthroughWriter{w: console.Raw(c.Stdout)}, &passthroughWriter{w: console.Raw(c.Stderr), line: t.line}
+	cfg.SyncStdout = syncIfFile(c.Stdout)
+	if c.JSON {
+		cfg.Stdout, cfg.SyncStdout = cfg.Stderr, syncIfFile(c.Stderr)
+	}
+	cfg.OnStart = func() { fmt.Fprintf(c.Stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
+	if cfg.Ordered && cfg.Key == "" && !cfg.BySender && cfg.Parallel > 1 {
+		cfg.OnError(errors.New("--ordered without --key or --by-sender processes one file at a time, whatever --parallel says"))
+	}
+	if err := each.Run(ctx, kill, cfg); err != nil {
+		return err
+	}
+	t.line.Erase()
+	fmt.Fprintf(c.Stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
+	return nil
+}
+
+// syncIfFile returns the Sync method of w if w is a regular file, and otherwise nil.
+func syncIfFile(w io.Writer) func() error {
+	if f, ok := console.Raw(w).(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f.Sync
+		}
+	}
+	return nil
+}
+
+// eachReporter prints a line for each new failure and, with --json, a record for every attempt.
+type eachReporter struct {
+	*cli.Call
+	line     *console.Line
+	progress bool
+	started  time.Time
+	counts   map[each.Outcome]int
+}
+
+func (t *eachReporter) report(r each.Result) {
+	t.counts[r.Outcome]++
+	if t.JSON {
+		_ = json.NewEncoder(t.Stdout).Encode(r) // keep processing files even if the reader has gone
+	}
+	if text := resultText(r); text != "" {
+		t.line.Above(t.Stderr, text)
+	}
+	if r.Leftovers != "" {
+		t.line.Above(t.Stderr, console.Printable(r.Name+": the command left files beside its input; they were moved to "+r.Leftovers))
+	}
+	if t.progress {
+		t.line.Show(-1, t.summary)
+	}
+}
+
+func (t *eachReporter) summary() string {
+	text := console.Count(t.counts[each.Done], "file", "files") + " done"
+	if n := t.counts[each.DeadLettered]; n > 0 {
+		text += ", " + console.Count(n, "dead letter", "dead letters")
+	}
+	if n := t.counts[each.Retry]; n > 0 {
+		text += fmt.Sprintf(", %s failed", console.Count(n, "attempt", "attempts"))
+	}
+	return text
+}
+
+// resultText describes an unusual result. It returns "" for an ordinary one.
+func resultText(r each.Result) string {
+	text := console.Printable(r.Name) + ": "
+	switch r.Outcome {
+	case each.Retry:
+		if r.IsRepeat {
+			return ""
+		}
+		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
+	case each.DeadLettered:
+		return text + console.Printable(r.Why) + "; the file is now a dead letter, see 'bucket-relay dead ls'"
+	case each.Gone:
+		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
+	}
+	if _, bare, _ := spool.SplitNumberedName(r.Name); r.PublishedAs != "" && r.PublishedAs != r.Name && r.PublishedAs != bare {
+		return text + "published as " + console.Printable(r.PublishedAs) + " because the name was in use"
+	}
+	return ""
+}
+
+// passthroughWriter forwards the output of commands unchanged, one write at a time. It erases the progress
+// line first.
+type passthroughWriter struct {
+	mu   sync.Mutex
+	w    io.Writer
+	line *console.Line // may be nil
+}
+
+func (p *passthroughWriter) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.line != nil {
+		p.line.Erase()
+	}
+	return p.w.Write(b)
+}

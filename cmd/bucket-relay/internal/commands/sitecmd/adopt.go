@@ -1,0 +1,113 @@
+package sitecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/restore"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node"
+)
+
+func newSitesAdopt() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "adopt [--snapshot FILE] [--yes]",
+		Short: "Continue with the sites of a lost member",
+		Long: `Make this member continue the network of the lost member that it replaces. The
+sites then use this member without a restart, and refill its inboxes. Use the
+command only if that network has no member left. This member needs the same
+network key and address as the lost member.
+
+Without --yes, the command changes nothing and lists the sites that have
+contacted this member. With --yes, the member takes the id of their network and
+records their tokens. If a site connects later, 'bucket-relay status' names it,
+and you repeat the command.
+
+--snapshot also restores the clusters, collectors, rights and revocations.
+Without it, a revoked site has access again unless you name it in --revoke, and
+a collector misses the files that are sent before it has registered again.`,
+		Example: `  bucket-relay sites adopt --snapshot /backup/network.snap --yes
+  bucket-relay sites adopt
+  bucket-relay sites adopt --revoke shop-4 --yes`,
+	}
+	var req httpapi.SiteAdoption
+	file := cmd.Flags().String("snapshot", "", "restore this snapshot `FILE` of the lost network")
+	cmd.Flags().StringVar(&req.Network, "network", "", "the `ID` of the lost network, if no site states it")
+	cmd.Flags().StringSliceVar(&req.Revoke, "revoke", nil, "revoke this `SITE` or token id instead of adopting it (repeatable)")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "continue even if other sites would reject this member afterwards")
+	yes := cmd.Flags().Bool("yes", false, "perform the adoption instead of a dry run")
+	cli.CompleteFlag(cmd, "snapshot", cli.AnyFiles)
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
+		var snap []byte
+		var saved node.SnapshotInfo
+		if *file != "" {
+			if req.Network != "" {
+				return cli.Usage(errors.New("give either --snapshot or --network"))
+			}
+			if snap, saved, err = restore.ReadSnapshot(c, *file); err != nil {
+				return err
+			}
+			req.Network = saved.NetworkID
+		}
+		req.DryRun = true // also checks the request before a snapshot changes anything
+		result, err := c.Node.AdoptSites(ctx, req)
+		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
+			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.Node.Addr())
+		}
+		if err == nil && snap != nil && result.Replaces == "" { // a restore would undo all later changes
+			return fmt.Errorf("this member already belongs to the network of %s, so nothing was changed; "+
+				"omit --snapshot to adopt further sites, or run `bucket-relay snapshot restore` to return to the snapshot's state", *file)
+		}
+		if err == nil && *yes {
+			result, err = restore.AdoptSites(ctx, c.Node, restore.WithoutRevoked(req, result, saved), snap)
+		}
+		if err := cli.Show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(w, result, saved) }); err != nil {
+			return err
+		}
+		if !*yes && (result.Replaces != "" || len(result.Sites) > 0) {
+			return cli.Usage(errors.New("nothing was changed; add --yes to confirm"))
+		}
+		return nil
+	})
+}
+
+// printAdoption prints the result. saved is zero without a snapshot.
+func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
+	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "SCOPES", "ACTION")
+	for _, s := range result.Sites {
+		action := "adopt"
+		if s.Revoked || restore.IsRevokedIn(saved, s.Token) {
+			action = "revoke"
+		}
+		t.Add(s.Name, s.Token, s.Address, strings.Join(s.Scopes, " "), action)
+	}
+	if !t.Empty() {
+		t.Print(w)
+	}
+	switch network := console.Printable(result.Network); {
+	case result.Replaces == "" && t.Empty():
+		fmt.Fprintln(w, "no site waits for an adoption")
+	case result.Replaces == "" && !result.DryRun:
+		fmt.Fprintln(w, "the tokens of these sites are recorded")
+	case result.Replaces == "":
+	case result.DryRun:
+		fmt.Fprintf(w, "this member would continue network %s; that network must have no other member\n", network)
+	default:
+		fmt.Fprintf(w, "this member continues network %s; its sites reconnect by themselves\n", network)
+	}
+	switch {
+	case result.Replaces == "":
+	case saved.NetworkID != "":
+		fmt.Fprintln(w, "repeat each 'sites revoke', 'invite --replace' and 'sites set' that is newer than the snapshot")
+	default:
+		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
+		fmt.Fprintln(w, "a site's collector misses the files that are sent before 'bucket-relay collectors' lists it")
+	}
+}

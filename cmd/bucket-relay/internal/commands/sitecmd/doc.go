@@ -1,0 +1,2 @@
+// Package sitecmd has the command sites and its subcommands.
+package sitecmd

@@ -1,0 +1,353 @@
+package sitecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
+)
+
+func newSitesSet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "set SITE... [--send CLUSTER] [--collect CLUSTER[,OPTION]...]",
+		Short: "Change what sites may send and collect",
+		Long: `Change what sites may send and collect, without a login on the sites. SITE is a
+name, or a pattern such as 'shop-*'. Whatever the flags do not name stays as it
+is. The command asks before it changes several sites.
+
+For each new cluster, a site opens the outbox out/CLUSTER or the inbox
+in/CLUSTER in its base directory, which is /srv/relay by default. A site that is
+offline does so when it returns. 'bucket-relay sites' shows which sites have not
+caught up. An entry in a site's own configuration wins over these changes.
+
+` + cli.InboxOptionsHelp + `
+An option with no- in front, as in CLUSTER,no-processed, turns that option off.
+A value with only such options adds no inbox.
+
+--no-send and --no-collect withdraw a right at once, even from a site that is
+offline. The site closes the outbox or inbox, and its files stay on its disk.
+If you add the right again, the inbox returns with its options.
+
+The exit code is 1 if a matching site had to be skipped.`,
+		Example: `  bucket-relay sites set 'shop-*' --send alarms --collect prices,replace
+  bucket-relay sites set depot --collect orders,processed
+  bucket-relay sites set shop-4 --no-collect prices --dry-run
+  bucket-relay sites set '*' --renew --yes`,
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
+	}
+	rights, asking := addRightsFlags(cmd), addSiteChangeFlags(cmd)
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		change, err := rights.change(cmd)
+		if err != nil {
+			return cli.Usage(err)
+		}
+		sites, err := fetchSites(ctx, c.Node)
+		if err != nil {
+			return err
+		}
+		change.Sites, change.DryRun = c.Args, true
+		result, err := setSites(ctx, c.Node, change)
+		if err != nil {
+			return err
+		}
+		noteNewClusters(ctx, c, change)
+		noteAbsentRights(c.Stderr, change, result)
+		if !asking.dryRun {
+			if result, err = applySiteChange(ctx, c, asking, change, result); err != nil {
+				return err
+			}
+		}
+		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(w, r, sites.Sites) }); err != nil {
+			return err
+		}
+		if skipped := countSkipped(result); skipped > 0 {
+			return fmt.Errorf("skipped %s; the output says why", console.Count(skipped, "site", "sites"))
+		}
+		return nil
+	})
+}
+
+// rightsFlags holds the flags of 'sites set' that describe the change.
+type rightsFlags struct {
+	send, collect, noSend, noCollect []string
+	subdirectories, renew            bool
+	lifetime                         string
+}
+
+func addRightsFlags(cmd *cobra.Command) *rightsFlags {
+	f, flags := &rightsFlags{}, cmd.Flags()
+	flags.StringArrayVar(&f.send, "send", nil, "let the sites send to this `cluster`; can be repeated")
+	flags.StringArrayVar(&f.collect, "collect", nil, "let the sites collect for a cluster, as `cluster[,option]...`; can be repeated")
+	flags.StringArrayVar(&f.noSend, "no-send", nil, "withdraw the right to send to this `cluster`; can be repeated")
+	flags.StringArrayVar(&f.noCollect, "no-collect", nil, "withdraw the right to collect for this `cluster`; can be repeated")
+	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories; --subdirectories=false ends that")
+	flags.BoolVar(&f.renew, "renew", false, "switch to tokens that renew themselves; a site with a chosen --expires must be named exactly")
+	flags.StringVar(&f.lifetime, "lifetime", "", "with --renew, the lifetime of each token, such as 90d (default: unchanged, or 365d)")
+	for _, name := range []string{"send", "collect", "no-send", "no-collect"} {
+		cli.CompleteFlag(cmd, name, cli.CompleteFromNode(lookup.CompleteClusters))
+	}
+	cli.NoCompletion(cmd, "lifetime")
+	return f
+}
+
+// change checks the flags and converts them to a request without sites.
+func (f *rightsFlags) change(cmd *cobra.Command) (httpapi.SiteChange, error) {
+	change := httpapi.SiteChange{Send: f.send, StopSend: f.noSend, StopCollect: f.noCollect, Renew: f.renew}
+	var err error
+	if change.Collect, change.Options, change.StopOptions, err = setup.ParseOptionChanges(f.collect); err != nil {
+		return change, err
+	}
+	if cmd.Flags().Changed("subdirectories") {
+		change.Subdirectories = &f.subdirectories
+	}
+	if cmd.Flags().Changed("lifetime") {
+		lifetime, err := cli.ParseDuration(f.lifetime)
+		if err != nil {
+			return change, fmt.Errorf("--lifetime %w", err)
+		}
+		change.Lifetime = lifetime.String()
+	}
+	return change, checkSiteChange(change)
+}
+
+// checkSiteChange rejects a change that is empty, contradicts itself or names anything but clusters.
+func checkSiteChange(change httpapi.SiteChange) error {
+	clusters := slices.Concat(change.Send, change.Collect, change.StopSend, change.StopCollect, config.OptionsByCluster(change.StopOptions).Clusters())
+	for _, cluster := range clusters {
+		switch {
+		case strings.Contains(cluster, "="):
+			return fmt.Errorf("%q: the centre cannot choose a site's directories; give only the cluster", cluster)
+		case strings.Contains(cluster, ","):
+			return fmt.Errorf("%q: want one cluster; repeat the flag for each cluster", cluster)
+		case cluster != "*" && setup.CheckName(cluster) != nil:
+			return setup.CheckName(cluster)
+		case slices.Contains(change.Send, cluster) && slices.Contains(change.StopSend, cluster):
+			return fmt.Errorf("--send and --no-send both name %s", cluster)
+		case slices.Contains(change.Collect, cluster) && slices.Contains(change.StopCollect, cluster):
+			return fmt.Errorf("--collect and --no-collect both name %s", cluster)
+		}
+	}
+	switch {
+	case change.Lifetime != "" && !change.Renew:
+		return errors.New("--lifetime needs --renew")
+	case len(clusters) == 0 && !change.Renew && change.Subdirectories == nil:
+		return errors.New("give a change: --send, --collect, --no-send, --no-collect, --subdirectories or --renew")
+	}
+	return nil
+}
+
+func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange) (httpapi.SitesChanged, error) {
+	result, err := c.SetSites(ctx, change)
+	// An older member takes the path for the site named "rights", which it can only remove.
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusMethodNotAllowed {
+		err = fmt.Errorf("the member at %s runs an older version that cannot change sites; upgrade the members first", c.Addr())
+	}
+	return result, err
+}
+
+// applySiteChange asks for confirmation, and makes the change for the sites that it changed in the dry run. The
+// result also has the other sites of the dry run.
+func applySiteChange(ctx context.Context, c *cli.Call, asking *siteChange, change httpapi.SiteChange, plan httpapi.SitesChanged) (httpapi.SitesChanged, error) {
+	change.Sites, change.DryRun = nil, false
+	var others []httpapi.SiteChanged
+	for _, s := range plan.Sites {
+		if s.Changed {
+			change.Sites = append(change.Sites, s.Name)
+		} else {
+			others = append(others, s)
+		}
+	}
+	if len(change.Sites) == 0 {
+		return httpapi.SitesChanged{Sites: others}, nil
+	}
+	if asking.needsConfirmation(change.Sites) {
+		printPlan(c.Stderr, plan)
+	}
+	if err := asking.confirm(ctx, c, "change the rights of", change.Sites); err != nil {
+		return plan, err
+	}
+	result, err := setSites(ctx, c.Node, change)
+	if err != nil {
+		return result, err
+	}
+	result.Sites = append(result.Sites, others...)
+	slices.SortFunc(result.Sites, func(a, b httpapi.SiteChanged) int { return httpapi.CompareNames(a.Name, b.Name) })
+	return result, nil
+}
+
+// printPlan prints each change of a dry run once, with the sites that it applies to.
+func printPlan(w io.Writer, plan httpapi.SitesChanged) {
+	var changes siteNotes
+	for _, s := range plan.Sites {
+		if s.Changed {
+			changes.add("after the change, "+describeRightsChange(s.Before, s.After), s.Name)
+		}
+	}
+	changes.print(w)
+}
+
+// noteNewClusters points out a cluster that does not exist, which is often a typing error.
+func noteNewClusters(ctx context.Context, c *cli.Call, change httpapi.SiteChange) {
+	if len(change.Send)+len(change.Collect) == 0 {
+		return
+	}
+	table, err := c.Node.Clusters(ctx, 0, 0)
+	if err != nil {
+		return // the change does not depend on the note
+	}
+	for _, cluster := range setup.NamedClusters(change.Send) {
+		if _, known := table.Clusters[cluster]; !known && !slices.Contains(change.Collect, cluster) {
+			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; files for it wait until it has a collector\n", cluster)
+		}
+	}
+	for _, cluster := range setup.NamedClusters(change.Collect) {
+		if _, known := table.Clusters[cluster]; !known {
+			fmt.Fprintf(c.Stderr, "note: the cluster %s does not exist yet; its first inbox creates it\n", cluster)
+		}
+	}
+}
+
+// noteAbsentRights points out the withdrawal of a right that no site had, which is often a typing error.
+func noteAbsentRights(w io.Writer, change httpapi.SiteChange, r httpapi.SitesChanged) {
+	var send, collect []string
+	for _, s := range r.Sites {
+		send, collect = append(send, s.Before.Send...), append(collect, s.Before.Collect...)
+	}
+	for _, cluster := range added(send, change.StopSend) {
+		fmt.Fprintf(w, "warning: --no-send %s: no matching site had that right; check the name\n", cluster)
+	}
+	for _, cluster := range added(collect, change.StopCollect) {
+		fmt.Fprintf(w, "warning: --no-collect %s: no matching site had that right; check the name\n", cluster)
+	}
+}
+
+func countSkipped(r httpapi.SitesChanged) (n int) {
+	for _, s := range r.Sites {
+		if s.Skipped != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// printSitesChanged prints one line per site, and then each note once with the sites that it applies to.
+func printSitesChanged(w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site) {
+	byName := map[string]httpapi.Site{}
+	for _, s := range sites {
+		byName[s.Name] = s
+	}
+	t, changed := console.NewTable("SITE", "CHANGE"), 0
+	var notes siteNotes
+	for _, s := range r.Sites {
+		switch {
+		case s.Skipped != "":
+			t.Add(s.Name, "skipped: "+s.Skipped)
+		case !s.Changed:
+			t.Add(s.Name, "none")
+		default:
+			changed++
+			t.Add(s.Name, describeRightsChange(s.Before, s.After))
+			for _, note := range changeNotes(s, byName[s.Name]) {
+				notes.add(note, s.Name)
+			}
+		}
+	}
+	t.Print(w)
+	notes.print(w)
+	if count := console.Count(changed, "site", "sites"); r.DryRun {
+		fmt.Fprintf(w, "would change %s; nothing was changed\n", count)
+	} else if changed > 0 {
+		fmt.Fprintf(w, "changed %s; 'bucket-relay sites' shows which have not caught up\n", count)
+	}
+}
+
+// changeNotes returns what else the operator must know about a changed site. site is zero if it has not joined yet.
+func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
+	gains := len(added(s.Before.Send, s.After.Send))+len(added(s.Before.Collect, s.After.Collect)) > 0
+	switch {
+	case site.NodeID == "":
+		notes = append(notes, "has not joined yet, and catches up when it does")
+	case site.Managed == "":
+		notes = append(notes, httpapi.NoteUpgrade)
+	case gains && site.Managed == httpapi.ManagedToken:
+		notes = append(notes, httpapi.NoteBaseDir)
+	case gains && site.Managed == httpapi.ManagedOff:
+		notes = append(notes, httpapi.NoteOptedOut)
+	case site.Managed != httpapi.ManagedAll && !config.OptionsByCluster(s.Before.Options).Equal(s.After.Options):
+		notes = append(notes, "lists its inboxes in its own configuration, which wins over an option; make the same change there")
+	case s.Silent:
+		notes = append(notes, "silent, and catches up at its next contact")
+	}
+	if len(added(s.Before.Collect, s.After.Collect)) > 0 {
+		notes = append(notes, "a new inbox can miss the files that are sent before 'bucket-relay collectors' lists it")
+	}
+	if len(added(s.After.Send, s.Before.Send)) > 0 {
+		notes = append(notes, "files that are not sent yet stay in the site's outbox")
+	}
+	if len(s.RemovedCollectors) > 0 {
+		notes = append(notes, "received files stay in the site's inbox; files that still wait for it keep their senders stuck until you add the right again or run 'bucket-relay queue drop'")
+	}
+	return notes
+}
+
+// describeRightsChange lists the differences between two sets of rights.
+func describeRightsChange(before, after httpapi.SiteRights) string {
+	var parts []string
+	list := func(verb string, clusters []string) {
+		if len(clusters) > 0 {
+			parts = append(parts, verb+" "+strings.Join(clusters, ", "))
+		}
+	}
+	list("sends", added(before.Send, after.Send))
+	list("collects", added(before.Collect, after.Collect))
+	for _, option := range config.InboxOptionNames() {
+		list(optionEffects[option], added(clustersWith(option, before.Options), clustersWith(option, after.Options)))
+	}
+	list("no longer sends", added(after.Send, before.Send))
+	stopped := added(after.Collect, before.Collect)
+	list("no longer collects", stopped)
+	for _, option := range config.InboxOptionNames() {
+		list("no longer "+optionEffects[option], added(slices.Concat(clustersWith(option, after.Options), stopped), clustersWith(option, before.Options)))
+	}
+	if after.Subdirectories && !before.Subdirectories {
+		parts = append(parts, "includes subdirectories")
+	} else if before.Subdirectories && !after.Subdirectories {
+		parts = append(parts, "no longer includes subdirectories")
+	}
+	if lifetime, err := time.ParseDuration(after.Lifetime); err == nil && after.Lifetime != before.Lifetime {
+		parts = append(parts, "renews its token, which lasts "+console.Age(lifetime))
+	}
+	return cmp.Or(strings.Join(parts, "; "), "gets a new token")
+}
+
+// added returns the elements of after that before lacks.
+func added(before, after []string) []string {
+	return slices.DeleteFunc(slices.Clone(after), func(s string) bool { return slices.Contains(before, s) })
+}
+
+// optionEffects describes what an inbox does with an option, as a phrase that precedes its cluster.
+var optionEffects = map[string]string{
+	config.OptionReplace:   "replaces files in",
+	config.OptionBySender:  "has a directory for each sender in",
+	config.OptionProcessed: "has senders keep unprocessed files for",
+}
+
+// clustersWith returns the sorted clusters whose inboxes have an option.
+func clustersWith(option string, options config.OptionsByCluster) []string {
+	return slices.DeleteFunc(options.Clusters(), func(cluster string) bool { return !slices.Contains(options[cluster], option) })
+}

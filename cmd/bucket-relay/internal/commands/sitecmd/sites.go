@@ -1,0 +1,133 @@
+package sitecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NewSites returns the command sites.
+func NewSites() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "sites",
+		Short: "List the sites (client nodes), or change them",
+		Long: `List the sites, which are the client nodes of the network. Any member can list
+them. The figures come from each site's last report, so the command causes no
+traffic on the links to the sites.
+
+CONTACT is the time since the site's last heartbeat. SENT is the time since it
+last sent a file to a member, and RECEIVED since it last received one from a
+member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
+oldest one. TOKEN is the time until its token expires, or revoked, or renews if
+the token renews itself and the site is in contact or has more than 14 days
+left. STATUS is ok, waiting (recovers by itself) or stuck (an operator must
+act). A site that has missed three heartbeats is silent. A site is late if a
+file that the setting expect requires of it is overdue.
+
+A line below a site counts the files that it has delivered and retains until
+they are processed. They are not part of BACKLOG. A site reports them once the
+oldest is 2 minutes old or one has failed.
+
+RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
+has not caught up. With upgrade or no-base-dir, the site needs that one step.
+A site that has opted-out opens no directories, and at one that is overridden,
+its own configuration wins over an option. Notes below the table say more.
+
+A name with a ~ belongs to a site that asks for the name of another node. A site
+of an older version sends no reports, and is listed under its node id.
+
+Every client node that has a collector is listed. If several machines use a
+token that was issued for one site, they are stuck until an operator removes
+them or gives each its own token. They still send and receive files.`,
+		Example: `  bucket-relay sites
+  bucket-relay sites --problems
+  bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'
+  bucket-relay sites rm truck-17`,
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{cli.HasOwnAction: "yes"},
+	}
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
+	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesAdopt(), newSitesRemove())
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		list, err := fetchSites(ctx, c.Node)
+		empty := "there are no sites"
+		if *problems {
+			list.Sites, empty = slices.DeleteFunc(list.Sites, assess.IsUntroubled), "no site has a problem"
+		}
+		return cli.Show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
+			cli.PrintOr(w, view.SitesTable(list.Sites), empty)
+			printRightsNotes(w, list.Sites)
+		})
+	})
+}
+
+func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error) {
+	list, err := c.Sites(ctx)
+	if errors.Is(err, httpapi.ErrNotFound) {
+		err = errors.New("the node runs an older version that does not track sites; use --addr to query a newer member")
+	}
+	return list, err
+}
+
+func newSitesRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "rm SITE",
+		Aliases: []string{"remove"},
+		Short:   "Remove a retired site",
+		Long: `Remove a site that will not return from the list, the metrics and the alerts, and
+remove its collectors from the table. SITE is a name or a node id.
+
+The site must be silent or revoked. To remove a site that you have just
+stopped, add --force. A site that still runs is listed again with its next
+heartbeat, and files bypass its collectors until then.
+
+The command does not revoke the site's token, so run 'bucket-relay sites revoke'
+first. The files that are queued for the site's collectors are not lost; see
+'bucket-relay collectors rm --help'.`,
+		Example:           `  bucket-relay sites rm truck-17`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteSites)),
+	}
+	force := cmd.Flags().Bool("force", false, "remove the site although it is not silent yet")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		name := c.Args[0]
+		lost := lookup.CollectorsOfNode(ctx, c.Node, name)
+		before, err := fetchSites(ctx, c.Node)
+		if err == nil {
+			err = c.Node.RemoveSite(ctx, name, *force)
+		}
+		if err != nil {
+			return err
+		}
+		view.WarnOfRemovedCollectors(c.Stderr, lost)
+		return c.Done("removed", name, "site %s is removed"+revokeHint(before.Sites, name))
+	})
+}
+
+// revokeHint says how to revoke the token of a removed site, unless the token is no longer valid or another
+// site uses it.
+func revokeHint(sites []httpapi.Site, name string) string {
+	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
+	if i < 0 || sites[i].Revoked || sites[i].TokenExpires == nil || time.Until(*sites[i].TokenExpires) <= 0 {
+		return ""
+	}
+	if slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == sites[i].Token && s.NodeID != sites[i].NodeID }) {
+		return "; other sites use its token, so the site could still connect"
+	}
+	if sites[i].Rights != nil && sites[i].Verified { // the network still knows the name
+		return fmt.Sprintf("; to lock it out, run 'bucket-relay sites revoke %s'", sites[i].Name)
+	}
+	return fmt.Sprintf("; unless you have done so, revoke its token with 'bucket-relay token revoke %s'", sites[i].Token)
+}

@@ -1,0 +1,250 @@
+package statuscmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// NewSpools returns the command spools.
+func NewSpools() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "spools",
+		Short: "Show the status of outboxes and inboxes",
+		Long: `Show a node's spools, that is, its outboxes and inboxes. For each spool, the
+table has the number of queued files, files in flight and dead letters, and the
+age of the oldest file. An outbox has an extra line for each collector that its
+rules can select or that has undelivered files, for each cluster with files that
+wait for any of its collectors, and for each 'bucket-relay fetch' that fills it.
+
+A waiting spool resumes by itself. A stuck spool needs an operator, and is shown
+with a reason and a remedy. To find a single file, use 'bucket-relay trace'.
+
+An outbox retains the files that it has delivered to a collector with
+'acknowledge: processed'. A line below the collector counts those that are not
+processed yet, and names one that has failed. They do not count as queued. A
+line that starts with 'unprotected' says which files would not survive the loss
+of that collector's machine.
+
+With --all, the spools of a site (a client node) come from its last report.`,
+		Example: `  bucket-relay spools
+  bucket-relay spools --all
+  bucket-relay spools --watch
+  bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
+	}
+	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
+	all := cmd.Flags().BoolP("all", "a", false, "show the spools of all nodes in the network")
+	every := cli.DurationFlag(cmd, "interval", time.Second, "time between refreshes with --watch")
+	wide := cli.WideFlag(cmd)
+	cli.NoCompletion(cmd, "interval")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		refresh := func() error {
+			if *all {
+				spools, err := c.Node.SpoolsOfAll(ctx)
+				return cli.Show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpoolsOfAll(c, w, s, *wide) })
+			}
+			spools, err := c.Node.Spools(ctx)
+			return cli.Show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpools(w, s, *wide) })
+		}
+		if !*watch {
+			return refresh()
+		}
+		if *every < 100*time.Millisecond {
+			return cli.Usage(fmt.Errorf("--interval %s is too short: want at least 100ms", *every))
+		}
+		return repeat(ctx, c, *every, refresh)
+	})
+}
+
+// repeat calls refresh immediately and then at every interval. It returns nil when the context ends. On
+// a terminal, each output replaces the previous one.
+func repeat(ctx context.Context, c *cli.Call, every time.Duration, refresh func() error) error {
+	ticker := time.NewTicker(every)
+	defer ticker.Stop()
+	_, terminal := console.Width(c.Stdout)
+	for {
+		if terminal {
+			fmt.Fprint(console.Raw(c.Stdout), "\x1b[H\x1b[2J\x1b[3J") // cursor home, clear the screen and the scrollback
+		}
+		err := refresh()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil && !terminal {
+			return err
+		}
+		if err != nil {
+			fmt.Fprintln(c.Stderr, cli.Explain(err)) // the node may come back
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticker.C:
+		}
+		if !terminal {
+			fmt.Fprintln(c.Stdout)
+		}
+	}
+}
+
+func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
+	if len(spools.Spools) == 0 {
+		fmt.Fprintln(w, "no outbox and no inbox: the node's configuration has neither uploaders nor collectors")
+		return
+	}
+	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	for _, s := range view.InDisplayOrder(spools.Spools) {
+		addSpool(t, s, wide)
+	}
+	t.Print(w)
+}
+
+// printSpoolsOfAll prints the spools of each node under its name, and names the nodes that did not answer.
+func printSpoolsOfAll(c *cli.Call, w io.Writer, spools httpapi.Spools, wide bool) {
+	if len(spools.Nodes) == 0 {
+		printSpools(w, spools, wide)
+		fmt.Fprintln(c.Stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
+		return
+	}
+	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	for _, n := range spools.Nodes {
+		state := ""
+		switch {
+		case n.Error != "" && n.Site != nil:
+			state = "unknown: " + n.Error + "; " + view.DescribeSite(*n.Site)
+		case n.Error != "":
+			state = "unknown: " + n.Error
+		case n.Site != nil:
+			state = view.DescribeSite(*n.Site)
+		case len(n.Spools) == 0:
+			state = "no outbox and no inbox"
+		}
+		t.Add("node "+n.Name, "", "", "", "", state)
+		if n.Site != nil && !slices.ContainsFunc(n.Spools, func(s httpapi.Spool) bool { return s.Remedy == n.Site.Remedy }) {
+			view.AddRemedy(t, n.Site.Remedy)
+		}
+		for _, s := range view.InDisplayOrder(n.Spools) {
+			addSpool(t, s, wide)
+		}
+	}
+	t.Print(w)
+}
+
+func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
+	state := cmp.Or(s.State, assess.WorstStatus(s))
+	if s.Status != "" {
+		state = view.ConditionText(s.Condition())
+	}
+	if s.Inbox != nil {
+		if state += "; "; s.CollectorName == "" {
+			state += s.Inbox.Collector + " of " + s.Inbox.Cluster + " "
+		}
+		state += fmt.Sprintf("at %s, %d published", s.Inbox.Address, s.Inbox.Published)
+		if u := s.Inbox.Unread; u != nil && u.Files > 0 {
+			state += fmt.Sprintf(", %d unread", u.Files)
+		}
+		if s.Inbox.Acknowledge != "" {
+			state += "; acknowledges " + s.Inbox.Acknowledge + " files"
+		}
+	}
+	dead := strconv.Itoa(s.Dead)
+	if s.Kind == httpapi.KindInbox {
+		dead = ""
+		if s.Each != nil && s.Each.Dead > 0 {
+			dead = strconv.Itoa(s.Each.Dead)
+		}
+	}
+	t.Add(fmt.Sprintf("%s %s", s.Kind, view.WithID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, view.Oldest(s.Queued+s.InFlight, s.OldestS), state)
+	view.AddRemedy(t, s.Remedy)
+	if len(s.Targets) == 0 { // a site's report has only the total
+		view.AddRetained(t, s.Retained)
+	}
+	if s.Inbox != nil {
+		view.AddUnprotected(t, s.Inbox.Unprotected)
+	}
+	for _, f := range s.Fetchers {
+		addFetcher(t, f, s)
+	}
+	for _, target := range s.Targets {
+		addTarget(t, target, s.Remedy, wide)
+	}
+	for _, q := range s.Pools {
+		t.Add("  to any collector of "+q.Cluster, strconv.Itoa(q.Files), "0", "", view.Oldest(q.Files, q.OldestS), view.ConditionText(q.Condition()))
+		if q.Remedy != s.Remedy {
+			view.AddRemedy(t, q.Remedy)
+		}
+	}
+	for _, w := range s.Waiting {
+		t.Add("  not queued", strconv.Itoa(w.Files), "", "", "", withSample(w))
+	}
+	for _, w := range s.Rejected {
+		t.Add("  cannot be sent", strconv.Itoa(w.Files), "", "", "", withSample(w))
+	}
+	for _, note := range s.Notes {
+		t.Add("  note", "", "", "", "", note)
+	}
+}
+
+// addTarget adds the row of a collector, and its remedy unless the outbox's row already shows it.
+func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide bool) {
+	c := target.Condition()
+	if c.Status != spool.StatusStuck && (c.Status != spool.StatusWaiting || target.State != httpapi.TargetOK) {
+		c.Status = spool.Status(target.State) // more specific, such as "backoff" or "paused"
+	}
+	state := view.ConditionText(c)
+	if target.AtLeastOnce {
+		state += " (sends no receipts, so delivery is at least once)"
+	}
+	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
+		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
+	}
+	name := "  to " + view.WithID(target.CollectorName, target.Collector, wide)
+	if target.CollectorName == "" && target.Cluster != "" {
+		name += " of " + target.Cluster
+	}
+	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", view.Oldest(target.Queued+target.InFlight, target.OldestS), state)
+	if c.Remedy != shownRemedy {
+		view.AddRemedy(t, c.Remedy)
+	}
+	view.AddRetained(t, target.Retained)
+	if target.Unprotected != "" {
+		t.AddNote("unprotected: " + target.Unprotected)
+	}
+}
+
+// addFetcher adds the row of a fetcher. It does not repeat a problem that the outbox's row shows.
+func addFetcher(t *console.Table, f httpapi.Fetcher, outbox httpapi.Spool) {
+	c := f.Condition()
+	if c.Reason == outbox.Reason {
+		c.Reason, c.Remedy = "", ""
+	}
+	state := view.ConditionText(c)
+	if c.Reason == "" {
+		state += "; " + f.Source
+	}
+	if f.LastRound != nil {
+		state += ", last round " + console.Age(max(0, time.Since(*f.LastRound))) + " ago"
+	}
+	t.Add("  fetch", "", "", "", "", state)
+	view.AddRemedy(t, c.Remedy)
+}
+
+func withSample(w httpapi.Waiting) string {
+	if w.Sample == "" {
+		return w.Reason
+	}
+	return fmt.Sprintf("%s (example file: %s)", w.Reason, w.Sample)
+}

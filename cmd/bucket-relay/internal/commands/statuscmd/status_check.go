@@ -1,0 +1,147 @@
+package statuscmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file implements status --check, which follows the conventions for Nagios plugins:
+// https://www.monitoring-plugins.org/doc/guidelines.html
+
+// checkState is the result of a check, and also its exit code.
+type checkState int
+
+const (
+	checkOK checkState = iota
+	checkWarning
+	checkCritical
+	checkUnknown
+)
+
+// Error returns the state's name. A check returns its state as an error after it has printed it.
+func (s checkState) Error() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[s] }
+
+// checkTimeout limits a check on a LAN, so that a hung or dead node is critical before Nagios kills the
+// check after 10 s. On a slow link it limits the time without progress.
+const checkTimeout = 8 * time.Second
+
+// checked is the result of status --check.
+type checked struct {
+	State   string          `json:"state"`
+	Summary string          `json:"summary"`
+	Remedy  string          `json:"remedy,omitempty"`
+	Backlog *assess.Backlog `json:"backlog,omitempty"` // nil if the node did not respond
+}
+
+// runCheck prints the state of a node, and returns it unless it is checkOK.
+func runCheck(ctx context.Context, c *cli.Call, warnAfter time.Duration) error {
+	ctx, cancel := c.Node.WithLANTimeout(ctx, checkTimeout)
+	defer cancel()
+	began := time.Now()
+	state, result, err := checkNode(ctx, c.Node, warnAfter)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		state, result, err = checkCritical, checked{
+			Summary: fmt.Sprintf("no response from %s within %s", c.Node.Addr(), time.Since(began).Truncate(time.Second)),
+			Remedy:  "check the node and the link to it",
+		}, nil
+	case errors.Is(err, httpapi.ErrNoNode) && isUnreachable(err):
+		state, result, err = checkCritical, checked{Summary: err.Error(), Remedy: "check that the node is running"}, nil
+	}
+	result.State = state.Error()
+	if err := cli.Show(c, result, err, printChecked); err != nil || state == checkOK {
+		return err
+	}
+	return state
+}
+
+func checkNode(ctx context.Context, node *httpapi.Client, warnAfter time.Duration) (checkState, checked, error) {
+	status, err := node.Status(ctx)
+	if err != nil {
+		return checkUnknown, checked{}, err
+	}
+	spools, err := node.Spools(ctx)
+	if err != nil {
+		return checkUnknown, checked{}, err
+	}
+	queues, err := node.Queues(ctx)
+	if err != nil {
+		return checkUnknown, checked{}, err
+	}
+	b := assess.BacklogOf(spools.Spools, queues.Queues)
+	b.WarnAfterS = warnAfter.Seconds()
+	condition := status.Condition()
+	switch {
+	case status.Status == "":
+		return checkUnknown, checked{}, fmt.Errorf("node %s has version %s, which reports no status; upgrade it", status.Name, status.Version)
+	case condition.Status == spool.StatusStuck:
+		return checkCritical, checked{Summary: status.Name + " is " + view.ConditionTextWithAge(condition), Remedy: condition.Remedy, Backlog: &b}, nil
+	case b.OldestS > b.WarnAfterS:
+		summary := fmt.Sprintf("%s: a file has waited for %s in %s", status.Name, console.Age(console.Seconds(b.OldestS)), b.Where)
+		if b.Cause.Reason != "" {
+			summary += ": " + b.Cause.Reason
+		}
+		return checkWarning, checked{Summary: summary, Remedy: b.Cause.Remedy, Backlog: &b}, nil
+	}
+	if i := slices.IndexFunc(spools.Spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue }); i >= 0 {
+		s := spools.Spools[i]
+		return checkWarning, checked{Summary: fmt.Sprintf("%s: outbox %s: %s", status.Name, s.Name, s.Reason), Remedy: s.Remedy, Backlog: &b}, nil
+	}
+	summary := fmt.Sprintf("%s: %s queued", status.Name, console.Count(b.Files, "file", "files")) + view.AndRetained(b.Retained)
+	if !condition.OK() {
+		summary += "; " + view.ConditionText(condition)
+	}
+	return checkOK, checked{Summary: summary, Backlog: &b}, nil
+}
+
+// printChecked prints the status line with its performance data, and the remedy on a second line.
+func printChecked(w io.Writer, c checked) {
+	fmt.Fprintf(w, "BUCKET-RELAY %s - %s", c.State, pluginText(c.Summary))
+	if b := c.Backlog; b != nil {
+		fmt.Fprintf(w, " | queued=%d;;;0 oldest=%.0fs;%.0f;;0 dead=%d;;;0", b.Files, b.OldestS, b.WarnAfterS, b.Dead)
+	}
+	fmt.Fprintln(w)
+	if c.Remedy != "" {
+		fmt.Fprintln(w, "remedy: "+pluginText(c.Remedy))
+	}
+}
+
+// pluginText keeps a text on one line and replaces |, which would start the performance data.
+func pluginText(text string) string { return strings.ReplaceAll(console.Printable(text), "|", "¦") }
+
+// IsCheck reports whether a command line asks for a check, even if its flags could not be parsed.
+func IsCheck(cmd *cobra.Command, args []string) bool {
+	return cmd.Name() == "status" && cmd.Flags().Lookup("check") != nil && (slices.Contains(args, "--check") || slices.Contains(args, "--check=true"))
+}
+
+// ReportCheck returns the exit code of a check. Any error other than a state makes the state unknown,
+// because the usual exit codes 1 and 2 would describe the node.
+func ReportCheck(w io.Writer, err error) int {
+	state, printed := errors.AsType[checkState](err)
+	if !printed {
+		state = checkUnknown
+		summary, hint, _ := strings.Cut(cli.Explain(err), "\n")
+		printChecked(w, checked{State: state.Error(), Summary: summary, Remedy: strings.ReplaceAll(hint, "\n", " ")})
+	}
+	return int(state)
+}
+
+// isUnreachable distinguishes a node that is down from a node that the command's token does not match.
+func isUnreachable(err error) bool {
+	return !errors.Is(err, keyring.ErrOtherKey) && !errors.Is(err, keyring.ErrPlain)
+}

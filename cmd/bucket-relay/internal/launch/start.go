@@ -1,0 +1,160 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/credentials"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// Options say how a node is started.
+type Options struct {
+	UseSystemd bool // start the unit instead of a background process
+	Offline    bool // do not wait for the network
+}
+
+// startTimeout limits the wait for a started node.
+const startTimeout = time.Minute
+
+// Started describes the node that --start has started.
+type Started struct {
+	Ready bool   `json:"ready"`
+	Page  string `json:"page"`
+	PID   int    `json:"pid,omitempty"` // only without systemd
+	Log   string `json:"log,omitempty"` // only without systemd
+
+	Condition spool.Condition `json:"-"`
+}
+
+// Start starts the configured node as the systemd service, or else as a background process, and
+// waits until it is ready. An offline node only has to respond.
+func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Started, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	s := &Started{Page: p.PageAddress()}
+	var stopped func() error
+	var err error
+	if o.UseSystemd {
+		stopped, err = startService(ctx, len(r.Written) > 0)
+	} else {
+		stopped, err = s.startProcess(ctx, p, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var backoff retry.Backoff
+	for {
+		status, err := localStatus(ctx, p, o.DataDir(p, r))
+		if err == nil && (status.Ready || o.Offline) {
+			s.Ready, s.Condition = status.Ready, status.Condition()
+			return s, nil
+		} else if err == nil {
+			err = errors.New(status.Reason)
+		}
+		if err := stopped(); err != nil {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, fmt.Errorf("the node is running but not ready yet: %w", err)
+		case <-time.After(backoff.Next(retry.Poll)):
+		}
+	}
+}
+
+// startProcess starts the node in the background, unless it is running. The function that it returns
+// fails once the node has exited.
+func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result) (stopped func() error, err error) {
+	dataDir := p.ProcessDataDir(r)
+	if _, err := localStatus(ctx, p, dataDir); err == nil && len(r.Written) > 0 {
+		return nil, errors.New("the node is still running with its previous configuration; stop it first")
+	} else if err == nil {
+		return func() error { return nil }, nil
+	}
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if s.Log = filepath.Join(filepath.Dir(p.ConfigFile), "relay.log"); p.ConfigFile == setup.ServiceConfig && os.Geteuid() == 0 {
+		s.Log = "/var/log/bucket-relay.log"
+	}
+	log, err := os.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = log.Close() }() // the node has its own descriptor
+	before, err := log.Stat()
+	if err != nil {
+		return nil, err
+	}
+	node := exec.Command(program, "start", "--config", p.ConfigFile) // outlives this command
+	node.Dir, node.Stdout, node.Stderr, node.SysProcAttr = filepath.Dir(p.ConfigFile), log, log, detached(p.Owner)
+	for _, variable := range os.Environ() {
+		if !strings.HasPrefix(variable, "BUCKET_RELAY_") { // these would override the new configuration
+			node.Env = append(node.Env, variable)
+		}
+	}
+	node.Env = append(node.Env, "BUCKET_RELAY_DATA_DIR="+dataDir)
+	if err := node.Start(); err != nil {
+		return nil, err
+	}
+	s.PID = node.Process.Pid
+	exited := make(chan error, 1)
+	go func() { exited <- node.Wait() }() // ends with the node or with this process
+	return func() error {
+		select {
+		case err := <-exited:
+			text, _ := os.ReadFile(s.Log) // the message names the file
+			return fmt.Errorf("the node has stopped (%v); %s says:\n%s", err, s.Log, strings.TrimSpace(string(text[min(before.Size(), int64(len(text))):])))
+		default:
+			return nil
+		}
+	}, nil
+}
+
+// DataDir returns the data directory of the started node.
+func (o Options) DataDir(p setup.Plan, r setup.Result) string {
+	if o.UseSystemd {
+		return r.Config.DataDir
+	}
+	return p.ProcessDataDir(r)
+}
+
+// localStatus returns the status of the plan's node. It fails if another node has the address.
+func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
+	var access httpapi.Access
+	if p.IsMember() {
+		raw, err := os.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
+		if err != nil {
+			return httpapi.Status{}, err
+		}
+		token := strings.TrimSpace(string(raw))
+		identity, _, err := keyring.FromToken(token)
+		if err != nil {
+			return httpapi.Status{}, err
+		}
+		access = credentials.ForToken(token, identity, nil, nil)
+	}
+	client, err := httpapi.NewClientWith(access, p.LocalAddress())
+	if err != nil {
+		return httpapi.Status{}, err
+	}
+	defer client.Close()
+	status, err := client.Status(ctx)
+	if id, _ := datadir.ReadIdentity(filepath.Join(dataDir, datadir.IdentityFile)); err == nil && string(id.NodeID) != status.NodeID {
+		err = fmt.Errorf("another node, %s, listens on %s", status.Name, p.LocalAddress())
+	}
+	return status, err
+}

@@ -1,0 +1,95 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Collectors has the collectors of a node's table, with their names.
+type Collectors struct {
+	httpapi.CollectorNames
+	Queues []string // one for each collector
+}
+
+// LoadCollectors returns the collectors that a node knows. They have no names in a static network, where
+// commands show and accept only ids.
+func LoadCollectors(ctx context.Context, node *httpapi.Client) Collectors {
+	nodes := NodeNames(ctx, node)
+	table, _ := node.Clusters(ctx, 0, 0) // the command's own request reports a failure
+	if len(nodes) == 0 && len(table.NodeNames()) == 0 {
+		return Collectors{}
+	}
+	return Collectors{table.CollectorNames(nodes), table.QueueNames()}
+}
+
+// Find returns the cluster and the id of the collector that an argument selects. If the table has no such
+// collector, it returns the argument as the id, because files may still wait for a removed collector.
+func (d Collectors) Find(arg string) (cluster, id string, err error) {
+	if cluster, id, err = d.Resolve(arg, d.Queues); err != nil {
+		return "", "", cli.Usage(err)
+	}
+	return cluster, cmp.Or(id, arg), nil
+}
+
+// Label returns the name of a collector, or else its id.
+func (d Collectors) Label(id string) string { return cmp.Or(d.Name(id), id) }
+
+// Join lists collectors, sorted by name.
+func (d Collectors) Join(ids []string) string {
+	labels, separator := make([]string, len(ids)), " "
+	for i, id := range ids {
+		if labels[i] = d.Label(id); labels[i] != id { // names contain spaces
+			separator = ", "
+		}
+	}
+	slices.SortFunc(labels, httpapi.CompareNames)
+	return strings.Join(labels, separator)
+}
+
+// QueueLabel returns the name of a queue's collector, or else the name of the queue.
+func (d Collectors) QueueLabel(queue string) string { return cmp.Or(d.OfQueue(queue), queue) }
+
+// queueArgument returns one word that selects a queue.
+func (d Collectors) queueArgument(queue string) string {
+	if _, id, _ := httpapi.CutQueueName(queue); d.OfQueue(queue) != "" && d.Argument(id) != id {
+		return d.Argument(id)
+	}
+	return queue
+}
+
+// FindQueue returns the queue of the collector that an argument selects among some queues, or "".
+func (d Collectors) FindQueue(arg string, queues []string) (string, error) {
+	cluster, id, err := d.Resolve(arg, queues)
+	switch {
+	case err != nil:
+		return "", cli.Usage(err)
+	case id == "":
+		return "", nil
+	}
+	return httpapi.QueueName(cluster, id), nil
+}
+
+// WithCollectorHint adds a remedy to the error for an unknown collector.
+func WithCollectorHint(err error) error {
+	if errors.Is(err, httpapi.ErrNotFound) {
+		return fmt.Errorf("%w; 'bucket-relay collectors' lists the collectors", err)
+	}
+	return err
+}
+
+// WithLabel replaces a collector's id or a queue's name in a node's error with the name that commands show.
+func WithLabel(err error, id, label string) error {
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
+		for _, kind := range []string{"collector ", "queue "} {
+			p.Detail = strings.Replace(p.Detail, kind+id, kind+label, 1)
+		}
+	}
+	return err
+}

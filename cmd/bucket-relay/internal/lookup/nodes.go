@@ -1,0 +1,62 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// NodeNames maps node ids to names. The map is empty if the node cannot list members, as in a static
+// network. Callers then show the ids.
+func NodeNames(ctx context.Context, c *httpapi.Client) map[string]string {
+	members, _ := c.Members(ctx)
+	return NamesOfMembers(members)
+}
+
+// NamesOfMembers maps the node ids of members and sites to their names.
+func NamesOfMembers(members httpapi.Members) map[string]string {
+	names := map[string]string{}
+	for _, s := range members.Sites {
+		names[s.NodeID] = s.Name
+	}
+	for _, m := range members.Members {
+		names[m.NodeID] = m.Name
+	}
+	return names
+}
+
+// CollectorsOfNode returns the sorted names of the collectors on the node with a name or id. It returns nil if
+// they are unknown.
+func CollectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (found []string) {
+	nodes := NodeNames(ctx, c)
+	table, _ := c.Clusters(ctx, 0, 0) // the command's own request reports a failure
+	for name, cluster := range table.Clusters {
+		for _, m := range cluster.Collectors {
+			if m.Node != "" && (m.Node == node || strings.EqualFold(nodes[m.Node], node)) {
+				found = append(found, "collector "+httpapi.CollectorName(name, cmp.Or(nodes[m.Node], node)))
+			}
+		}
+	}
+	slices.SortFunc(found, httpapi.CompareNames)
+	return slices.Compact(found)
+}
+
+// WithSiteHint adds a subcommand of 'sites' to the error of a command whose argument turns out to be a site.
+func WithSiteHint(ctx context.Context, c *cli.Call, err error, subcommand string) error {
+	if !errors.Is(err, httpapi.ErrNotFound) && !errors.Is(err, httpapi.ErrInvalid) {
+		return err
+	}
+	list, _ := c.Node.Sites(ctx) // the error needs no hint
+	for _, s := range list.Sites {
+		if strings.EqualFold(s.Name, c.Args[0]) {
+			return fmt.Errorf("%w; for the site of that name, run 'bucket-relay sites %s %s'", err, subcommand, s.Name)
+		}
+	}
+	return err
+}

@@ -1,0 +1,38 @@
+package restore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node"
+)
+
+// AdoptSites restores the snapshot, if there is one, while the sites still reject the member. They therefore never
+// get a table that lacks its collectors or its revocations.
+func AdoptSites(ctx context.Context, member *httpapi.Client, req httpapi.SiteAdoption, snap []byte) (httpapi.AdoptedSites, error) {
+	if snap != nil {
+		if err := Snapshot(ctx, member, snap, true); err != nil {
+			return httpapi.AdoptedSites{}, err
+		}
+		req.Force = true // the dry run has passed, and the snapshot's sites would now count as the member's own
+	}
+	req.DryRun = false
+	return member.AdoptSites(ctx, req)
+}
+
+// WithoutRevoked removes the sites that the snapshot revokes from the request, because they no longer wait once it is restored.
+func WithoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved node.SnapshotInfo) httpapi.SiteAdoption {
+	req.Revoke = nil
+	for _, s := range plan.Sites {
+		if s.Revoked && !IsRevokedIn(saved, s.Token) {
+			req.Revoke = append(req.Revoke, s.Token)
+		}
+	}
+	return req
+}
+
+// IsRevokedIn reports whether a snapshot lists a token id as revoked.
+func IsRevokedIn(saved node.SnapshotInfo, token string) bool {
+	return slices.ContainsFunc(saved.Tokens, func(t node.SnapshotToken) bool { return t.ID == token && t.Revoked })
+}
