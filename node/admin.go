@@ -53,7 +53,7 @@ func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 
 // localHandlers returns the handlers for the node's own status, outboxes and inboxes.
 func (n *Node) localHandlers() []admin.Handlers {
-	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.allNodeNames}
+	own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.network.Names().AllNodes}
 	return []admin.Handlers{
 		n.reporter.Handlers(), n.activity.Handlers(), n.overview.Handlers(), n.overview.History(own).Handlers(),
 		n.outboxes.Handlers(), n.dead.Handlers(), {"POST /v1/reload": n.serveReload},
@@ -63,7 +63,7 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
-	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.recordContact, NodeNames: n.network.CollectorNodes, CheckSite: n.checkSite})
+	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites, CheckSite: n.checkSite})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	var sites admin.Handlers
 	if !static {

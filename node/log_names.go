@@ -6,13 +6,13 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 )
 
 // namingHandler adds the attribute collector_name to warnings and errors that have the id of a collector or a queue.
 type namingHandler struct {
 	slog.Handler
-	network *atomic.Pointer[network.Network] // holds nil until the network exists
+	names *atomic.Pointer[naming.Book] // holds nil until the network exists
 }
 
 // Handle implements slog.Handler.
@@ -26,23 +26,23 @@ func (h namingHandler) Handle(ctx context.Context, r slog.Record) error {
 
 // WithAttrs implements slog.Handler.
 func (h namingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return namingHandler{h.Handler.WithAttrs(attrs), h.network}
+	return namingHandler{h.Handler.WithAttrs(attrs), h.names}
 }
 
 // WithGroup implements slog.Handler.
 func (h namingHandler) WithGroup(name string) slog.Handler {
-	return namingHandler{h.Handler.WithGroup(name), h.network}
+	return namingHandler{h.Handler.WithGroup(name), h.names}
 }
 
 func (h namingHandler) nameIn(r slog.Record) string {
-	n := h.network.Load()
-	if n == nil || r.Level < slog.LevelWarn {
+	names := h.names.Load()
+	if names == nil || r.Level < slog.LevelWarn {
 		return ""
 	}
 	for a := range r.Attrs {
 		if a.Key == "collector" || a.Key == "queue" {
 			value := a.Value.String()
-			return n.CollectorName(value[strings.IndexByte(value, '@')+1:])
+			return names.RecordedCollector(value[strings.IndexByte(value, '@')+1:])
 		}
 	}
 	return ""

@@ -22,6 +22,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/expect"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/query"
@@ -86,7 +87,7 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 		log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{cfg: cfg, inForce: cfg, state: status.NewState(version, log), failed: make(chan error, 1)}
-	n.logging = namingHandler{log.Handler(), new(atomic.Pointer[network.Network])}
+	n.logging = namingHandler{log.Handler(), new(atomic.Pointer[naming.Book])}
 	n.log = slog.New(n.logging)
 	n.reloaded = make(chan struct{}, 1)
 	n.life, n.stop = context.WithCancel(context.Background())

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -57,7 +56,7 @@ func (n *Node) openParts() (err error) {
 	if n.network, err = network.New(n.cfg, n.id, host{n}, n.log, n.access.Guard(), outgoing); err != nil {
 		return err
 	}
-	n.logging.network.Store(n.network)
+	n.logging.names.Store(n.network.Names())
 	n.access.Attach(n.network)
 	n.tunnels = site.NewTunnels(site.TunnelsConfig{
 		Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log,
@@ -84,14 +83,14 @@ func (n *Node) openParts() (err error) {
 	n.activity = status.NewRecorder()
 	if n.inboxes, err = receiving.New(n.life, receiving.Config{
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
-		NodeNames: n.nodeNames, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
-		OnMemberName:   n.network.RecordMemberName,
+		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
+		OnMemberName:   n.network.Names().RecordSender,
 		OnOtherNetwork: n.recordOtherNetwork,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
-		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.nodeNames, Access: toCollectors,
+		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
 		RetainingHere: n.inboxes.AcknowledgingProcessed,
 	})
@@ -113,7 +112,7 @@ func (n *Node) connectReporting() {
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
-		NodeNames: n.nodeNames, KnownNames: n.network.KnownNames, SenderAddress: n.inboxes.SenderAddress,
+		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
@@ -137,33 +136,9 @@ func accessSettings(c config.Config) access.Settings {
 	return access.Settings{Security: c.Security, Insecure: c.Insecure}
 }
 
-// nodeNames returns the names of the known nodes by id.
-func (n *Node) nodeNames() map[string]string {
-	names := n.network.ReceivedNames()
-	names[n.id.Get().NodeID] = n.cfg.Name
-	for _, s := range n.network.Sites() {
-		names[s.NodeID] = s.Name
-	}
-	all, _ := n.network.Members() // there are none in a static network
-	for _, m := range all.Members {
-		names[m.NodeID] = cmp.Or(m.Name, m.NodeID)
-	}
-	return names
-}
-
-// allNodeNames is like nodeNames, but includes the nodes that have left the network.
-func (n *Node) allNodeNames() map[string]string {
-	names := n.network.KnownNames()
-	maps.Copy(names, n.nodeNames())
-	return names
-}
-
 // collectorNames returns the names of the collectors in the node's table, and of those that have left it.
 func (n *Node) collectorNames() httpapi.CollectorNames {
-	table, _ := n.network.Table()
-	former := n.network.FormerCollectors()
-	maps.Copy(former, n.outboxes.FormerCollectors()) // a queue has the current name of a node that is still listed
-	return httpapi.NewCollectorNames(table, n.allNodeNames()).WithFormer(former)
+	return n.network.Names().Collectors(n.outboxes.FormerCollectors())
 }
 
 // siteSource adapts the node's sampler to site.Source.

@@ -46,6 +46,7 @@ var allowedImports = map[string][]string{
 	"node/consensus/store":   {},
 	"node/consensus":         {"fsm"},
 	"node/internal/apierror": {"=node/consensus", "=httpapi", "fsm"},
+	"node/internal/naming":   {"node/config", "node/datadir", "=httpapi", "fsm"},
 	"node/access":            {"node/internal/apierror", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "spool/disk", "fsm"}, // only a test imports spool/disk
 	"node/fleet":             {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm"},
 	"node/site":              {"node/access", "node/config", "node/datadir", "node/keyring", "httpapi", "=spool", "fsm"}, // only a test imports datadir

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -12,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -28,10 +28,7 @@ type TrackerConfig struct {
 	Table  func() (fsm.Table, <-chan struct{})
 	// Absent returns the last heartbeat of each absent collector.
 	Absent func() map[fsm.CollectorID]time.Time
-	// Former returns the names of the last nodes of the collectors that have left the table, by queue name.
-	Former func() map[string]string
-	// RecordNames keeps the names of sites, by node id, for the time after their removal. It must not block.
-	RecordNames func(map[string]string)
+	Names  *naming.Book
 	// Share sends records to the member whose admin API is at addr.
 	Share  func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
 	Logger *slog.Logger
@@ -81,17 +78,8 @@ func (t *Tracker) List() []httpapi.Site {
 	return t.withCollectorNames(t.book.List(around), around.Table)
 }
 
-// recordNames passes the names of the sites to RecordNames. A revoked device that has lost its name to a
-// successor keeps the name under which it has worked.
-func (t *Tracker) recordNames() {
-	names := map[string]string{}
-	for _, s := range t.List() {
-		if !s.Revoked || !strings.Contains(s.Name, "~") {
-			names[s.NodeID] = s.Name
-		}
-	}
-	t.cfg.RecordNames(names)
-}
+// recordNames keeps the names of the sites for the time after their removal.
+func (t *Tracker) recordNames() { t.cfg.Names.RecordSites(t.List()) }
 
 // unrecordedReceivers returns what the table says about the client nodes with a token that have a
 // collector, but no record in the book.

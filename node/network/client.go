@@ -47,7 +47,7 @@ func newClient(s deps) *client {
 	c.follower = newFollower(s, func() []string { return slices.Clone(s.cfg.Network.Servers) }, c.checkNetwork)
 	c.servers = site.NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
-	c.follower.onTable = func(table *httpapi.Clusters) { c.names.add(table.NodeNames()) }
+	c.follower.onTable = func(table *httpapi.Clusters) { c.names.Record(table.NodeNames()) }
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
 	c.follower.poller = site.NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
 	return c

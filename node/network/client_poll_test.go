@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -129,7 +130,7 @@ func TestReloadEndsTheBackoffOfARejectedClient(t *testing.T) {
 		return !accepted.Load()
 	}
 	d := deps{
-		id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
+		names: new(naming.Book), id: identityIn(t, "ours"), host: &testNode{t: t}, tables: newTableStore(tableAt(5)), log: slog.New(slog.DiscardHandler),
 		clients: newClientPool(httpapi.Access{}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	}
 	d.cfg.Network.Servers = []string{server.url}

@@ -21,6 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/site"
 )
 
@@ -37,7 +38,7 @@ func clientOf(t *testing.T, servers ...*fakeServer) *client {
 		cfg.Network.Servers = append(cfg.Network.Servers, s.url)
 	}
 	log := slog.New(slog.DiscardHandler)
-	c := openClient(deps{cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{}),
+	c := openClient(deps{names: new(naming.Book), cfg: cfg, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log), log: log, clients: newClientPool(httpapi.Access{}),
 		beats: site.NewHeartbeats(cfg.Network.Heartbeat), resumed: new(broadcast)})
 	t.Cleanup(c.clients.close)
 	t.Cleanup(c.close)

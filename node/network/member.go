@@ -24,6 +24,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/consensus/wire"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -97,6 +98,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	view.attach(m.pool)
 	m.sites = m.newTracker()
 	m.orphans = fleet.NewOrphans(m.sites)
+	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
 	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {
 		m.wg.Go(loop)
 	}

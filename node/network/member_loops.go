@@ -29,7 +29,7 @@ func (m *Member) stateLoop() {
 		if st.Role == consensus.RoleLeader {
 			m.contenders.lead(st.Term, time.Now())
 		}
-		m.names.add(m.memberNames())
+		m.names.Record(m.memberNames())
 		var release <-chan time.Time
 		if wait := m.publishView(known); wait > 0 {
 			release = time.After(wait)

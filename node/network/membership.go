@@ -98,7 +98,7 @@ func (m *Member) reachLoop() {
 				out[one.NodeID] = true
 			}
 		}
-		m.names.add(m.memberNames())
+		m.names.Record(m.memberNames())
 		m.tables.setUnreachable(out)
 		m.host.DownChanged()
 		select {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -52,9 +53,7 @@ type deps struct {
 	beats   *site.Heartbeats // nil unless the node is a client
 	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast       // see Network.Resumed
-	names   *nameBook        // nil in a static network
-	former  formerCollectors // changed by recordLoop; zero in a static network
-	listed  listedCollectors // likewise
+	names   *naming.Book
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -110,21 +109,16 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}
 	n.lifetime, n.end = context.WithCancel(context.Background())
+	n.names, err = naming.Open(naming.Config{Name: cfg.Name, DataDir: cfg.DataDir, Kind: cfg.Kind(), Identity: id, Table: n.Table, Logger: log})
+	if err != nil {
+		return nil, err
+	}
 	if n.isStatic() {
 		return n, nil
 	}
 	n.tables = openTableStore(cfg.DataDir, log)
 	if id.Get().NetworkID == "" {
 		n.tables.forgetIndex()
-	}
-	if n.names, err = openNameBook(cfg.DataDir, id.Backlog(), log); err != nil {
-		return nil, err
-	}
-	if n.former, err = openFormerCollectors(cfg.DataDir, id.Backlog(), log); err != nil {
-		return nil, err
-	}
-	if n.listed, err = openListedCollectors(cfg.DataDir, id.Backlog(), log); err != nil {
-		return nil, err
 	}
 	n.assignments, err = openAssignments(cfg.DataDir, id.Backlog())
 	return n, err
@@ -154,8 +148,7 @@ func (n *Network) Open(ctx context.Context, http string) error {
 		return nil
 	}
 	n.work.Go(func() { n.tables.saveLoop(n.lifetime.Done()) })
-	n.work.Go(func() { n.names.saveLoop(n.lifetime.Done(), n.log) })
-	n.work.Go(func() { n.recordLoop(saved) })
+	n.work.Go(func() { n.names.Loop(n.lifetime, saved) })
 	return nil
 }
 
@@ -219,7 +212,7 @@ func (n *Network) parts() (*Member, *client) {
 // Close disconnects the node from the network. A member announces that it is stopping.
 func (n *Network) Close() error {
 	defer n.clients.close()
-	defer n.names.flush(n.log)
+	defer n.names.Flush()
 	m, c := n.parts()
 	if c != nil {
 		c.close()

@@ -84,7 +84,7 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 		}
 	}
 	table, _ := n.tables.get()
-	saved := sync.OnceValue(n.names.all) // a starting member lists no sites yet
+	saved := sync.OnceValue(n.names.RecordedNodes) // a starting member lists no sites yet
 	for _, cl := range table.Clusters {
 		for _, c := range cl.Collectors {
 			node := cmp.Or(c.Node, string(c.ID))

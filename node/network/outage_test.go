@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -137,7 +138,7 @@ func dailyBytes(t *testing.T, open newRoute, hasTunnel bool) int64 {
 	var bytes atomic.Int64
 	route, servers := open(t, &bytes), []string{"http://one.test:10088", "http://two.test:10088"}
 	client := openClient(deps{
-		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
+		names: new(naming.Book), cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: &testNode{t: t}, id: id, tables: openTableStore(dir, log),
 		log: log, clients: newClientPool(httpapi.Access{Route: route}), beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	})
 	r := registrarIn(t, dir, 0, nil, newTableStore(fsm.Table{}))
@@ -212,7 +213,7 @@ func TestMeteredDelaysOfThePollAndTheTunnel(t *testing.T) {
 	for name, run := range map[string]func(context.Context, dial.Route){
 		"table poll": func(ctx context.Context, route dial.Route) {
 			newClient(deps{
-				cfg: config.Config{Network: config.Network{Servers: servers}}, id: identityIn(t, "ours"), tables: newTableStore(fsm.Table{}),
+				names: new(naming.Book), cfg: config.Config{Network: config.Network{Servers: servers}}, id: identityIn(t, "ours"), tables: newTableStore(fsm.Table{}),
 				log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: route}), beats: site.NewHeartbeats(time.Minute),
 			}).follower.follow(ctx, func() bool { return true })
 		},

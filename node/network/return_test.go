@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -105,7 +106,7 @@ func simulateReturn(t *testing.T, outage time.Duration) (toTunnel, toHeartbeat t
 	var running sync.WaitGroup
 	running.Go(func() { _ = server.Serve(link.conns) })
 	c := openClient(deps{
-		cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: host, id: identityIn(t, "ours"),
+		names: new(naming.Book), cfg: config.Config{Network: config.Network{Heartbeat: time.Minute, Servers: servers}}, host: host, id: identityIn(t, "ours"),
 		tables: newTableStore(fsm.Table{}), log: slog.New(slog.DiscardHandler), clients: newClientPool(httpapi.Access{Route: link.dial}),
 		beats: site.NewHeartbeats(time.Minute), resumed: new(broadcast),
 	})

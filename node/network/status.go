@@ -36,8 +36,7 @@ func (n *Network) Clusters() httpapi.Clusters {
 	out.MarkAbsent(n.tables.absentees())
 	out.NetworkID = n.ID()
 	if n.cfg.Kind() == config.KindClient {
-		names := n.ReceivedNames()
-		names[n.id.Get().NodeID] = n.cfg.Name
+		names := n.names.PresentNodes()
 		for name, cluster := range out.Clusters {
 			out.Clusters[name] = cluster.WithNodeNames(names)
 		}

@@ -1,4 +1,4 @@
-package network
+package naming
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -52,20 +51,4 @@ func (l listedCollectors) activeSince(id fsm.CollectorID, since time.Time) bool 
 	}
 	ms := l.Get(string(id)).ActiveMS
 	return ms != 0 && ms < since.UnixMilli()
-}
-
-// ActiveSince reports whether a collector has been active in this node's table since before the given time. It
-// returns false in a static network, which keeps no such records.
-func (l LoopbackCheck) ActiveSince(id fsm.CollectorID, since time.Time) bool {
-	return l.network.listed.activeSince(id, since)
-}
-
-// CollectorName returns the recorded name of a listed or former collector, or "". It reads neither the table nor the
-// list of sites, so a caller may hold any lock.
-func (n *Network) CollectorName(id string) string {
-	if n.isStatic() {
-		return ""
-	}
-	listed, former := n.listed.Get(id), n.former.Get(id)
-	return cmp.Or(httpapi.CollectorName(listed.Cluster, n.names.get(listed.Node)), httpapi.CollectorName(former.Cluster, former.NodeName))
 }

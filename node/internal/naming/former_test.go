@@ -1,4 +1,4 @@
-package network
+package naming
 
 import (
 	"fmt"
@@ -45,7 +45,7 @@ func TestFormerCollectorKeepsItsNameUntilItReturns(t *testing.T) {
 		if err := mustOpenFormer(t, dir).update(step.previous, step.table, names); err != nil {
 			t.Fatal(err)
 		}
-		if f := mustOpenFormer(t, dir); !maps.Equal(f.nodeNames(), step.want) || f.Get("removed").Token != "removed" {
+		if f := mustOpenFormer(t, dir); !maps.Equal(f.byQueue(), step.want) || f.Get("removed").Token != "removed" {
 			t.Errorf("after a restart: got %v, want %v", f.All(), step.want)
 		}
 	}

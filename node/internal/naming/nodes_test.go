@@ -1,4 +1,4 @@
-package network
+package naming
 
 import (
 	"fmt"
@@ -11,9 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
-func mustOpenNameBook(t *testing.T, dir string) *nameBook {
+func mustOpenNodeNames(t *testing.T, dir string) *nodeNames {
 	t.Helper()
-	b, err := openNameBook(dir, new(datadir.Backlog), slog.New(slog.DiscardHandler))
+	b, err := openNodeNames(dir, new(datadir.Backlog), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,18 +27,18 @@ func TestNamesOutliveTheirNodesAndARestart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, datadir.NodeNamesFile), bareNames, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := mustOpenNameBook(t, dir)
+	b := mustOpenNodeNames(t, dir)
 	b.add(map[string]string{"b": "lyon", "c": "oslo"})
 	b.add(map[string]string{"b": "b", "c": "bergen", "d": ""})
 	b.flush(slog.New(slog.DiscardHandler))
-	if got, want := mustOpenNameBook(t, dir).all(), (map[string]string{"a": "hub", "b": "lyon", "c": "bergen"}); !maps.Equal(got, want) {
+	if got, want := mustOpenNodeNames(t, dir).all(), (map[string]string{"a": "hub", "b": "lyon", "c": "bergen"}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
 func TestFullNameBookForgetsTheNodeThatLeftFirst(t *testing.T) {
 	t.Parallel()
-	b := mustOpenNameBook(t, t.TempDir())
+	b := mustOpenNodeNames(t, t.TempDir())
 	for i := range maxNodeNames {
 		b.byID[fmt.Sprint(i)] = nodeName{Name: "shop", SeenMS: int64(i)}
 	}
@@ -48,14 +48,5 @@ func TestFullNameBookForgetsTheNodeThatLeftFirst(t *testing.T) {
 	b.add(map[string]string{"new": "kiosk"})
 	if got := b.all(); len(got) != maxNodeNames || got["0"] != "shop" || got["1"] != "" || got["new"] != "kiosk" {
 		t.Errorf("%d names: listed %q, oldest %q, new %q", len(got), got["0"], got["1"], got["new"])
-	}
-}
-
-func TestStartingMemberNamesTheNodesOfItsSavedTable(t *testing.T) {
-	t.Parallel()
-	n := &Network{deps: deps{tables: newTableStore(pricesTable("a")), names: mustOpenNameBook(t, t.TempDir())}}
-	n.names.add(map[string]string{"a": "shop"})
-	if got := n.nonMembers(map[string]bool{}); len(got) != 1 || got[0].Name != "shop" {
-		t.Errorf("got %+v", got)
 	}
 }

@@ -1,4 +1,4 @@
-package network
+package naming
 
 import (
 	"log/slog"
