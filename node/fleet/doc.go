@@ -9,5 +9,8 @@
 //
 // A [Gateway] holds the tunnels of sites; package httpapi/tunnel has the protocol.
 //
-// The package does not authenticate sites. It changes the table only to remove the collectors of a site.
+// An [Admin] serves the routes that list, change, revoke, replace, adopt and remove sites. [Orphans] finds the sites
+// that wait for an adoption. Like the Tracker, both exist only on a running member.
+//
+// The package does not authenticate sites. It changes their tokens and grants through package access.
 package fleet

@@ -13,12 +13,14 @@
 // follow.go polls other nodes for the table. A client node reaches its servers through package site,
 // and a member records the sites in package fleet.
 //
-// For a member, member.go opens raft and gossip, member_loops.go propagates their state, leader.go
-// forwards writes to the leader, and api.go and health.go serve the admin API.
+// Only a running member has a [Member], which [Network.Member] returns. member.go opens raft and gossip,
+// member_loops.go propagates their state, leader.go forwards writes to the leader, admit.go checks
+// registrations, and api.go and health.go implement the admin API.
 //
 // handover.go passes a collector to its successor, and faults.go finds conditions that need an
 // operator. legacy.go serves the collectors of bucket-relay for Node.js, which comments call legacy
 // collectors.
 //
-// The package does not access spools or send files.
+// The package does not access spools or send files. Tokens and grants are in package access, the routes
+// for sites in package fleet, and the names of nodes and collectors in package naming.
 package network
