@@ -12,7 +12,14 @@ import (
 
 // callbacks implements memberlist's delegates. memberlist holds its own lock during most calls, so
 // the methods may take the pool's lock but must not do I/O, wait or call memberlist.
-type callbacks struct{ *Pool }
+type callbacks struct {
+	*Pool
+	self string // the gossip name of the instance of memberlist
+}
+
+// replacedLocked reports whether the pool has another instance by now. The timers and streams of an instance
+// outlive its shutdown.
+func (c callbacks) replacedLocked() bool { return c.self != c.name }
 
 // NodeMeta implements memberlist.Delegate.
 func (c callbacks) NodeMeta(int) []byte {
@@ -31,12 +38,15 @@ func (callbacks) MergeRemoteState([]byte, bool)   {}
 // NotifyAlive implements memberlist.AliveDelegate. An error rejects the node. It is called for
 // every message about a node, even a known one.
 func (c callbacks) NotifyAlive(n *memberlist.Node) error {
-	if n.Name == c.name {
+	if n.Name == c.self {
 		return nil
 	}
 	m, err := decodeMember(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.replacedLocked() {
+		return errSuperseded
+	}
 	if err == nil {
 		err = c.admitLocked(m)
 	}
@@ -127,21 +137,21 @@ func (c callbacks) NotifyJoin(n *memberlist.Node) { c.memberAlive(n) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (c callbacks) NotifyUpdate(n *memberlist.Node) { c.memberAlive(n) }
 
-func (p *Pool) memberAlive(n *memberlist.Node) {
+func (c callbacks) memberAlive(n *memberlist.Node) {
 	m, err := decodeMember(n)
-	if err != nil || n.Name == p.name {
+	if err != nil || n.Name == c.self {
 		return // this node, or a node that NotifyAlive rejected
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.admitLocked(m) != nil {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.replacedLocked() || c.admitLocked(m) != nil {
 		return
 	}
-	if p.table.setAlive(m, time.Now()) {
-		p.log.add(slog.LevelInfo, "member is alive", memberAttrs(m)...)
-		p.aloneReason = ""
+	if c.table.setAlive(m, time.Now()) {
+		c.log.add(slog.LevelInfo, "member is alive", memberAttrs(m)...)
+		c.aloneReason = ""
 	}
-	p.changedLocked()
+	c.changedLocked()
 }
 
 // NotifyLeave implements memberlist.EventDelegate. memberlist does not say whether the node failed
@@ -149,12 +159,19 @@ func (p *Pool) memberAlive(n *memberlist.Node) {
 func (c callbacks) NotifyLeave(n *memberlist.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n.Name == c.name {
+	if c.replacedLocked() {
+		return
+	}
+	if n.Name == c.self {
 		c.table.self.State, c.table.self.Since = StateLeft, time.Now()
 		c.changedLocked()
 		return
 	}
-	m, gone := c.table.setGone(n.Name, time.Now())
+	c.memberGoneLocked(n.Name)
+}
+
+func (p *Pool) memberGoneLocked(gossip string) {
+	m, gone := p.table.setGone(gossip, time.Now())
 	if !gone {
 		return
 	}
@@ -162,8 +179,8 @@ func (c callbacks) NotifyLeave(n *memberlist.Node) {
 	if m.State == StateLeft {
 		level, msg = slog.LevelInfo, "member left"
 	}
-	c.log.add(level, msg, memberAttrs(m)...)
-	c.changedLocked()
+	p.log.add(level, msg, memberAttrs(m)...)
+	p.changedLocked()
 }
 
 // AckPayload implements memberlist.PingDelegate.

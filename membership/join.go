@@ -27,6 +27,7 @@ const (
 func (p *Pool) joinLoop() {
 	tries := 0
 	for {
+		p.followName()
 		alone := p.findNodes(tries)
 		last := time.Now()
 		if tries++; !alone {

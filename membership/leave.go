@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 )
@@ -38,7 +39,9 @@ func (p *Pool) Close(ctx context.Context) error {
 		p.log.add(slog.LevelWarn, "cannot announce the shutdown to other members", slog.Any("err", err))
 	}
 	p.closed = true
-	err := p.list.Shutdown() // closes the streams that the loops wait on; Leave would panic after it
+	// The transport closes the streams that the loops wait on. The list no longer changes, and its Leave would
+	// panic from now on.
+	err := errors.Join(p.transport.Shutdown(), p.list.Shutdown())
 	p.wg.Wait()
 	p.stopLog()
 	p.logWait.Wait()
@@ -59,6 +62,8 @@ func (p *Pool) announceAndLeave(ctx context.Context, intent Intent) error {
 		}
 	})
 	<-p.updated // wait for updateLoop to end, or its broadcast could replace the final messages
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
 	if err := p.list.UpdateNode(timeLeft(ctx, announceTimeout)); err != nil {
 		p.log.add(slog.LevelDebug, "timed out announcing the intent to stop or leave", slog.Any("err", err))
 	}

@@ -169,9 +169,12 @@ type endpoint struct {
 var errRefused = errors.New("connection refused")
 
 // FinalAdvertiseAddr implements memberlist.Transport.
-func (e *endpoint) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (e *endpoint) FinalAdvertiseAddr(ip string, _ int) (net.IP, int, error) {
 	if e.broken != nil {
 		return nil, 0, e.broken
+	}
+	if ip != "" {
+		return netip.MustParseAddr(ip).AsSlice(), int(e.at.Port()), nil
 	}
 	return e.at.Addr().AsSlice(), int(e.at.Port()), nil
 }

@@ -23,10 +23,13 @@ import (
 // Close.
 type Pool struct {
 	config    Config
-	name      string // this node's gossip name
 	log       *logQueue
 	transport transport
-	list      *memberlist.Memberlist // set before a loop starts
+
+	// listMu guards list, and is taken before mu. Only joinLoop replaces list, so it reads list without the lock.
+	listMu        sync.Mutex
+	list          *memberlist.Memberlist
+	failedAddress netip.AddrPort // the last address that followName could not advertise; owned by joinLoop
 
 	dirty chan struct{} // capacity 1; signals that the metadata must be broadcast
 	lifecycle
@@ -34,6 +37,7 @@ type Pool struct {
 	// mu guards the fields below. memberlist holds its own lock during callbacks, so memberlist
 	// must not be called while mu is held.
 	mu           sync.Mutex
+	name         string // this node's gossip name; only joinLoop changes it
 	table        *table
 	meta         []byte // of table.self, encoded
 	refused      refusals
@@ -99,13 +103,6 @@ func (p *Pool) listen(ctx context.Context) error {
 		p.transport = s
 	}
 	ip, problem := advertise(ctx, p.transport, p.config.Advertise, p.config.Seeds)
-	c := listConfig()
-	if p.config.Security != nil {
-		c.UDPBufferSize -= sealBytes
-	}
-	c.Name, c.Transport, c.Logger, c.AdvertiseAddr = p.name, p.transport, p.log.library(), ip
-	back := callbacks{p}
-	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict, c.Ping = back, back, back, back, back, back
 	self, port, err := p.transport.FinalAdvertiseAddr(ip, 0)
 	if err == nil && self.IsUnspecified() {
 		err = errors.New("gossip listens on all addresses; set advertise")
@@ -118,14 +115,36 @@ func (p *Pool) listen(ctx context.Context) error {
 		p.log.add(slog.LevelWarn, "cannot use the advertised name for gossip; using another address",
 			slog.String("advertise", p.config.Advertise), slog.String("address", self.String()), slog.Any("err", problem))
 	}
-	if p.list, err = memberlist.Create(c); err != nil {
+	if p.list, err = p.newList(ip); err != nil {
 		return errors.Join(err, p.transport.Shutdown())
 	}
 	return nil
 }
 
+// newList starts an instance of memberlist with the present gossip name.
+func (p *Pool) newList(ip string) (*memberlist.Memberlist, error) {
+	c := listConfig()
+	if p.config.Security != nil {
+		c.UDPBufferSize -= sealBytes
+	}
+	c.Name, c.Transport, c.Logger, c.AdvertiseAddr = p.name, borrowedTransport{p.transport}, p.log.library(), ip
+	back := callbacks{p, p.name}
+	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict, c.Ping = back, back, back, back, back, back
+	return memberlist.Create(c)
+}
+
+// borrowedTransport is the pool's transport, which outlives an instance of memberlist.
+type borrowedTransport struct{ transport }
+
+// Shutdown does nothing. The pool shuts the transport down.
+func (borrowedTransport) Shutdown() error { return nil }
+
 // Addr returns the host:port at which other nodes reach this node's gossip.
-func (p *Pool) Addr() string { return p.table.self.Address } // does not change
+func (p *Pool) Addr() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.table.self.Address
+}
 
 // Members returns all known nodes, including this one, sorted by node id. Each node appears once,
 // with its newest live generation. Failed and stopped nodes are listed for 72 hours, and nodes that
@@ -224,7 +243,9 @@ func (p *Pool) updateLoop() {
 // broadcastMeta broadcasts this node's metadata and then waits for updateInterval, so that further
 // changes are batched.
 func (p *Pool) broadcastMeta() {
+	p.listMu.Lock()
 	_ = p.list.UpdateNode(time.Millisecond) // on timeout, the broadcast continues in the background
+	p.listMu.Unlock()
 	timer := time.NewTimer(updateInterval)
 	defer timer.Stop()
 	select {

@@ -203,7 +203,7 @@ func TestInvalidMetadataWithOwnIDIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestNetwork(t).open(1, address(1), nil)
 		n := &memberlist.Node{Name: nodeID(1) + ".99", Addr: net.IPv4(10, 0, 9, 9), Meta: []byte("rubbish")}
-		if err := (callbacks{p}).NotifyAlive(n); err == nil {
+		if err := (callbacks{p, p.name}).NotifyAlive(n); err == nil {
 			t.Fatal("invalid metadata was accepted")
 		}
 		if r := p.Refusals(); len(r) != 1 || r[0].Fatal {

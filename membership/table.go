@@ -18,8 +18,9 @@ const (
 // entry is a member and its gossip name.
 type entry struct {
 	Member
-	name    string
-	tcpOnly bool // the last successful probe worked only over TCP
+	name        string
+	tcpOnly     bool // the last successful probe worked only over TCP
+	unconfirmed bool // only a replaced instance of memberlist has reported the member
 }
 
 // table holds this node and the newest generation of every other known node. The pool's mutex

@@ -19,7 +19,7 @@ type Identity struct {
 	NodeID     string `json:"node_id"` // UUID, generated once
 	Name       string `json:"name"`
 	NetworkID  string `json:"network_id"` // empty in a static network
-	Generation uint64 `json:"generation"` // increases at each start
+	Generation uint64 `json:"generation"` // increases at each start, and when the gossip address changes
 	// Leaving is set before the node asks the network to remove it. A node that starts with Leaving
 	// set gets a new identity.
 	Leaving bool `json:"leaving,omitempty"`
@@ -107,6 +107,12 @@ func (k *Keeper) Become(nodeID string) error {
 		return nil
 	}
 	return k.change(func(id *Identity) { id.NodeID = nodeID })
+}
+
+// NextGeneration increments the generation, as a start does, and returns it. The write may join the backlog.
+func (k *Keeper) NextGeneration() (uint64, error) {
+	err := k.change(func(id *Identity) { id.Generation++ })
+	return k.Get().Generation, err
 }
 
 // Joined records the network that the node has joined. The write may join the backlog.

@@ -143,6 +143,7 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 			Expect: expected(m.cfg), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
 		},
 		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Logger: log,
+		NextGeneration: m.id.NextGeneration,
 	}
 	if m.guard != nil {
 		gossip.Security = m.guard
