@@ -42,6 +42,7 @@ build_image() {
     make --no-print-directory build BIN="$context/root/"
   cp deploy/compose-node.yaml "$context/root/etc/bucket-relay/node.yaml"
   cp deploy/compose-site.yml "$context/root/etc/bucket-relay/site.yaml"
+  deploy/licenses.sh "$context/root/usr/share/doc/bucket-relay" "$context"/root/bucket-{relay,demo}
   deploy/zones.sh image "$context/root"
   cp deploy/Dockerfile "$context/"
   docker build --quiet --label bucket-relay.demo=true --tag bucket-relay:demo "$context"
