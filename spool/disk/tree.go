@@ -161,18 +161,23 @@ func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
 	const fresh = NewPrefix + "dir"
 	t.mkdirMu.Lock()
 	defer t.mkdirMu.Unlock()
+	st, err := parent.Self()
+	if err != nil {
+		return nil, err
+	}
+	// A chmod drops the inherited setgid bit if the process is not in the group, or may not set that bit.
+	inherited := st.Mode&fs.ModeSetgid != 0 && (t.Group < 0 || t.Group == int(st.GID)) && mkdirUnmasked(parent, fresh, st.Mode)
 	d, err := parent.Sub(fresh, true)
 	if err != nil {
 		return nil, err
 	}
-	st, err := parent.Self()
-	if err == nil {
+	if !inherited {
 		t.inheritPermissions(d, st)
-		if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
-			// NFS and FUSE may not support RenameNew. A plain rename is safe here, because it can
-			// replace only an empty directory.
-			err = parent.Rename(fresh, parent, name)
-		}
+	}
+	if err = parent.RenameNew(fresh, parent, name); errors.Is(err, syscall.EINVAL) {
+		// NFS and FUSE may not support RenameNew. A plain rename is safe here, because it can
+		// replace only an empty directory.
+		err = parent.Rename(fresh, parent, name)
 	}
 	if err := errors.Join(err, d.Close()); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err

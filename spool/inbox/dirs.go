@@ -40,6 +40,8 @@ type dirs struct {
 	stage   disk.Dir   // .relay/stage
 	dead    disk.Dir   // .relay/dead
 	lock    *os.File
+
+	inheritance disk.Inheritance // of root, when the inbox was opened
 }
 
 // openDirs opens the directories except stage/, creates missing ones, and takes the lock. It
@@ -126,6 +128,9 @@ func (d *dirs) checkSameFileSystem() error {
 	err := d.stage.RenameNew(none, d.root, none)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	if known, ok := errors.AsType[*spool.RemedyError](err); ok { // the kernel is the cause
+		return known
 	}
 	return fmt.Errorf("%w: cannot rename files from %s into the inbox: %w", spool.ErrUnsafe, d.stage.Path(), err)
 }

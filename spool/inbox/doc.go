@@ -50,6 +50,7 @@
 //	      plain.00…01              the spare: empty, or the content of a single small file
 //	      probe                    a short-lived test file
 //	      probe.new                the write-ahead row of the file in the spare
+//	    .new.stage/                second links to the stage files, while inherit.go replaces stage/
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
 //	      <random>.<name>.reason.json  why it was moved here

@@ -20,11 +20,15 @@ import (
 // published twice. With [Config.AcknowledgeProcessed] it imports only the watermarks, so that senders
 // deliver their retained files again. After an error, no inbox accepts files; call Follow again.
 //
+// Follow also reopens the inbox if its directory has a new setgid group or default ACL.
+//
 // The caller must close the inbox that Follow returned last.
 func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 	if in.phase == running {
 		err := in.dirs.checkInPlace()
 		switch {
+		case err == nil && in.Err() == nil && in.dirs.inheritanceChanged():
+			in.log.Info("the group or default ACL of the inbox directory has changed; reopening the inbox")
 		case err == nil:
 			in.restoreLedgerID()
 			in.checkDisk()
@@ -32,8 +36,9 @@ func (in *Inbox) Follow(ctx context.Context) (*Inbox, error) {
 		case !errors.Is(err, disk.ErrReplaced):
 			in.publisher.fail(err)
 			return in, nil
+		default:
+			in.log.Info("inbox directory was replaced; switching to the new directory", "err", err)
 		}
-		in.log.Info("inbox directory was replaced; switching to the new directory", "err", err)
 		in.stop()
 	}
 	next, err := in.openNext(ctx)
@@ -62,7 +67,7 @@ func (in *Inbox) retire(nextDir string) {
 // openNext opens what is at the path now.
 func (in *Inbox) openNext(ctx context.Context) (*Inbox, error) {
 	if in.phase == stopped && disk.CheckPathLeadsTo(in.dirs.openDir, in.dirs.relay.Path(), in.dirs.relay) == nil {
-		// Only a subdirectory of .relay was replaced. The new inbox needs the same lock and ledger.
+		// .relay is the same directory as before. The new inbox needs the same lock and ledger.
 		if err := in.release(); err != nil {
 			return nil, err
 		}

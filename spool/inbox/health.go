@@ -26,6 +26,8 @@ type health struct {
 	access   atomic.Pointer[error] // see AccessErr
 	failure  atomic.Pointer[uploadFailure]
 	fellBack atomic.Bool
+
+	notInherited string // the warning of inherit, if any; constant after Open
 }
 
 // uploadFailure is the last upload that failed with a disk error.
@@ -79,13 +81,16 @@ func (in *Inbox) checkDisk() {
 	in.scanStep()
 }
 
-// Warnings returns the events since the start that may cause duplicates.
+// Warnings returns the events since the start that may cause duplicates or unreadable files.
 func (in *Inbox) Warnings() (warnings []string) {
 	if in.counts.ledgerReset.Load() {
 		warnings = append(warnings, warningLedgerReset)
 	}
 	if in.health.fellBack.Load() {
 		warnings = append(warnings, warningLedgerFellBack)
+	}
+	if in.health.notInherited != "" {
+		warnings = append(warnings, in.health.notInherited)
 	}
 	return warnings
 }

@@ -115,6 +115,9 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err != nil {
 		return err
 	}
+	if err := in.inherit(); err != nil {
+		return err
+	}
 	if in.chmod, err = in.dirs.probe(in.cfg.FileMode, in.gid); err != nil {
 		return err
 	}

@@ -1,0 +1,110 @@
+package disk
+
+import (
+	"crypto/rand"
+	"errors"
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	defaultACLName = "system.posix_acl_default"
+	// openACL is u::rwx,g::rwx,o::rwx in the encoding of linux/posix_acl_xattr.h: a version, and then the tag,
+	// permissions and id of each entry.
+	openACL = "\x02\x00\x00\x00" +
+		"\x01\x00\x07\x00\xff\xff\xff\xff" + "\x04\x00\x07\x00\xff\xff\xff\xff" + "\x20\x00\x07\x00\xff\xff\xff\xff"
+)
+
+// InheritanceOf returns the setgid group and the default ACL of a directory.
+func InheritanceOf(d Dir) (in Inheritance, err error) {
+	o, err := unwrapOSDir(d)
+	if err != nil {
+		return in, err
+	}
+	st, err := o.Self()
+	if err != nil {
+		return in, err
+	}
+	if st.Mode&fs.ModeSetgid != 0 {
+		in.setgid, in.group = true, st.GID
+	}
+	in.defaultACL, err = o.defaultACL()
+	return in, err
+}
+
+func (d *osDir) defaultACL() (string, error) {
+	for size := 256; ; size *= 16 { // the kernel limits an attribute to 64 KiB
+		buf := make([]byte, size)
+		switch n, err := unix.Fgetxattr(d.fd(), defaultACLName, buf); {
+		case err == nil:
+			return string(buf[:n]), nil
+		case errors.Is(err, unix.ENODATA), errors.Is(err, errors.ErrUnsupported):
+			return "", nil
+		case !errors.Is(err, unix.ERANGE) || size >= 64<<10:
+			return "", d.fail("getxattr", "", err)
+		}
+	}
+}
+
+// Exchange atomically swaps two entries of a directory. The change is durable after the directory's next Sync.
+func Exchange(d Dir, a, b string) error {
+	o, err := unwrapOSDir(d)
+	if err != nil {
+		return err
+	}
+	return o.rename("exchange", a, o, b, unix.RENAME_EXCHANGE)
+}
+
+// mkdirUnmasked creates a directory whose mode is limited only by the parent's default ACL, not by the umask. It
+// replaces an empty directory, and reports whether it succeeded. It needs a file system with ACLs.
+//
+// The umask belongs to the whole process, so it cannot be changed for one call. But the kernel ignores it below
+// a default ACL. If the parent has none, the directory is created in a temporary directory that has one.
+func mkdirUnmasked(parent Dir, name string, mode fs.FileMode) bool {
+	p, err := unwrapOSDir(parent)
+	if err != nil {
+		return false
+	}
+	acl, err := p.defaultACL()
+	if err != nil {
+		return false
+	}
+	if acl != "" {
+		return p.mkdirAnew(name, mode) == nil
+	}
+	scratchName := NewPrefix + rand.Text()          // another process may work in the same parent
+	defer func() { _ = p.RemoveSub(scratchName) }() // a leftover is hidden and holds no file
+	return p.withSub(scratchName, func(scratch *osDir) error {
+		if err := unix.Fsetxattr(scratch.fd(), defaultACLName, []byte(openACL), 0); err != nil {
+			return err
+		}
+		if err := scratch.mkdirAnew(name, mode); err != nil {
+			return err
+		}
+		defer func() { _ = scratch.RemoveSub(name) }() // remains only after a failure
+		if err := scratch.withSub(name, func(d *osDir) error { return unix.Fremovexattr(d.fd(), defaultACLName) }); err != nil {
+			return err
+		}
+		return scratch.Rename(name, p, name)
+	}) == nil
+}
+
+// mkdirAnew creates a directory in place of an empty one that a killed process may have left.
+func (d *osDir) mkdirAnew(name string, mode fs.FileMode) error {
+	bits := uint32(mode.Perm())
+	if mode&fs.ModeSticky != 0 {
+		bits |= unix.S_ISVTX
+	}
+	_ = d.RemoveSub(name) // mkdir fails if the name remains
+	return retry(func() error { return unix.Mkdirat(d.fd(), name, bits) })
+}
+
+// withSub calls use with a subdirectory, which it creates if necessary.
+func (d *osDir) withSub(name string, use func(*osDir) error) error {
+	sub, err := d.Sub(name, true)
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(sub.(*osDir)), sub.Close())
+}
