@@ -67,6 +67,8 @@ func remedyFor(path string, err error) string {
 		return "raise the limit on open files (LimitNOFILE under systemd) and restart the node"
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Sprintf("mount, restore or create the missing directory; %s is then used without a restart", path)
+	case errors.Is(err, syscall.ENOSYS):
+		return "use a kernel and a file system that implement this system call; in a container, also allow it in the system call filter"
 	case errors.Is(err, syscall.EIO):
 		return "check the kernel log and the disk of " + path
 	}

@@ -97,7 +97,7 @@ func (d *osDir) rename(op, name string, to Dir, newName string, flags uint) erro
 		return err
 	}
 	err = retry(func() error { return unix.Renameat2(d.fd(), name, t.fd(), newName, flags) })
-	return d.linkError(op, name, t, newName, err)
+	return d.linkError(op, name, t, newName, explainRename(err))
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {
@@ -246,24 +246,6 @@ func (d *osDir) SyncAll() error {
 		return d.fail("syncfs", "", err)
 	}
 	return nil
-}
-
-// kernelAtLeast reports whether the running kernel has this version or a later one.
-func kernelAtLeast(major, minor int) bool {
-	var u unix.Utsname
-	if unix.Uname(&u) != nil {
-		return false
-	}
-	return releaseAtLeast(unix.ByteSliceToString(u.Release[:]), major, minor)
-}
-
-// releaseAtLeast compares a release such as "6.1.0-13-amd64".
-func releaseAtLeast(release string, major, minor int) bool {
-	var a, b int
-	if n, _ := fmt.Sscanf(release, "%d.%d", &a, &b); n != 2 {
-		return false
-	}
-	return a > major || a == major && b >= minor
 }
 
 // OpenRaw opens a file in d as an *os.File, which bbolt requires. It does not follow symbolic

@@ -64,7 +64,11 @@ func (s *store) checkFileSystem() error {
 	if f, err := s.Stage.Create(first, 0o600); err == nil {
 		_ = f.Close() // it is empty
 	}
-	if err := s.Stage.RenameNew(first, s.Stage, second); errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+	err := s.Stage.RenameNew(first, s.Stage, second)
+	if known, ok := errors.AsType[*spool.RemedyError](err); ok { // the kernel is the cause
+		return known
+	}
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return fmt.Errorf("the file system of the outbox %s cannot rename a file without overwriting another, like NFS and most FUSE mounts: "+
 			"fetch into an outbox on a local file system", s.Root.Path())
 	}
