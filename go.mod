@@ -28,13 +28,14 @@ require (
 	go.etcd.io/bbolt v1.5.0
 	go.uber.org/goleak v1.3.0
 	golang.org/x/crypto v0.61.0
-	golang.org/x/exp v0.0.0-20260811152304-ee035b5b010f
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0
 	gopkg.in/ini.v1 v1.67.3
 	pgregory.net/rapid v1.3.0
 )
+
+require golang.org/x/exp v0.0.0-20260811152304-ee035b5b010f // indirect
 
 require (
 	github.com/BurntSushi/toml v1.6.0 // indirect
@@ -93,5 +94,6 @@ tool (
 	github.com/kisielk/errcheck
 	github.com/polyfloyd/go-errorlint
 	go-simpler.org/sloglint/cmd/sloglint
+	golang.org/x/exp/cmd/apidiff // pins the library of .ci/api, which go mod tidy does not see
 	honnef.co/go/tools/cmd/staticcheck
 )
