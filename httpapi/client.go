@@ -46,11 +46,12 @@ const (
 // ErrNoQuorum or a context that ended during the call, the change may or may not have been made.
 // The request may be retried.
 type Client struct {
-	base     string // scheme and host, without a trailing slash
-	hostPort string // the address as it is dialed
-	http     *http.Client
-	access   Access
-	node     string // see QueuesAt
+	base       string // scheme and host, without a trailing slash
+	hostPort   string // the address as it is dialed
+	http       *http.Client
+	access     Access
+	queuesNode string // see QueuesAt
+	node       string // see At
 }
 
 // DefaultPort is the default port of a node's admin API.
@@ -95,7 +96,7 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	return &Client{u.Scheme + "://" + u.Host, net.JoinHostPort(u.Hostname(), port), &http.Client{
 		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, access, ""}, nil
+	}, access, "", ""}, nil
 }
 
 // withPort adds DefaultPort to a host without a port. A bare IPv6 address needs no brackets.
@@ -178,4 +179,24 @@ func post[T any](ctx context.Context, c *Client, path string, in any) (T, error)
 // the body of a successful response.
 func (c *Client) change(ctx context.Context, method, path string, in any) error {
 	return c.call(ctx, method, path, in, nil, 0)
+}
+
+// At returns a client whose requests about queues, pauses and dead letters are forwarded to the named member or site.
+// It shares the connections of c. With an empty name, nothing is forwarded. Nodes reject a forwarded RetryDead or
+// RemoveDead; use RetryDeadAll and RemoveDeadAll.
+func (c *Client) At(node string) *Client {
+	at := *c
+	at.node, at.queuesNode = node, node
+	return &at
+}
+
+// pathAt adds the parameter that forwards a request to a node, unless node is empty.
+func pathAt(path, node string) string {
+	switch {
+	case node == "":
+		return path
+	case strings.Contains(path, "?"):
+		return path + "&node=" + url.QueryEscape(node)
+	}
+	return path + "?node=" + url.QueryEscape(node)
 }

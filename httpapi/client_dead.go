@@ -15,18 +15,18 @@ import (
 
 // Dead returns the first page of dead letters. Use ListDead to page through all of them.
 func (c *Client) Dead(ctx context.Context) (DeadList, error) {
-	return get[DeadList](ctx, c, "/v1/dead")
+	return get[DeadList](ctx, c, pathAt("/v1/dead", c.node))
 }
 
 // RetryDead requeues a dead letter. A nil error means that the change is durable. It returns
 // ErrNotFound if there is no such dead letter.
 func (c *Client) RetryDead(ctx context.Context, id string) error {
-	return c.change(ctx, http.MethodPost, "/v1/dead/"+url.PathEscape(id)+"/retry", nil)
+	return c.change(ctx, http.MethodPost, pathAt("/v1/dead/"+url.PathEscape(id)+"/retry", c.node), nil)
 }
 
 // RemoveDead permanently deletes a dead letter.
 func (c *Client) RemoveDead(ctx context.Context, id string) error {
-	return c.change(ctx, http.MethodDelete, "/v1/dead/"+url.PathEscape(id), nil)
+	return c.change(ctx, http.MethodDelete, pathAt("/v1/dead/"+url.PathEscape(id), c.node), nil)
 }
 
 // ListDead returns up to limit dead letters (at most [MaxDeadPage]) that match f and whose ids sort
@@ -36,7 +36,7 @@ func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit
 	if f.IDs != nil {
 		return DeadList{}, Problemf(ErrInvalid, "a list of dead letters cannot be filtered by ids")
 	}
-	list, err := get[DeadList](ctx, c, "/v1/dead?"+deadValues(f, after, limit).Encode())
+	list, err := get[DeadList](ctx, c, pathAt("/v1/dead?"+deadValues(f, after, limit).Encode(), c.node))
 	if err == nil && list.Time.IsZero() { // version 0.2.0 silently ignores the filter
 		return f.page(list, after, limit), nil
 	}
@@ -62,8 +62,8 @@ func deadValues(f DeadFilter, after string, limit int) url.Values {
 // RetryDeadAll requeues all dead letters that match f. It sends one request, or one per file to a
 // node of version 0.2.0.
 func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
-	done, err := post[DeadChanged](ctx, c, "/v1/dead/retry", f)
-	if lacksBulkRoutes(err) {
+	done, err := post[DeadChanged](ctx, c, pathAt("/v1/dead/retry", c.node), f)
+	if c.node == "" && lacksBulkRoutes(err) {
 		return c.changeOneByOne(ctx, f, c.RetryDead)
 	}
 	return done, err
@@ -72,8 +72,8 @@ func (c *Client) RetryDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, e
 // RemoveDeadAll permanently deletes all dead letters that match f. It sends one request, or one per
 // file to a node of version 0.2.0.
 func (c *Client) RemoveDeadAll(ctx context.Context, f DeadFilter) (DeadChanged, error) {
-	done, err := post[DeadChanged](ctx, c, "/v1/dead/remove", f)
-	if lacksBulkRoutes(err) {
+	done, err := post[DeadChanged](ctx, c, pathAt("/v1/dead/remove", c.node), f)
+	if c.node == "" && lacksBulkRoutes(err) {
 		return c.changeOneByOne(ctx, f, c.RemoveDead)
 	}
 	return done, err

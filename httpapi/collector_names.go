@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,16 +13,12 @@ import (
 // CollectorNames translates between the ids of collectors and the names that operators read and type.
 // It is immutable, and the zero value knows no names.
 type CollectorNames struct {
-	byID       map[string]namedCollector
-	self       string // see For
-	atSite     bool   // see ForSite
-	onlyFormer bool   // see OnlyFormer
+	byID map[string]namedCollector
 }
 
 type namedCollector struct {
 	cluster, node string
 	hasTwin       bool // the node has another collector in the cluster
-	isFormer      bool // see WithFormer
 }
 
 // NewCollectorNames names the collectors of a table. nodes maps node ids to names.
@@ -90,16 +85,10 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 	}
 	for queue, node := range nodes {
 		if cluster, id, _ := strings.Cut(queue, "@"); n.Node(id) == "" {
-			byID[id] = namedCollector{cluster: cluster, node: node, hasTwin: count[QueueName(cluster, node)] > 1, isFormer: true}
+			byID[id] = namedCollector{cluster: cluster, node: node, hasTwin: count[QueueName(cluster, node)] > 1}
 		}
 	}
 	n.byID = byID
-	return n
-}
-
-// OnlyFormer makes [CollectorNames.InText] keep the ids of the collectors that are in the table.
-func (n CollectorNames) OnlyFormer() CollectorNames {
-	n.onlyFormer = true
 	return n
 }
 
@@ -114,22 +103,6 @@ func (n CollectorNames) WithNamesOf(queues []Queue) CollectorNames {
 	}
 	return n.WithFormer(nodes)
 }
-
-// ForSite is like For, but commands keep the ids of former collectors. Such a command changes a queue, so it runs
-// on the site, which may be too old to know names.
-func (n CollectorNames) ForSite(site string) CollectorNames {
-	n.atSite = true
-	return n.For(site)
-}
-
-// For returns the names for the messages and spools of one node. If that node's collector cannot register
-// because another node has its id, the collector does not get the other collector's name.
-func (n CollectorNames) For(node string) CollectorNames {
-	n.self = node
-	return n
-}
-
-func (n CollectorNames) owns(id string) bool { return n.self == "" || n.Node(id) == n.self }
 
 // CollectorName returns the name of a cluster's collector on a node, such as "prices on shop-4". It
 // returns "" if node is empty.
@@ -167,7 +140,7 @@ func (n CollectorNames) Node(id string) string { return n.byID[id].node }
 // is unambiguous, and otherwise the id.
 func (n CollectorNames) Argument(id string) string {
 	c, named := n.byID[id]
-	if _, isID := n.byID[c.node]; !named || c.hasTwin || c.isFormer && n.atSite || isID && c.node != id {
+	if _, isID := n.byID[c.node]; !named || c.hasTwin || isID && c.node != id {
 		return id
 	}
 	return QueueName(c.cluster, c.node)
@@ -230,26 +203,6 @@ func IsDerivedID(cluster, id string) bool {
 // Label returns the name of the queue's collector, or else the name of the queue.
 func (q Queue) Label() string { return cmp.Or(q.CollectorName, q.Queue) }
 
-// InSpools names the collectors in spools and in their messages, and sorts the targets by name.
-func (n CollectorNames) InSpools(spools []Spool) {
-	for i := range spools {
-		s := &spools[i]
-		s.State, s.Reason, s.Remedy = n.InText(s.State), n.InText(s.Reason), n.InText(s.Remedy)
-		if s.Kind == KindInbox && n.owns(s.Name) {
-			s.CollectorName = n.Name(s.Name)
-		}
-		for j := range s.Targets {
-			t := &s.Targets[j]
-			t.CollectorName = cmp.Or(n.OfQueue(QueueName(t.Cluster, t.Collector)), t.CollectorName)
-			t.Reason, t.Remedy = n.InText(t.Reason), n.InText(t.Remedy)
-			t.Retained.Remedy, t.Retained.StandIns, t.Unprotected = n.InText(t.Retained.Remedy), n.InText(t.Retained.StandIns), n.InText(t.Unprotected)
-		}
-		slices.SortStableFunc(s.Targets, func(a, b Target) int {
-			return CompareNames(cmp.Or(a.CollectorName, a.Collector), cmp.Or(b.CollectorName, b.Collector))
-		})
-	}
-}
-
 // QueueNames returns the queue name of each collector in the table, as candidates for
 // [CollectorNames.Resolve].
 func (c Clusters) QueueNames() (queues []string) {
@@ -259,52 +212,6 @@ func (c Clusters) QueueNames() (queues []string) {
 		}
 	}
 	return queues
-}
-
-const identText = `[A-Za-z0-9](?:[\w.:-]*[\w-])?` // punctuation at the end belongs to the sentence
-
-// collectorMention matches a queue name, or an id after a word that announces a collector. The node that
-// follows, a slash and a colon are part of the match, so that InText can examine them.
-var collectorMention = regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm |bucket-relay drain ))(` + identText + `)( on [\w.:~-]*[\w-]|[/:])?`)
-
-// InText replaces the collector ids and queue names in a reason or remedy with names. Between backticks,
-// where the text is a command, it inserts the form of [CollectorNames.Argument].
-//
-// Messages are written with ids and named only for display, for two reasons. A site may not know the names
-// of other nodes, and the ids of notifications are derived from the messages.
-func (n CollectorNames) InText(text string) string {
-	if len(n.byID) == 0 || !strings.Contains(text, "@") && !strings.Contains(text, "ollector") && !strings.Contains(text, "inbox ") {
-		return text
-	}
-	parts := strings.Split(text, "`")
-	for i, part := range parts {
-		parts[i] = collectorMention.ReplaceAllStringFunc(part, func(mention string) string { return n.replace(mention, i%2 == 1) })
-	}
-	return strings.Join(parts, "`")
-}
-
-func (n CollectorNames) replace(mention string, inCommand bool) string {
-	m := collectorMention.FindStringSubmatch(mention)
-	before, cluster, id, after := m[1]+m[3], m[2], m[4], m[5]
-	c, named := n.byID[id]
-	if isOwn := m[3] == "inbox " || m[3] != "" && after == ":"; isOwn && !n.owns(id) {
-		return mention
-	}
-	var colon string
-	if after == ":" {
-		colon, after = after, ""
-	}
-	switch {
-	case !named, n.onlyFormer && !c.isFormer, cluster != "" && cluster != c.cluster, after != "" && after != " on "+c.node:
-		return mention
-	case !inCommand && after != "" && id == c.cluster: // it reads like a name, and may be one
-		return mention
-	case !inCommand:
-		return before + n.Name(id) + colon
-	case n.Argument(id) == id:
-		return mention
-	}
-	return before + n.Argument(id) + colon
 }
 
 // WithNodeNames returns a copy of a cluster whose collectors have the names of their nodes. nodes maps ids to names.

@@ -54,37 +54,6 @@ func TestArgumentsResolveToOneCollector(t *testing.T) {
 	}
 }
 
-func TestMessagesGetNames(t *testing.T) {
-	_, names := namedTable()
-	for text, want := range map[string]string{
-		"queue prices@prices-e87b: collector prices-e87b on shop-4 is unreachable":           "queue prices on shop-4: collector prices on shop-4 is unreachable",
-		"inbox prices-11aa: full. Check collector prices-e87b.":                              "inbox prices on shop-5: full. Check collector prices on shop-4.",
-		"restore the collector, or run `bucket-relay drain prices-e87b`":                     "restore the collector, or run `bucket-relay drain prices@shop-4`",
-		"run `bucket-relay queue drop prices@prices-e87b` or `x collectors rm prices-11aa`":  "run `bucket-relay queue drop prices@shop-4` or `x collectors rm prices@shop-5`",
-		"collector a1 is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`": "collector alarms on hq (a1) is paused; `bucket-relay resume collector a1`, `queue drop alarms@a1`",
-		"open /out/.relay/queues/prices@prices-e87b: denied; file prices@prices-e87b/a.csv":  "",
-		"file prices-e87b cannot be read; collector legacy; queue alarms@prices-e87b":        "",
-	} {
-		if want == "" {
-			want = text
-		}
-		if got := names.InText(text); got != want || names.InText(got) != want {
-			t.Errorf("got %q and then %q, want %q", got, names.InText(got), want)
-		}
-	}
-}
-
-func TestCollectorThatLostItsIDIsNotNamedAfterTheOwner(t *testing.T) {
-	_, names := namedTable()
-	const text = "collector prices-e87b: not registered"
-	for node, want := range map[string]string{"shop-4": "prices on shop-4", "shop-5": ""} {
-		spools := []Spool{{Kind: KindInbox, Name: "prices-e87b", Reason: text}}
-		if names.For(node).InSpools(spools); spools[0].CollectorName != want || (spools[0].Reason == text) != (want == "") {
-			t.Errorf("%s: got %+v", node, spools[0])
-		}
-	}
-}
-
 func TestSummaryText(t *testing.T) {
 	now := time.Now()
 	s := TraceSummary{Delivered: 3, Missing: []Recipient{

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // This file converts between spool.Condition and the released JSON shapes, which each declare their
@@ -28,71 +29,81 @@ const (
 	SourceQueue = "queue"
 )
 
-// SetCondition sets Status, Code, Why, Remedy and Since.
+// SetCondition sets Status, Code, Why, Remedy, Detail and Since.
 func (s *Standing) SetCondition(c spool.Condition) {
 	s.Status, s.Why, s.Remedy, s.Since = conditionFields(c)
-	s.Code = c.Code
+	s.Code, s.Detail = c.Code, c.Detail
 }
 
 // Condition returns the node's condition.
 func (s Standing) Condition() spool.Condition {
-	return newCondition(s.Status, s.Why, s.Remedy, s.Since).WithCode(s.Code)
+	return newCondition(s.Status, s.Why, s.Remedy, s.Since, s.Code, s.Detail)
 }
 
-// SetCondition sets Status, Code, Reason, Remedy and Since. It does not change State.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since. It does not change State.
 func (s *Spool) SetCondition(c spool.Condition) {
 	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
-	s.Code = c.Code
+	s.Code, s.Detail = c.Code, c.Detail
 }
 
 // Condition returns the worst condition in the spool.
 func (s Spool) Condition() spool.Condition {
-	return newCondition(s.Status, s.Reason, s.Remedy, s.Since).WithCode(s.Code)
+	return newCondition(s.Status, s.Reason, s.Remedy, s.Since, s.Code, s.Detail)
 }
 
-// SetCondition sets Status, Reason, Remedy and Since. It does not change State.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since. It does not change State.
 func (t *Target) SetCondition(c spool.Condition) {
 	t.Status, t.Reason, t.Remedy, t.Since = conditionFields(c)
+	t.Code, t.Detail = c.Code, c.Detail
 }
 
 // Condition returns the condition of the deliveries to the collector.
 func (t Target) Condition() spool.Condition {
-	return newCondition(t.Status, t.Reason, t.Remedy, t.Since)
+	return newCondition(t.Status, t.Reason, t.Remedy, t.Since, t.Code, t.Detail)
 }
 
-// SetCondition sets Status, Code, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (q *Queue) SetCondition(c spool.Condition) {
 	q.Status, q.Reason, q.Remedy, q.Since = conditionFields(c)
-	q.Code = c.Code
+	q.Code, q.Detail = c.Code, c.Detail
 }
 
 // Condition returns the queue's condition.
 func (q Queue) Condition() spool.Condition {
-	return newCondition(q.Status, q.Reason, q.Remedy, q.Since).WithCode(q.Code)
+	return newCondition(q.Status, q.Reason, q.Remedy, q.Since, q.Code, q.Detail)
 }
 
-// SetCondition sets Status, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (w *Waiting) SetCondition(c spool.Condition) {
 	w.Status, w.Reason, w.Remedy, w.Since = conditionFields(c)
+	w.Code, w.Detail = c.Code, c.Detail
 }
 
 // Condition returns the condition of the waiting files. It has a Reason even if it is healthy.
 func (w Waiting) Condition() spool.Condition {
-	return newCondition(w.Status, w.Reason, w.Remedy, w.Since)
+	return newCondition(w.Status, w.Reason, w.Remedy, w.Since, w.Code, w.Detail)
 }
 
-// SetCondition sets Status, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (f *Fetcher) SetCondition(c spool.Condition) {
 	f.Status, f.Reason, f.Remedy, f.Since = conditionFields(c)
+	f.Code, f.Detail = c.Code, c.Detail
 }
 
 // Condition returns the fetcher's condition.
 func (f Fetcher) Condition() spool.Condition {
-	return newCondition(f.Status, f.Reason, f.Remedy, f.Since)
+	return newCondition(f.Status, f.Reason, f.Remedy, f.Since, f.Code, f.Detail)
 }
 
-// SetCondition sets Reason and Remedy. A Step has no status, and its At is not changed.
-func (s *Step) SetCondition(c spool.Condition) { s.Reason, s.Remedy = c.Reason, c.Remedy }
+// SetCondition sets Code, Reason, Remedy and Detail. A Step has no status, and its At is not changed.
+func (s *Step) SetCondition(c spool.Condition) {
+	s.Code, s.Reason, s.Remedy, s.Detail = c.Code, c.Reason, c.Remedy, c.Detail
+}
+
+// Condition returns the step's reason and remedy, without a status.
+func (s Step) Condition() spool.Condition {
+	return newCondition("", s.Reason, s.Remedy, nil, s.Code, s.Detail)
+}
 
 func conditionFields(c spool.Condition) (status, reason, remedy string, since *time.Time) {
 	if !c.Since.IsZero() {
@@ -102,8 +113,8 @@ func conditionFields(c spool.Condition) (status, reason, remedy string, since *t
 	return string(cmp.Or(c.Status, spool.StatusOK)), c.Reason, c.Remedy, since
 }
 
-func newCondition(status, reason, remedy string, since *time.Time) spool.Condition {
-	c := spool.Condition{Status: spool.Status(status), Reason: reason, Remedy: remedy}
+func newCondition(status, reason, remedy string, since *time.Time, code spool.Code, detail *message.Detail) spool.Condition {
+	c := spool.Condition{Status: spool.Status(status), Reason: reason, Remedy: remedy, Code: code, Detail: detail}
 	if since != nil {
 		c.Since = *since
 	}

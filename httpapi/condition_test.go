@@ -8,7 +8,7 @@ import (
 )
 
 func TestConditionSurvivesEveryWireShape(t *testing.T) {
-	stuck := spool.Stuck("the disk is full", "free some space")
+	stuck := spool.Stuck("", "the disk is full", "free some space")
 	stuck.Since = time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("CET", 3600))
 	wantStuck := stuck
 	wantStuck.Since = stuck.Since.UTC()

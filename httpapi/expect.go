@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // SourceExpect is the source of a problem that an [Expectation] reports.
@@ -31,20 +32,23 @@ type Expectation struct {
 	// Unknown has the sorted names of the senders whose file was not found in an incomplete history.
 	Unknown []string `json:"unknown,omitempty"`
 
-	Status string     `json:"status" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	Status string          `json:"status" schema:"Condition"`
+	Reason string          `json:"reason,omitempty"`      // why the status is not ok
+	Remedy string          `json:"remedy,omitempty"`      // what an operator can do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck, in UTC
 }
 
-// SetCondition sets Status, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (e *Expectation) SetCondition(c spool.Condition) {
 	e.Status, e.Reason, e.Remedy, e.Since = conditionFields(c)
+	e.Code, e.Detail = c.Code, c.Detail
 }
 
 // Condition returns the expectation's condition.
 func (e Expectation) Condition() spool.Condition {
-	return newCondition(e.Status, e.Reason, e.Remedy, e.Since)
+	return newCondition(e.Status, e.Reason, e.Remedy, e.Since, e.Code, e.Detail)
 }
 
 // Overdue has the expectations with an overdue file, by the lower-case name of the sender.

@@ -16,9 +16,10 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	names := map[string]string{
 		"problemJSON": "Problem", "legacyRegistered": "OriginalRegistered", "legacyAddressJSON": "OriginalAddress",
 		"Role": "Role", "Mode": "Mode", "State": "CollectorState",
+		"Detail": "ConditionDetail", "Part": "MessagePart", "Command": "RemedyStep",
 	}
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
-	schemas, err := wiretest.GenerateSchemas(".", names,
+	schemas, err := wiretest.GenerateSchemas([]string{".", "../spool/message"}, names,
 		problemJSON{}, Status{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{},
 		History{}, HistoryPage{}, SharedSettings{}, Resend{}, Resent{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{},

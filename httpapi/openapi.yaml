@@ -1295,6 +1295,16 @@ components:
         state: { $ref: '#/components/schemas/CollectorState' }
         alive: { type: boolean, description: 'ignored' }
         absent_since: { type: string, format: date-time, description: 'ignored' }
+    ConditionDetail:
+      description: 'The structure of a condition''s reason and remedy. Version 0.5.0 and older omit it.'
+      type: object
+      properties:
+        node: { type: string, description: 'name of the node that has the problem, or has observed it' }
+        site: { type: boolean, description: 'that node is a site' }
+        sudo: { type: boolean, description: 'commands on that node need sudo' }
+        local: { type: boolean, description: 'the whole remedy applies to the machine of that node' }
+        reason: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the reason. It is omitted if they are only words.' }
+        remedy: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the remedy. It may be omitted if they are only words.' }
     DeadChanged:
       description: 'The result of a bulk retry or removal.'
       type: object
@@ -1412,6 +1422,8 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
     Fetcher:
       description: 'The state of one ''bucket-relay fetch'', as of a few seconds ago.'
@@ -1427,6 +1439,8 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the problem began, in UTC, if known' }
     Grant:
       type: object
@@ -1562,6 +1576,13 @@ components:
         members: { type: array, items: { $ref: '#/components/schemas/Member' }, description: 'sorted by name' }
         refused: { type: array, items: { $ref: '#/components/schemas/Refusal' }, description: 'nodes that were not admitted, with reasons' }
         sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'The client nodes, sorted by name. Only the response of the admin API has them.' }
+    MessagePart:
+      description: 'One piece of a reason or remedy. Exactly one field is set.'
+      type: object
+      properties:
+        words: { type: string, description: 'for people; the wording may change' }
+        subject: { $ref: '#/components/schemas/Subject' }
+        step: { $ref: '#/components/schemas/RemedyStep' }
     NodeHealth:
       description: 'The health of one node.'
       type: object
@@ -1691,6 +1712,7 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         ordered: { type: boolean, description: 'the files are sent in order' }
@@ -1784,6 +1806,18 @@ components:
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
         warnings: { type: array, items: { type: string }, description: 'Describes the settings that are valid but probably not intended.' }
+    RemedyStep:
+      description: 'One step of a remedy: a command of bucket-relay, and the node on which to run it.'
+      type: object
+      required: [command]
+      properties:
+        command: { type: string, description: 'such as `queue move`' }
+        args: { type: array, items: { $ref: '#/components/schemas/Subject' } }
+        node: { type: string, description: 'The name of the node on which to run the command. It is omitted for a command of any member, and if the name is unknown.' }
+        any_member: { type: boolean, description: 'any member can run the command' }
+        collector: { $ref: '#/components/schemas/Subject' }
+        root: { type: boolean, description: 'the command needs root, even on a site' }
+        forwardable: { type: boolean, description: 'Set if a member can run the command for the node, with the flag --node or --site.' }
     ReplacedSite:
       description: 'The response to POST /v1/sites/{site}/replace.'
       type: object
@@ -1896,6 +1930,8 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck' }
         late: { type: array, items: { type: string }, description: 'Has the names of the expectations whose file is overdue from the site. It does not affect `status`, because an expectation reports all of its late senders as one problem. Only the list of sites has it.' }
         token: { type: string, description: 'id of the site''s token' }
@@ -2048,6 +2084,8 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string }
         remedy: { type: string }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
@@ -2092,6 +2130,8 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string }
         remedy: { type: string }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         retained: { $ref: '#/components/schemas/SiteRetained' }
     SitesChanged:
@@ -2125,6 +2165,7 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         source: { type: string, description: 'the kind of part that has the problem, as in the node''s status' }
@@ -2171,8 +2212,9 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         why: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked, fetch, retained, unregistered and webhook. Version 0.4.0 and older omit it.' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
         source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
@@ -2204,6 +2246,8 @@ components:
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         next: { type: string, format: date-time, description: 'time of the next attempt' }
     StoredReport:
       description: 'A site''s last report.'
@@ -2223,12 +2267,21 @@ components:
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string }
         remedy: { type: string }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
         serial: { type: string, description: 'chosen by the site' }
         at: { type: string, format: date-time, description: 'when a member received the report' }
+    Subject:
+      description: 'Something that a reason or remedy names, or an argument of a command.'
+      type: object
+      properties:
+        kind: { type: string, description: 'Collector, inbox, queue, outbox, cluster, site, node, expect or path. An argument that the operator must choose has the kind choice, and any other argument has none.' }
+        id: { type: string, description: 'the id of a collector, inbox or queue; otherwise the name or the word' }
+        name: { type: string, description: 'what people read or type instead of the id, if that is known' }
     TableChange:
       description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.'
       type: object
@@ -2260,6 +2313,8 @@ components:
         reason: { type: string, description: 'human-readable; empty if `state` is ok' }
         status: { $ref: '#/components/schemas/Condition' }
         remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         delivered: { type: integer, format: int64, description: 'Counts the files that the collector has acknowledged to this outbox since the node started.' }
         delivered_bytes: { type: integer, format: int64, description: 'total size of those files' }
@@ -2387,4 +2442,6 @@ components:
         sample: { type: string, description: 'the name of one of the files' }
         status: { $ref: '#/components/schemas/Condition' }
         remedy: { type: string, description: 'what an operator can do' }
+        reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
+        detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }

@@ -58,10 +58,10 @@ type PauseChange struct {
 // ErrNotFound if nothing has that name.
 func (c *Client) Pause(ctx context.Context, change PauseChange) (Pause, error) {
 	var out Pause
-	return out, c.call(ctx, http.MethodPost, "/v1/pause", change, &out, 0)
+	return out, c.call(ctx, http.MethodPost, pathAt("/v1/pause", c.node), change, &out, 0)
 }
 
 // Resume ends a pause. It returns ErrNotFound if there is no such pause.
 func (c *Client) Resume(ctx context.Context, kind, name string) error {
-	return c.change(ctx, http.MethodPost, "/v1/resume", PauseChange{Kind: kind, Name: name})
+	return c.change(ctx, http.MethodPost, pathAt("/v1/resume", c.node), PauseChange{Kind: kind, Name: name})
 }

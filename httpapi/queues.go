@@ -2,12 +2,13 @@ package httpapi
 
 import (
 	"context"
-	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // QueueName returns the name of a queue, which is also the name of its directory. The queue holds
@@ -18,6 +19,16 @@ func QueueName(cluster, collector string) string { return cluster + "@" + collec
 func CutQueueName(name string) (cluster, collector string, ok bool) {
 	cluster, collector, ok = strings.Cut(name, "@")
 	return cluster, collector, ok && fsm.CheckIdent(cluster) == nil && (collector == "" || fsm.CheckIdent(collector) == nil)
+}
+
+// IsStranded reports whether a table has no collector for a queue: the queue's collector has left, or the
+// cluster of a pool has no collectors. The queue is given as CLUSTER@ID, CLUSTER@NODE or CLUSTER@.
+func IsStranded(table fsm.Table, names CollectorNames, queue string) bool {
+	name, collector, _ := strings.Cut(queue, "@")
+	cluster := table.Clusters[fsm.ClusterName(name)]
+	return !cluster.Partial && !slices.ContainsFunc(cluster.Collectors, func(c fsm.Collector) bool {
+		return collector == "" || string(c.ID) == collector || names.Node(string(c.ID)) == collector
+	})
 }
 
 // Queue describes the files in one outbox that wait for one collector, or for any collector of a
@@ -32,13 +43,14 @@ type Queue struct {
 	OldestS   float64 `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
 	// LateS is like OldestS, but counts only the time in which the file was allowed to go: inside send
 	// windows and since the last pause. It is 0 during a pause. Version 0.3.0 and older omit it.
-	LateS   *float64   `json:"late_s,omitempty"`
-	Status  string     `json:"status" schema:"Condition"`
-	Reason  string     `json:"reason,omitempty"`      // why the status is not ok
-	Remedy  string     `json:"remedy,omitempty"`      // what an operator can do; for the status waiting, only if it persists
-	Since   *time.Time `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
-	Code    spool.Code `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
-	Ordered bool       `json:"ordered,omitempty"`     // the files are sent in order
+	LateS   *float64        `json:"late_s,omitempty"`
+	Status  string          `json:"status" schema:"Condition"`
+	Reason  string          `json:"reason,omitempty"` // why the status is not ok
+	Remedy  string          `json:"remedy,omitempty"` // what an operator can do; for the status waiting, only if it persists
+	Detail  *message.Detail `json:"detail,omitempty"`
+	Since   *time.Time      `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
+	Code    spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Ordered bool            `json:"ordered,omitempty"`     // the files are sent in order
 	// BlockedBy is the name of the first file of an ordered queue, if the collector rejects that file or
 	// the node cannot read it.
 	BlockedBy string   `json:"blocked_by,omitempty"`
@@ -113,16 +125,11 @@ func (c QueueChange) Check() error {
 // shares the connections of c. With an empty name, nothing is forwarded.
 func (c *Client) QueuesAt(node string) *Client {
 	at := *c
-	at.node = node
+	at.queuesNode = node
 	return &at
 }
 
-func (c *Client) queuesPath(action string) string {
-	if c.node == "" {
-		return "/v1/queues" + action
-	}
-	return "/v1/queues" + action + "?node=" + url.QueryEscape(c.node)
-}
+func (c *Client) queuesPath(action string) string { return pathAt("/v1/queues"+action, c.queuesNode) }
 
 // Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
 // ErrNotFound.

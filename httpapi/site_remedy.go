@@ -1,12 +1,12 @@
 package httpapi
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // AwaitsDevice reports whether a site has a valid invitation besides the token with the given id.
@@ -23,9 +23,9 @@ func AwaitsDevice(table fsm.Table, site, token string) bool {
 
 // LockedOutRemedy returns the next step for a site whose token is revoked or has expired. It does not ask for
 // a second invitation, which would revoke the first.
-func LockedOutRemedy(table fsm.Table, site, token string) string {
+func LockedOutRemedy(table fsm.Table, site, token string) message.Text {
 	if AwaitsDevice(table, site, token) {
-		return fmt.Sprintf("pass the new invitation for %s to `bucket-relay join --start` on its new device", site)
+		return message.Format("pass the new invitation for %s to `sudo bucket-relay join --start` on its new device", message.Site(site))
 	}
-	return fmt.Sprintf("to put the site back in service, run `bucket-relay invite %s --replace`", site)
+	return message.Format("to put the site back in service, run %s", message.RunOnMember("invite", message.Site(site)).With("--replace"))
 }

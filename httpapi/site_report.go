@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -8,15 +9,18 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // The limits of a [SiteReport]. They bound the memory that one site can occupy on every member.
 const (
 	maxSiteSpools  = 16
 	maxSiteQueues  = 32
-	maxSiteOptions = 4   // of one inbox
-	maxSiteName    = 100 // bytes of a name or a version
-	maxSiteText    = 400 // bytes of a reason or a remedy
+	maxSiteOptions = 4    // of one inbox
+	maxSiteName    = 100  // bytes of a name or a version
+	maxSiteText    = 400  // bytes of a reason or a remedy
+	maxSiteDetail  = 1500 // bytes of the JSON of a reason's and a remedy's structure
+	maxSiteParts   = 24   // parts and arguments in that structure
 	maxSiteAgeS    = 100 * 365 * 24 * 60 * 60
 	maxSiteFiles   = 1 << 30
 )
@@ -46,13 +50,15 @@ type SiteReport struct {
 
 // SiteState has the counts and the condition of a site, or of one of its spools.
 type SiteState struct {
-	Files   int    `json:"files,omitempty"`    // queued or in flight; for the site, only in outboxes
-	OldestS int64  `json:"oldest_s,omitempty"` // age of the oldest of these files in seconds
-	Dead    int    `json:"dead,omitempty"`     // dead letters
-	Status  string `json:"status" schema:"Condition"`
-	Reason  string `json:"reason,omitempty"`
-	Remedy  string `json:"remedy,omitempty"`
-	SinceS  int64  `json:"since_s,omitempty"` // seconds since the status became waiting or stuck
+	Files   int             `json:"files,omitempty"`    // queued or in flight; for the site, only in outboxes
+	OldestS int64           `json:"oldest_s,omitempty"` // age of the oldest of these files in seconds
+	Dead    int             `json:"dead,omitempty"`     // dead letters
+	Status  string          `json:"status" schema:"Condition"`
+	Reason  string          `json:"reason,omitempty"`
+	Remedy  string          `json:"remedy,omitempty"`
+	Code    spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail  *message.Detail `json:"detail,omitempty"`
+	SinceS  int64           `json:"since_s,omitempty"` // seconds since the status became waiting or stuck
 	// Retained is omitted while all retained files are younger than 2 minutes and none has failed.
 	Retained SiteRetained `json:"retained,omitzero"`
 }
@@ -97,17 +103,37 @@ func (s SiteState) bounded() SiteState {
 	s.Files, s.Dead = min(max(s.Files, 0), maxSiteFiles), min(max(s.Dead, 0), maxSiteFiles)
 	s.OldestS, s.SinceS = min(max(s.OldestS, 0), maxSiteAgeS), min(max(s.SinceS, 0), maxSiteAgeS)
 	s.Reason, s.Remedy = boundedText(s.Reason, maxSiteText), boundedText(s.Remedy, maxSiteText)
+	s.Code, s.Detail = spool.Code(boundedText(string(s.Code), maxSiteName)), boundedDetail(s.Detail)
 	s.Retained = s.Retained.bounded()
 	return s
 }
 
 // Condition returns the condition in a report that was made at the given time.
 func (s SiteState) Condition(reported time.Time) spool.Condition {
-	c := spool.Condition{Status: spool.Status(s.Status), Reason: s.Reason, Remedy: s.Remedy}
+	c := spool.Condition{Status: spool.Status(s.Status), Reason: s.Reason, Remedy: s.Remedy, Code: s.Code, Detail: s.Detail}
 	if !c.OK() {
 		c.Since = reported.Add(-time.Duration(s.SinceS) * time.Second)
 	}
 	return c
+}
+
+// boundedDetail returns the structure of a site's condition. If it is too large or has control characters, the
+// result has no parts, so that members show the bounded reason and remedy instead.
+func boundedDetail(d *message.Detail) *message.Detail {
+	if d == nil {
+		return nil
+	}
+	out := message.Detail{Node: boundedText(d.Node, maxSiteName), Site: true, Local: d.Local, Reason: d.Reason, Remedy: d.Remedy}
+	all := slices.Concat(d.Reason, d.Remedy)
+	parts := len(all)
+	for _, step := range all.Steps() {
+		parts += len(step.Args)
+	}
+	encoded, _ := json.Marshal(out) // it has only strings and booleans
+	if parts > maxSiteParts || len(encoded) > maxSiteDetail || all.ContainsFunc(unicode.IsControl) {
+		out.Reason, out.Remedy, out.Local = nil, nil, true
+	}
+	return &out
 }
 
 // boundedText returns at most limit bytes of text, with spaces instead of control characters.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const pathSites = "/v1/sites"
@@ -47,10 +48,12 @@ type Site struct {
 
 	// The site's condition: the worst of its reported condition, its silence and the state of its token.
 
-	Status string     `json:"status" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck
+	Status string          `json:"status" schema:"Condition"`
+	Reason string          `json:"reason,omitempty"`      // why the status is not ok
+	Remedy string          `json:"remedy,omitempty"`      // what an operator can do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck
 
 	// Late has the names of the expectations whose file is overdue from the site. It does not affect Status, because
 	// an expectation reports all of its late senders as one problem. Only the list of sites has it.
@@ -84,13 +87,16 @@ type SiteQueue struct {
 	Queued  int    `json:"queued"`
 }
 
-// SetCondition sets Status, Reason, Remedy and Since.
+// SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (s *Site) SetCondition(c spool.Condition) {
 	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
+	s.Code, s.Detail = c.Code, c.Detail
 }
 
 // Condition returns the site's condition.
-func (s Site) Condition() spool.Condition { return newCondition(s.Status, s.Reason, s.Remedy, s.Since) }
+func (s Site) Condition() spool.Condition {
+	return newCondition(s.Status, s.Reason, s.Remedy, s.Since, s.Code, s.Detail)
+}
 
 // Sites lists the client nodes of the network. A node of an older version returns ErrNotFound.
 func (c *Client) Sites(ctx context.Context) (SiteList, error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Spools is the response to GET /v1/spools: every outbox and inbox of the node, in configuration
@@ -50,12 +51,13 @@ type Spool struct {
 
 	// The worst condition in the spool. Older nodes omit these fields.
 
-	Status string     `json:"status,omitempty" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"`      // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"`      // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
-	Code   spool.Code `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
-	Source string     `json:"source,omitempty"`      // the kind of part that has the problem, as in the node's status
+	Status string          `json:"status,omitempty" schema:"Condition"`
+	Reason string          `json:"reason,omitempty"` // why the status is not ok
+	Remedy string          `json:"remedy,omitempty"` // what an operator can do
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"`       // when the status became waiting or stuck, in UTC
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Source string          `json:"source,omitempty"`      // the kind of part that has the problem, as in the node's status
 
 	Inbox  *InboxCounts  `json:"inbox,omitempty"`  // inbox only
 	Outbox *OutboxCounts `json:"outbox,omitempty"` // outbox only
@@ -82,11 +84,13 @@ type Target struct {
 	OldestS   float64 `json:"oldest_s"` // age of the oldest queued file in seconds
 	// State is one of ok, backoff (waiting after a failure), draining, paused and gone (no longer in
 	// the table).
-	State  string     `json:"state"`
-	Reason string     `json:"reason"` // human-readable; empty if State is ok
-	Status string     `json:"status,omitempty" schema:"Condition"`
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
+	State  string          `json:"state"`
+	Reason string          `json:"reason"` // human-readable; empty if State is ok
+	Status string          `json:"status,omitempty" schema:"Condition"`
+	Remedy string          `json:"remedy,omitempty"`      // what an operator can do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck, in UTC
 	// Delivered counts the files that the collector has acknowledged to this outbox since the
 	// node started.
 	Delivered      uint64 `json:"delivered,omitempty"`
@@ -119,12 +123,14 @@ type Target struct {
 // Waiting counts the files that remain in an outbox for the same reason. Files that the filter
 // excludes and files that are being written have the status ok.
 type Waiting struct {
-	Reason string     `json:"reason"` // human-readable
-	Files  int        `json:"files"`
-	Sample string     `json:"sample,omitempty"` // the name of one of the files
-	Status string     `json:"status,omitempty" schema:"Condition"`
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // the earliest time at which one of the files last changed, in UTC
+	Reason string          `json:"reason"` // human-readable
+	Files  int             `json:"files"`
+	Sample string          `json:"sample,omitempty"` // the name of one of the files
+	Status string          `json:"status,omitempty" schema:"Condition"`
+	Remedy string          `json:"remedy,omitempty"`      // what an operator can do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // the earliest time at which one of the files last changed, in UTC
 }
 
 // Fetcher is the state of one 'bucket-relay fetch', as of a few seconds ago.
@@ -139,10 +145,12 @@ type Fetcher struct {
 	Failed   int    `json:"failed,omitempty"`    // remote files that could not be fetched or removed
 	NotReady int    `json:"not_ready,omitempty"` // remote files that keep changing or lack their done file
 
-	Status string     `json:"status" schema:"Condition"`
-	Reason string     `json:"reason,omitempty"` // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the problem began, in UTC, if known
+	Status string          `json:"status" schema:"Condition"`
+	Reason string          `json:"reason,omitempty"`      // why the status is not ok
+	Remedy string          `json:"remedy,omitempty"`      // what an operator can do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // when the problem began, in UTC, if known
 }
 
 // OutboxCounts are an outbox's totals since its node started.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Role is a node's role in its network.
@@ -55,12 +56,13 @@ type Status struct {
 // Standing is the worst condition among a node's spools and its network membership. Older nodes
 // omit its fields.
 type Standing struct {
-	Status string     `json:"status,omitempty" schema:"Condition"`
-	Why    string     `json:"why,omitempty"`    // why the status is not ok
-	Remedy string     `json:"remedy,omitempty"` // what an operator can do
-	Since  *time.Time `json:"since,omitempty"`  // when the status became waiting or stuck, in UTC
-	// Code identifies some kinds of problems: paused, send-window, unclaimed, dead-letters, each-blocked,
-	// fetch, retained, unregistered and webhook. Version 0.4.0 and older omit it.
+	Status string          `json:"status,omitempty" schema:"Condition"`
+	Why    string          `json:"why,omitempty"`    // why the status is not ok
+	Remedy string          `json:"remedy,omitempty"` // what an operator can do
+	Detail *message.Detail `json:"detail,omitempty"`
+	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck, in UTC
+	// Code identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes.
+	// Version 0.5.0 omits it for some problems, and older versions always do.
 	Code spool.Code `json:"reason_code,omitempty"`
 	// Source is the kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the
 	// status is ok, and by version 0.4.0 and older.

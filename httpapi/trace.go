@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // The steps of a trace, which describe a file's history and current location.
@@ -75,9 +76,11 @@ type Step struct {
 	// PossibleDuplicate reports that a delivered or received file may be at another collector too.
 	PossibleDuplicate bool `json:"possible_duplicate,omitempty"`
 
-	Reason string     `json:"reason,omitempty"` // for a delivered file, why the previous attempt failed
-	Remedy string     `json:"remedy,omitempty"` // what the operator should do
-	Next   *time.Time `json:"next,omitempty"`   // time of the next attempt
+	Reason string          `json:"reason,omitempty"`      // for a delivered file, why the previous attempt failed
+	Remedy string          `json:"remedy,omitempty"`      // what the operator should do
+	Code   spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
+	Detail *message.Detail `json:"detail,omitempty"`
+	Next   *time.Time      `json:"next,omitempty"` // time of the next attempt
 }
 
 // TracedNode describes a node that a trace queried or failed to query.

@@ -30,6 +30,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // drainTimeout limits how long Close waits for requests in flight.
@@ -173,7 +174,7 @@ func (n *Node) logWarnings(ctx context.Context) {
 	n.state.LogWarnings(n.cfg.HiddenListeners(func(host string) ([]string, error) { return net.DefaultResolver.LookupHost(ctx, host) }))
 	for _, id := range n.network.Abandoned(n.cfg.Collectors) {
 		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
-			"remedy", "configure an inbox for its cluster, or run `bucket-relay collectors rm "+n.collectorNames().Argument(string(id))+"`")
+			"remedy", n.viewer().View().Text(message.Format("configure an inbox for its cluster, or run %s", message.RunOnMember("collectors rm", message.CollectorID(id)))))
 	}
 	if warning := n.access.InsecureWarning(); warning != "" {
 		n.log.Warn("insecure", "warning", warning)

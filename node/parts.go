@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/notify"
 	"github.com/bucket-relay/bucket-relay/node/query"
@@ -107,7 +108,7 @@ func (n *Node) connectReporting() {
 	n.reporter = status.NewReporter(status.Config{
 		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
-		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, CollectorNames: n.collectorNames,
+		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, Viewer: n.viewer(),
 	})
 	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access})
 	tracer := trace.New(trace.Config{
@@ -116,8 +117,18 @@ func (n *Node) connectReporting() {
 	})
 	n.overview = query.New(query.Config{
 		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, MarkLate: n.expected.MarkLate,
-		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, CollectorNames: n.collectorNames,
+		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, Viewer: n.viewer(),
 	})
+}
+
+// viewer describes the node to the code that renders conditions.
+func (n *Node) viewer() display.Viewer {
+	place := n.cfg.Place()
+	place.Accepts = n.tunnels.Accepts
+	return display.Viewer{Place: place, Names: n.collectorNames, Table: func() fsm.Table {
+		table, _ := n.network.Table()
+		return table
+	}}
 }
 
 func (n *Node) accessConfig() access.Config {
@@ -151,7 +162,7 @@ type siteSource struct {
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
-	report := reportManaged(site.WithFormerNames(site.ReportOf(latest.Status, latest.Spools), latest.Names), s.config())
+	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
 	report.FallbackExpires = s.access.FallbackExpiry()
 	return report, latest.Outdated()
 }

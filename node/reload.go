@@ -14,8 +14,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // reloadTimeout limits how long ReloadFile waits for the result.
@@ -143,9 +145,10 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 		}
 		n.inForce.Collectors, unopened = n.inboxes.OpenAdded(n.life, stay, next.Collectors)
 	})
+	view := n.viewer().View()
 	for _, m := range moves {
 		orphans = slices.DeleteFunc(orphans, func(id fsm.CollectorID) bool { return id == m.Collector })
-		done.Left = append(done.Left, describeMove(m, next.Collectors))
+		done.Left = append(done.Left, describeMove(view, m, next.Collectors))
 	}
 	n.inForce.Uploaders = n.outboxes.Configuration()
 	done.Failed = slices.Concat(unclosed, unopened, done.Failed)
@@ -154,13 +157,8 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.saveMounts()
 	if n.cfg.Kind() != config.KindStatic {
 		for _, id := range orphans {
-			done.Left = append(done.Left, fmt.Sprintf("collector %s stays in the table, and senders queue files for it until you run `bucket-relay collectors rm %[1]s`", id))
-		}
-	}
-	names := n.collectorNames()
-	for _, lines := range [][]string{done.Left, done.Failed, done.Retried} {
-		for i, text := range lines {
-			lines[i] = names.InText(text)
+			done.Left = append(done.Left, view.Text(message.Format("collector %s stays in the table, and senders queue files for it until you run %s",
+				message.CollectorID(id), message.RunOnMember("collectors rm", message.CollectorID(id)))))
 		}
 	}
 	return done
@@ -172,8 +170,8 @@ func (n *Node) followMoves(before []string, after []config.Collector) ([]network
 }
 
 // describeMove explains what happens to the unread files of an inbox that has moved.
-func describeMove(m network.Move, collectors []config.Collector) string {
-	text := fmt.Sprintf("collector %s moved from %s to %s and keeps its queues; unread files were not moved", m.Collector, m.From, m.To)
+func describeMove(view display.View, m network.Move, collectors []config.Collector) string {
+	text := view.Text(message.Format("collector %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To))
 	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {
 		text += "; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl"
 	}

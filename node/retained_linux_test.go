@@ -21,7 +21,7 @@ func TestNodeRetainsFilesForItsOwnCollectorAndSaysSo(t *testing.T) {
 		t.Helper()
 		nodetest.Eventually(t, "the retained files", func() (bool, string) {
 			r := n.outboxes.Statuses()[0].Queues[0].Retained
-			return r.Files == files && strings.Contains(r.Unprotected, "runs on this node"), fmt.Sprintf("%+v", r)
+			return r.Files == files && strings.Contains(r.Unprotected.String(), "runs on this node"), fmt.Sprintf("%+v", r)
 		})
 	}
 	mustDrop(t, dir, "a", "content")

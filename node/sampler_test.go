@@ -39,7 +39,7 @@ func (o *countedOutbox) Statuses() []sending.Status {
 	o.reads.Add(1)
 	s := sending.Status{Name: "out", Queued: 7}
 	if o.isStuck.Load() {
-		s.Issues = []health.Issue{health.Subject{Kind: health.KindOutbox, Name: "out"}.Issue("full", spool.Stuck("the disk is full", "free space"))}
+		s.Issues = []health.Issue{health.Subject{Kind: health.KindOutbox, Name: "out"}.Issue("full", spool.Stuck("", "the disk is full", "free space"))}
 	}
 	return []sending.Status{s}
 }
@@ -132,7 +132,7 @@ type leaderless struct {
 
 func (n *leaderless) Status(*httpapi.Status) spool.Condition {
 	if n.isLost.Load() {
-		return spool.Waiting("no leader", "")
+		return spool.Waiting("", "no leader", "")
 	}
 	return spool.Condition{}
 }

@@ -2,7 +2,10 @@ package spool
 
 import (
 	"cmp"
+	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Status says whether a part of a node needs an operator. Its values appear in JSON and in metric
@@ -32,48 +35,84 @@ func (s Status) severity() int {
 	return 0
 }
 
-// Code identifies a kind of problem for programs, which must not depend on the wording of a reason. Its
-// values appear in JSON. A problem has a Code only if some program treats it specially.
-type Code string
-
-// The codes of problems.
-const (
-	CodePaused       Code = "paused"       // an operator has paused the outbox, queue or collector
-	CodeSendWindow   Code = "send-window"  // files wait for the next send window
-	CodeUnclaimed    Code = "unclaimed"    // files stay in the outbox
-	CodeDeadLetters  Code = "dead-letters" // there are dead letters, or files wait behind one
-	CodeEachBlocked  Code = "each-blocked" // `bucket-relay each` cannot process files
-	CodeFetch        Code = "fetch"        // `bucket-relay fetch` has stopped, is blocked, or fails for some files
-	CodeRetained     Code = "retained"     // files that are delivered and not processed approach or reach a limit
-	CodeUnregistered Code = "unregistered" // a collector is not in the table
-	CodeWebhook      Code = "webhook"      // notifications do not reach a webhook
-)
-
 // Condition is the health of a queue, an outbox, an inbox or a node. The code that detects a problem
 // creates the Condition, and the same value reaches the API, the page, the metrics and the log.
 // The zero value is healthy.
+//
+// Change Reason and Remedy only with SetReason and SetRemedy, which keep Detail in agreement with them.
 type Condition struct {
 	Status Status    `json:"status"`
-	Code   Code      `json:"reason_code,omitempty"` // may be empty
+	Code   Code      `json:"reason_code,omitempty"` // empty if the Condition is healthy, and often for older nodes
 	Reason string    `json:"reason,omitempty"`      // what is wrong and why
 	Remedy string    `json:"remedy,omitempty"`      // what an operator can do; required if Status is StatusStuck
 	Since  time.Time `json:"since,omitzero"`        // when the problem began; zero if the source does not know
+	// Detail is the structure of Reason and Remedy. Before [Condition.At], it is nil if they are only words.
+	// Conditions share it, so it must not be modified.
+	Detail *message.Detail `json:"detail,omitempty"`
 }
 
 // Waiting returns a Condition that ends without an operator.
-func Waiting(reason, remedy string) Condition {
-	return Condition{Status: StatusWaiting, Reason: reason, Remedy: remedy}
+func Waiting[R, M message.Source](code Code, reason R, remedy M) Condition {
+	c := Condition{Status: StatusWaiting, Code: code}
+	c.setTexts(message.Of(reason), message.Of(remedy))
+	return c
 }
 
 // Stuck returns a Condition that lasts until an operator acts.
-func Stuck(reason, remedy string) Condition {
-	return Condition{Status: StatusStuck, Reason: reason, Remedy: remedy}
+func Stuck[R, M message.Source](code Code, reason R, remedy M) Condition {
+	c := Condition{Status: StatusStuck, Code: code}
+	c.setTexts(message.Of(reason), message.Of(remedy))
+	return c
 }
 
 // WithCode returns c with the given code.
 func (c Condition) WithCode(code Code) Condition {
 	c.Code = code
 	return c
+}
+
+// ReasonText returns the reason with its structure.
+func (c Condition) ReasonText() message.Text {
+	return message.First(c.detail().Reason, message.Of(c.Reason))
+}
+
+// RemedyText returns the remedy with its structure.
+func (c Condition) RemedyText() message.Text {
+	return message.First(c.detail().Remedy, message.Of(c.Remedy))
+}
+
+// SetReason replaces the reason of one of this node's conditions. The arguments are those of [message.Format].
+func (c *Condition) SetReason(format string, args ...any) {
+	c.setTexts(message.Format(format, args...), c.RemedyText())
+}
+
+// SetRemedy is like SetReason for the remedy.
+func (c *Condition) SetRemedy(format string, args ...any) {
+	c.setTexts(c.ReasonText(), message.Format(format, args...))
+}
+
+// At returns the condition as it reads at a place. The first place must be the node that has created the condition.
+func (c Condition) At(p message.Place) Condition {
+	if c.OK() && c.Remedy == "" && c.Detail == nil {
+		return c
+	}
+	d := c.detail()
+	d.Reason, d.Remedy, d.Local = c.ReasonText(), c.RemedyText(), d.Local || c.Code.isLocal()
+	c.Reason, c.Remedy, d = p.Render(d)
+	if d.Reason.IsPlain() { // sites report over metered links
+		d.Reason = nil
+	}
+	if d.Remedy.IsPlain() && d.Remedy.String() == c.Remedy {
+		d.Remedy = nil
+	}
+	c.Detail = &d
+	return c
+}
+
+// Cause identifies the problem by its code and the subjects of its remedy. Conditions that one action ends have the
+// same cause. The result depends neither on the wording nor on the names of nodes.
+func (c Condition) Cause() string {
+	return strings.Join(append([]string{string(c.Code)}, c.detail().Remedy.SubjectIDs()...), " ")
 }
 
 // OK reports whether c is healthy.
@@ -88,4 +127,18 @@ func Worst(conditions ...Condition) Condition {
 		}
 	}
 	return worst
+}
+
+func (c Condition) detail() message.Detail {
+	if c.Detail == nil {
+		return message.Detail{}
+	}
+	return *c.Detail
+}
+
+func (c *Condition) setTexts(reason, remedy message.Text) {
+	c.Reason, c.Remedy, c.Detail = reason.String(), remedy.String(), nil
+	if !reason.IsPlain() || !remedy.IsPlain() {
+		c.Detail = &message.Detail{Reason: reason, Remedy: remedy}
+	}
 }

@@ -1,5 +1,7 @@
 package spool
 
+import "strings"
+
 // RemedyError is an error that says what an operator must do about it. A status report shows the
 // cause and the remedy separately.
 type RemedyError struct {
@@ -12,3 +14,8 @@ func (e *RemedyError) Error() string { return e.Err.Error() + "; " + e.Remedy }
 
 // Unwrap returns the cause.
 func (e *RemedyError) Unwrap() error { return e.Err }
+
+// WithoutRemedy removes what Error has appended from the message of an error that wraps e.
+func (e *RemedyError) WithoutRemedy(text string) string {
+	return strings.Replace(text, "; "+e.Remedy, "", 1)
+}

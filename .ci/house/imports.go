@@ -35,6 +35,7 @@ var allowedImports = map[string][]string{
 	"node/sendwindow":        {},
 	"node/health":            {"=spool"},
 	"node/history":           {"=spool", "=spool/disk", "=spool/outbox"},
+	"node/internal/display":  {"=httpapi", "=spool", "fsm"},
 	"node/routing":           {"spool", "fsm"},
 	"node/config":            {"node/sendwindow", "node/keyring", "node/routing", "spool", "fsm"},
 	"node/httplink":          {"node/linktest", "httpapi", "spool"},
@@ -53,10 +54,10 @@ var allowedImports = map[string][]string{
 	"node/network":           {"node/internal", "node/access", "node/config", "node/consensus", "node/datadir", "node/fleet", "node/keyring", "node/site", "httpapi", "membership", "=spool", "fsm"},
 	"node/offline":           {"node/consensus", "node/datadir", "httpapi", "spool", "fsm"},
 	"node/diskguard":         {"node/datadir", "node/health", "=spool", "spool/disk"},
-	"node/deadletter":        {"node/history", "httpapi", "spool"},
+	"node/deadletter":        {"node/internal/display", "node/history", "httpapi", "spool"},
 	"node/trace":             {"node/history", "httpapi", "spool"},
-	"node/notify":            {"node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
-	"node/query":             {"node/history", "node/network", "node/trace", "httpapi", "=spool"},
+	"node/notify":            {"node/internal/display", "node/config", "node/datadir", "node/health", "node/status", "httpapi", "=spool"},
+	"node/query":             {"node/internal/display", "node/history", "node/network", "node/trace", "httpapi", "=spool"},
 	"node/expect":            {"node/sendwindow", "node/config", "node/health", "node/history", "node/query", "httpapi", "=spool", "=spool/outbox", "fsm"}, // only a benchmark imports history
 	"node/sending": {
 		"node/sendwindow", "node/config", "node/datadir", "node/deadletter", "node/delivery", "node/health", "node/history", "node/httplink",
@@ -67,11 +68,12 @@ var allowedImports = map[string][]string{
 		"node/network", "node/trace", "node/diskguard", "httpapi", "spool", "fsm",
 	},
 	"node/status": {
-		"node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
+		"node/internal/display", "node/config", "node/delivery", "node/health", "node/history", "node/keyring", "node/network", "node/receiving",
 		"node/sending", "node/diskguard", "httpapi", "spool", "fsm",
 	},
 
 	"spool/retry":           {},
+	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
 	"spool/outbox":          {"=spool", "spool/disk"},
@@ -127,6 +129,9 @@ func badImport(area, imported string) string {
 	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
 		if ours == "spool/retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
 			return ""
+		}
+		if ours == "spool/message" && area != ours { // a part of spool.Condition
+			ours = "spool"
 		}
 		if within(ours, area) || slices.ContainsFunc(allowedImports[area], func(allowed string) bool {
 			only, exact := strings.CutPrefix(allowed, "=")

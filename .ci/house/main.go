@@ -32,7 +32,7 @@ func main() {
 	}
 }
 
-// check reads every Go file of the tree and returns the violations in file order.
+// check reads every Go and JavaScript file of the tree and returns the violations in file order.
 // It skips testdata and directories whose names begin with a dot.
 func check(tree fs.FS) ([]string, error) {
 	var findings []string
@@ -51,12 +51,17 @@ func check(tree fs.FS) ([]string, error) {
 			}
 			return fs.SkipDir
 		}
-		if d.IsDir() || !strings.HasSuffix(path, ".go") {
+		isScript := strings.HasSuffix(path, ".js")
+		if d.IsDir() || !isScript && !strings.HasSuffix(path, ".go") {
 			return nil
 		}
 		src, err := fs.ReadFile(tree, path)
 		if err != nil {
 			return err
+		}
+		if isScript {
+			findings = append(findings, checkScript(path, src)...)
+			return nil
 		}
 		found, err := checkFile(path, src)
 		findings = append(findings, found...)

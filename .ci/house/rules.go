@@ -109,6 +109,9 @@ func checkFile(file string, src []byte) ([]string, error) {
 		if text, ok := n.(*ast.BasicLit); ok && text.Value == `"BUCKET_RELAY_FULL"` && !within(file, "node/nodetest/tier") {
 			report(text.Pos(), "BUCKET_RELAY_FULL: %s", useTier)
 		}
+		if why := badWording(file, n); why != "" {
+			report(n.Pos(), "%s", why)
+		}
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
 			return true

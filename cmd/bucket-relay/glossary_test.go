@@ -47,6 +47,7 @@ var vocabularies = []vocabulary{
 	{dir: "httpapi", declarations: `^Step[A-Z]`, sections: codeSections},
 	{dir: "httpapi/link", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "node/delivery", declarations: `^code[A-Z]`, sections: codeSections},
+	{dir: "spool", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "spool/fetch", declarations: `^Outcome$`, sections: codeSections},
 	{dir: "spool/outbox", declarations: `^Code[A-Z]`, sections: codeSections},
 	{dir: "spool/each", declarations: `^(Cause|Outcome)$`, sections: codeSections},

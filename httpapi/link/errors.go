@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Outcome is what is known after an attempt that yielded no receipt. It applies only to that
@@ -173,19 +174,19 @@ func (e *Error) Cause() string {
 
 // Describe returns the failure as a sentence about the named collector, such as "collector a on
 // lyon did not respond in time".
-func (e *Error) Describe(collector string) string {
+func (e *Error) Describe(collector message.Text) message.Text {
 	switch {
 	case e.Status != 0:
 	case e.Code == CodeUnreachable && e.hasAddress():
-		return fmt.Sprintf("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)
+		return message.Format("%s is unreachable at %s (%s)", collector, e.Address, e.Detail)
 	case e.Code == CodeUnreachable:
-		return fmt.Sprintf("%s is unreachable (%s)", collector, e.Detail)
+		return message.Format("%s is unreachable (%s)", collector, e.Detail)
 	case e.Code == CodeStalled && e.Outcome == Unknown:
-		return collector + " stopped reading the request, or the link is down"
+		return message.Format("%s stopped reading the request, or the link is down", collector)
 	case e.Code == CodeStalled || e.Code == CodeNoAnswer:
-		return collector + " did not respond in time"
+		return message.Format("%s did not respond in time", collector)
 	}
-	return fmt.Sprintf("delivery to %s failed: %s", collector, e.Cause())
+	return message.Format("delivery to %s failed: %s", collector, e.Cause())
 }
 
 // hasAddress reports whether the address helps an operator. The address of a tunnel does not.

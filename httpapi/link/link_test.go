@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func TestEndpointOf(t *testing.T) {
@@ -59,7 +60,7 @@ func TestDescribeIsOneSentenceWithOneCause(t *testing.T) {
 		"delivery to collector a failed: the response was HTTP 502":     {Status: 502, Code: "http"},
 		"collector a is unreachable at 10.0.0.7:10089 (name not found)": {Code: CodeUnreachable, Detail: "name not found", Address: addr},
 	} {
-		if got := e.Describe("collector a"); got != want {
+		if got := e.Describe(message.Collector("a", "")).String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

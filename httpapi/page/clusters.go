@@ -108,7 +108,7 @@ func (s *survey) queueRows() map[string][]QueueRow {
 	byCluster := map[string][]QueueRow{}
 	for _, row := range rows {
 		if row.Unreachable != "" && row.Condition().OK() {
-			row.SetCondition(spool.Waiting(row.Unreachable, ""))
+			row.SetCondition(spool.Waiting(spool.CodeRetrying, row.Unreachable, ""))
 		}
 		byCluster[row.Cluster] = append(byCluster[row.Cluster], *row)
 	}

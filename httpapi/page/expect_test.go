@@ -19,7 +19,7 @@ func TestMissingFilesAreOneProblemForAllMembers(t *testing.T) {
 		if st.Role = httpapi.RoleVoter; i == 1 {
 			st.Role, e.State = httpapi.RoleLeader, httpapi.ExpectMissing
 		}
-		e.SetCondition(spool.Stuck("no file arrived", "check the export"))
+		e.SetCondition(spool.Stuck("", "no file arrived", "check the export"))
 		st.SetCondition(e.Condition())
 		st.Source, st.Expectations = httpapi.SourceExpect, []httpapi.Expectation{e}
 	}
@@ -40,7 +40,7 @@ func TestMissingFilesAreOneProblemForAllMembers(t *testing.T) {
 func newLateShopsNetwork() *fakeNetwork {
 	s := newShopsNetwork(5)
 	e := httpapi.Expectation{Name: "stock", Cluster: "sales", State: httpapi.ExpectMissing, Missing: []string{"shop-2", "shop-5"}, Unknown: []string{"shop-1"}}
-	e.SetCondition(spool.Stuck("no file arrived", "check the export"))
+	e.SetCondition(spool.Stuck("", "no file arrived", "check the export"))
 	s.nodes[0].Status.Expectations = []httpapi.Expectation{e}
 	return s
 }
@@ -88,7 +88,7 @@ func TestLateSiteIsNotOKInTheTotalsAndTheDiagram(t *testing.T) {
 func TestExpectationIsPendingOnlyIfNoMemberHasEvaluatedIt(t *testing.T) {
 	t.Parallel()
 	s, pending := newHealthyNetwork("n1", "n2"), httpapi.Expectation{Name: "sales", State: httpapi.ExpectPending}
-	pending.SetCondition(spool.Waiting("not checked yet", "wait"))
+	pending.SetCondition(spool.Waiting("", "not checked yet", "wait"))
 	s.nodes[0].Status.Expectations = []httpapi.Expectation{pending}
 	if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, []string{"waiting: Expected files of sales cannot be checked"}) {
 		t.Errorf("got %q", got)

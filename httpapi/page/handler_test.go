@@ -189,8 +189,8 @@ func TestUnreachableNodes(t *testing.T) {
 func TestQueueRowPassesTheWorstQueueThrough(t *testing.T) {
 	t.Parallel()
 	s := newHealthyNetwork()
-	s.addQueue(0, "images@images_b", 231, 190, spool.Waiting("backing off", ""))
-	s.addQueue(1, "images@images_b", 12, 100, spool.Stuck("rejected", "allow it"))
+	s.addQueue(0, "images@images_b", 231, 190, spool.Waiting("", "backing off", ""))
+	s.addQueue(1, "images@images_b", 12, 100, spool.Stuck("", "rejected", "allow it"))
 	s.nodes[1].Queues[0].AtLeast = true
 	var rows List[QueueRow]
 	get(t, New(Config{Network: s}), "/page/rows.json?list=queues&of=images", &rows)

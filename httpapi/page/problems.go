@@ -220,7 +220,7 @@ func ownConditions(sp httpapi.Spool) (all []spool.Condition) {
 	}
 	all = append(all, unclaimed...)
 	if sp.Each != nil && sp.Each.Blocked != "" && sp.Code != spool.CodeEachBlocked {
-		all = append(all, spool.Stuck(sp.Each.Blocked, sp.Each.Remedy))
+		all = append(all, spool.Stuck(spool.CodeEachBlocked, sp.Each.Blocked, sp.Each.Remedy))
 	}
 	for _, f := range sp.Fetchers {
 		if c := f.Condition(); !c.OK() && (sp.Code != spool.CodeFetch || c.Reason != worst.Reason) {

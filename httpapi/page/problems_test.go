@@ -51,34 +51,34 @@ func TestProblems(t *testing.T) {
 		},
 		"a node of its own": {
 			func(s *fakeNetwork) {
-				s.nodes[0].Status.SetCondition(spool.Stuck("the disk of data_dir is full", "free space"))
+				s.nodes[0].Status.SetCondition(spool.Stuck("", "the disk of data_dir is full", "free space"))
 			},
 			[]string{"stuck: Node n1 is stuck"},
 		},
 		"a failing webhook": {
 			func(s *fakeNetwork) {
 				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
-				s.nodes[0].Status.SetCondition(spool.Stuck("notify[0] fails", "check it"))
+				s.nodes[0].Status.SetCondition(spool.Stuck("", "notify[0] fails", "check it"))
 			},
 			[]string{"stuck: Node n1 is stuck"},
 		},
 		"a failing webhook behind the problem that it cannot report": {
 			func(s *fakeNetwork) {
 				s.nodes[0].Status.FailingWebhooks, s.nodes[0].Status.Warnings = 1, []string{"notify[0] fails; check it"}
-				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("", "rejected", "allow it"))
 			},
 			[]string{"stuck: Files for images on n1 are stuck", "waiting: Node n1 has a failing webhook"},
 		},
 		"an outbox behind a worse queue": {
 			func(s *fakeNetwork) {
-				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("", "rejected", "allow it"))
 				s.nodes[0].Spools[0].Rejected = []httpapi.Waiting{{Status: httpapi.StatusStuck, Reason: "the name is too long", Files: 1}}
 			},
 			[]string{"stuck: Files for images on n1 are stuck", "stuck: Outbox camera on n1 is stuck"},
 		},
 		"a stopped fetcher behind a stuck queue": {
 			func(s *fakeNetwork) {
-				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("rejected", "allow it"))
+				s.addQueue(0, "images@images_a", 1, 1, spool.Stuck("", "rejected", "allow it"))
 				s.nodes[0].Spools[0].Fetchers = []httpapi.Fetcher{{Status: httpapi.StatusOK}, {Status: httpapi.StatusStuck, Reason: "it is not running"}}
 			},
 			[]string{"stuck: Files for images on n1 are stuck", "stuck: Outbox camera on n1 is stuck"},
@@ -91,13 +91,13 @@ func TestProblems(t *testing.T) {
 		},
 		"a pool without a cluster": {
 			func(s *fakeNetwork) {
-				s.addQueue(0, "typo@", 5, 1, spool.Stuck("cluster typo has no collectors", "start one"))
+				s.addQueue(0, "typo@", 5, 1, spool.Stuck("", "cluster typo has no collectors", "start one"))
 			},
 			[]string{"stuck: Files for cluster typo are stuck"},
 		},
 		"a pause": {
 			func(s *fakeNetwork) {
-				s.addQueue(0, "images@images_a", 5, 1, spool.Waiting("paused", "resume it"))
+				s.addQueue(0, "images@images_a", 5, 1, spool.Waiting("", "paused", "resume it"))
 				for i := range 2 {
 					s.nodes[i].Status.Pauses = []httpapi.Pause{{Kind: httpapi.PauseOutbox, Name: "camera"}}
 				}
@@ -176,8 +176,8 @@ func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
 	} {
 		s := newHealthyNetwork()
 		n := &s.nodes[0]
-		n.Spools[0].SetCondition(spool.Stuck("a@b: some words", "").WithCode(c.code))
-		n.Status.SetCondition(spool.Stuck("other words", "").WithCode(c.code))
+		n.Spools[0].SetCondition(spool.Stuck(c.code, "a@b: some words", ""))
+		n.Status.SetCondition(spool.Stuck(c.code, "other words", ""))
 		n.Spools[0].Source, n.Status.Source = c.source, c.source
 		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, c.want) {
 			t.Errorf("source %s, code %q: got %q, want %q", c.source, c.code, got, c.want)

@@ -8,10 +8,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// inferCodes adds the sources and codes of conditions to the report of a node of version 0.4.0 or older,
+// InferCodes adds the sources and codes of conditions to the report of a node of version 0.4.0 or older,
 // which sends only their text. The wording of those versions is fixed. No other code of the page reads
 // the text of a condition.
-func (n *NodeReport) inferCodes() {
+func (n *NodeReport) InferCodes() {
 	st := &n.Status
 	if st.Condition().OK() || st.Source != "" {
 		return

@@ -40,13 +40,14 @@ func newHealthyNetwork(names ...string) *fakeNetwork {
 // no reachable collector.
 func newStuckNetwork(names ...string) *fakeNetwork {
 	s := newHealthyNetwork(names...)
-	rejected := spool.Stuck("cannot send 2026/a.jpg, because collector images on n3 does not accept files in subdirectories",
+	rejected := spool.Stuck("", "cannot send 2026/a.jpg, because collector images on n3 does not accept files in subdirectories",
 		"set `subdirectories: true` for that collector and reload its node")
+
 	rejected.Since = time.Now().Add(-14 * time.Minute)
 	s.addQueue(0, "images@images_b", 231, 840, rejected)
 	s.addQueue(1, "images@images_b", 12, 100, rejected)
 	s.table.Clusters["orders"].Collectors[0].Alive = false
-	s.addQueue(2, "orders@", 38, 95, spool.Waiting("no collector of cluster orders is accepting files", "if this persists, check the collectors"))
+	s.addQueue(2, "orders@", 38, 95, spool.Waiting("", "no collector of cluster orders is accepting files", "if this persists, check the collectors"))
 	for i := range s.nodes {
 		a := &s.nodes[i].Activity
 		a.Rates = slices.DeleteFunc(a.Rates, func(r httpapi.ActivityRate) bool { return r.Collector == "erp" || r.Collector == "images_b" })
@@ -82,10 +83,10 @@ func newFleetNetwork(n int) *fakeNetwork {
 		switch {
 		case i%37 == 0:
 			site.Silent, site.LastContact = true, now.Add(-time.Duration(i)*time.Minute)
-			site.SetCondition(spool.Waiting("the site has missed three heartbeats", "check the site's power and link"))
+			site.SetCondition(spool.Waiting("", "the site has missed three heartbeats", "check the site's power and link"))
 		case i == 404 || i == 512:
 			site.Backlog, site.Oldest = 3*i, new(now.Add(-5*time.Hour))
-			site.SetCondition(spool.Stuck("outbox positions: the disk is full", "free space on the disk of /srv/relay/out"))
+			site.SetCondition(spool.Stuck("", "outbox positions: the disk is full", "free space on the disk of /srv/relay/out"))
 		}
 		cluster, inbox := "orders", ""
 		switch {
@@ -196,12 +197,12 @@ func newShopsNetwork(n int) *fakeNetwork {
 		switch i {
 		case 2:
 			site.Silent, site.LastContact, site.Rights.State = true, now.Add(-3*time.Hour), httpapi.RightsPending
-			site.SetCondition(spool.Waiting("silent: no contact", "check the site's power and its link"))
+			site.SetCondition(spool.Waiting("", "silent: no contact", "check the site's power and its link"))
 		case 3:
 			site.Backlog, site.Sends[0].Queued, site.Oldest = 30, 30, new(now.Add(-time.Minute))
 		case 4:
 			site.Revoked = true
-			site.SetCondition(spool.Stuck("its token token4 was revoked", "run `bucket-relay invite shop-4 --replace` for a new device"))
+			site.SetCondition(spool.Stuck("", "its token token4 was revoked", "run `bucket-relay invite shop-4 --replace` for a new device"))
 		}
 		if site.Status == httpapi.StatusOK {
 			s.nodes[0].Activity.Senders = append(s.nodes[0].Activity.Senders, httpapi.SenderRate{Collector: "sales-0a1b", Node: site.NodeID, Site: site.Name, FilesPerS: 0.1})

@@ -38,7 +38,7 @@ func TestIdleInboxOfASiteWithoutAValidTokenIsUnreachable(t *testing.T) {
 	} {
 		s := newShopsNetwork(1)
 		change(s)
-		s.sites[0].SetCondition(spool.Stuck(why, "invite it"))
+		s.sites[0].SetCondition(spool.Stuck("", why, "invite it"))
 		v := viewOf(t, s, `filter="prices"`)
 		if lane := v.Flow.Lanes[0]; lane.Reachable != 0 || lane.Status != statusDown || lane.To[0].Status != statusDown || !strings.Contains(lane.To[0].Reason, why) {
 			t.Errorf("%s: %+v", why, lane)
@@ -104,7 +104,7 @@ func TestBroadcastCountsAsOneQueuedFile(t *testing.T) {
 	prices.Mode = fsm.ModeAll
 	s.table.Clusters["prices"] = prices
 	for _, c := range prices.Collectors {
-		s.addQueue(2, httpapi.QueueName("prices", c.ID), 1, 1, spool.Stuck("rejected", "allow it"))
+		s.addQueue(2, httpapi.QueueName("prices", c.ID), 1, 1, spool.Stuck("", "rejected", "allow it"))
 	}
 	for _, others := range []int{0, 7} { // files for a second cluster
 		s.addQueue(2, "orders@erp", others, 1, spool.Condition{Status: spool.StatusOK})

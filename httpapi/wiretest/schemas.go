@@ -16,8 +16,8 @@ import (
 )
 
 // GenerateSchemas returns the OpenAPI schemas of the roots, which are structs, and of all structs
-// that they contain. The result is YAML for components/schemas, sorted by name. dir is the source
-// directory of the types.
+// that they contain. The result is YAML for components/schemas, sorted by name. dirs are the source
+// directories of the types.
 //
 // A schema has the name of its Go type, unless names maps that name to another. A string type that
 // is in names becomes a reference to a schema that the document must define itself.
@@ -31,10 +31,12 @@ import (
 //
 // The first paragraph of a type's or field's comment becomes its description, with JSON names in
 // place of field names. Later paragraphs are only for Go programmers.
-func GenerateSchemas(dir string, names map[string]string, roots ...any) (string, error) {
+func GenerateSchemas(dirs []string, names map[string]string, roots ...any) (string, error) {
 	g := generator{names: names, comments: map[string]string{}, jsonNames: map[string]string{}, schemas: map[string]string{}}
-	if err := g.readSource(dir); err != nil {
-		return "", err
+	for _, dir := range dirs {
+		if err := g.readSource(dir); err != nil {
+			return "", err
+		}
 	}
 	for _, root := range roots {
 		if _, err := g.typeKeywords(reflect.TypeOf(root)); err != nil {

@@ -138,7 +138,7 @@ func DefaultDataDir(env func(string) string, uid int) string {
 		return list[0]
 	}
 	if uid == 0 {
-		return "/var/lib/bucket-relay"
+		return serviceDataDir
 	}
 	return absolute("", filepath.Join(homeDir(env), ".local", "state", "bucket-relay"))
 }

@@ -3,12 +3,13 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Problem is one error or warning in a configuration, with its remedy.
@@ -92,15 +93,7 @@ func escapeControls(text string) string {
 }
 
 // ShellWord quotes a path for a command in a remedy, if a shell would otherwise interpret it.
-func ShellWord(path string) string {
-	isSpecial := func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@,", r)
-	}
-	if !strings.ContainsFunc(path, isSpecial) || runtime.GOOS == "windows" {
-		return path
-	}
-	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
-}
+func ShellWord(path string) string { return message.ShellWord(path) }
 
 // sorted sorts the problems in place. The problems of the file given as the argument come first,
 // then those of other files, and then flags and environment variables, which have no lines.

@@ -104,7 +104,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 		return // loadToken has reported it
 	}
 	if time.Now().After(token.Expires) {
-		ps.add(c.at("network.token_file"), c.TokenRemedies().Rejected(), "token %s expired on %s, so members reject this node",
+		ps.add(c.at("network.token_file"), c.TokenRemedies().Rejected().String(), "token %s expired on %s, so members reject this node",
 			token.ID, token.Expires.Format(time.DateOnly))
 	}
 	for i, u := range c.Uploaders {
@@ -129,7 +129,7 @@ func (c Config) tokenWarnings(ps *Problems) {
 // remedyScope says how to get a token with another scope. flag is the flag of 'token new' that adds it.
 func (c Config) remedyScope(flag string, cluster fsm.ClusterName) string {
 	if remedies := c.TokenRemedies(); remedies.Site != "" {
-		return "correct the cluster, or " + remedies.Scope(flag, cluster)
+		return "correct the cluster, or " + remedies.Scope(flag, cluster).String()
 	}
 	return fmt.Sprintf("correct the cluster, or run 'bucket-relay token new %s %s' on a member with the other scopes that this node needs, "+
 		"save the token in network.token_file and reload", flag, cluster)

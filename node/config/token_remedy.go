@@ -1,10 +1,9 @@
 package config
 
 import (
-	"fmt"
-
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // TokenRemedies gives the next step for a problem with a client node's own token. An invited site is managed
@@ -24,26 +23,27 @@ func (c Config) TokenRemedies() TokenRemedies {
 
 // Rejected is the remedy for a token that is revoked, has expired, or was signed by a removed network key.
 // A replaced device also has a revoked token, and another invitation would lock out its successor.
-func (r TokenRemedies) Rejected() string {
+func (r TokenRemedies) Rejected() message.Text {
 	if r.Site == "" {
 		return r.NewToken()
 	}
-	return "if another device has replaced this one, stop this node; otherwise " + r.NewToken()
+	return message.Format("if another device has replaced this one, stop %s; otherwise %s", message.ThisNode(), r.NewToken())
 }
 
 // NewToken says how to get a token in place of the node's current token.
-func (r TokenRemedies) NewToken() string {
+func (r TokenRemedies) NewToken() message.Text {
 	if r.Site == "" {
-		return "put a token from `bucket-relay token new` in network.token_file, with every scope that this node needs, and reload"
+		return message.Format("put a token from %s in network.token_file of %s, with every scope that the node needs, and reload",
+			message.RunOnMember("token new"), message.ThisNode())
 	}
-	return fmt.Sprintf("run `bucket-relay invite %s --replace` on a member; its output says how to install the invitation", r.Site)
+	return message.Format("run %s; its output says how to install the invitation", message.RunOnMember("invite", message.Site(r.Site)).With("--replace"))
 }
 
 // Scope is the remedy for a token that does not permit a cluster. flag is --send or --collect.
-func (r TokenRemedies) Scope(flag string, cluster fsm.ClusterName) string {
+func (r TokenRemedies) Scope(flag string, cluster fsm.ClusterName) message.Text {
 	if r.Site == "" {
-		return fmt.Sprintf("on a member, create a token with `bucket-relay token new %s %s` and the other scopes that this node needs, "+
-			"put it in network.token_file and reload", flag, cluster)
+		return message.Format("create a token with %s and the other scopes that %s needs, put it in network.token_file there and reload",
+			message.RunOnMember("token new").With(flag, message.Cluster(cluster)), message.ThisNode())
 	}
-	return fmt.Sprintf("run `bucket-relay sites set %s %s %s` on a member", r.Site, flag, cluster)
+	return message.Format("run %s", message.RunOnMember("sites set", message.Site(r.Site)).With(flag, message.Cluster(cluster)))
 }

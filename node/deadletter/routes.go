@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 )
 
 // Handlers returns the handlers of the admin API for dead letters.
@@ -34,10 +35,11 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 		return httpapi.OrUnavailable(err)
 	}
 	if list.Time = now; len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
-		names := l.cfg.CollectorNames()
+		view := display.Viewer{Names: l.cfg.CollectorNames}.View()
+		names := view.Names()
 		for i := range list.Dead {
 			d := &list.Dead[i]
-			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), names.InText(d.Reason)
+			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), view.Stored(d.Reason)
 			if d.Cluster == "" && d.Collector == "" { // in an inbox, which has the id of its collector
 				d.CollectorName = names.Name(d.Spool)
 			}

@@ -3,14 +3,15 @@ package delivery
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -28,12 +29,12 @@ type diagnosis struct {
 func (d diagnosis) condition() spool.Condition {
 	c := d.withRetained(d.sending())
 	if c.Status == spool.StatusWaiting && c.Remedy == "" {
-		c.Remedy = fmt.Sprintf("if this persists, check %s and the network path to it", d.collector())
+		c.SetRemedy("if this persists, check %s and the network path to it", d.collector())
 	}
 	if d.holdsFilesInDoubt() {
-		c.Reason += "; files that the collector may have published do not fail over (failover_after: never)"
+		c.SetReason("%s; files that the collector may have published do not fail over (failover_after: never)", c.ReasonText())
 		if c.Status == spool.StatusWaiting {
-			c.Remedy = fmt.Sprintf("restore %s, or accept possible duplicates and run `bucket-relay queue move %s --to COLLECTOR`", d.collector(), d.q.name)
+			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("COLLECTOR")))
 		}
 	}
 	if c.Status == spool.StatusStuck {
@@ -62,15 +63,15 @@ func (d diagnosis) sending() spool.Condition {
 		return healthy
 	}
 	if n, _ := q.dir.pendingRemovals(); n > 0 {
-		return spool.Waiting("cannot remove delivered files yet, because a process has them open for writing",
-			fmt.Sprintf("if this persists, stop the process that has files open in %s", q.u.outbox))
+		return spool.Waiting(spool.CodeStillOpen, "cannot remove delivered files yet, because a process has them open for writing",
+			message.Format("if this persists, stop the process that has files open in %s", q.u.outbox.Text()))
 	}
 	if f, _, ok := q.schedule.FirstDelayed(); ok {
 		files := "1 file"
 		if n := q.schedule.NumDelayed(); n > 1 {
-			files = fmt.Sprintf("%d files", n)
+			files = strconv.Itoa(n) + " files"
 		}
-		return spool.Waiting(fmt.Sprintf("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), "")
+		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), "")
 	}
 	return healthy
 }
@@ -82,8 +83,8 @@ func (d diagnosis) unlisted() spool.Condition {
 	if d.files == 0 {
 		return spool.Condition{Status: spool.StatusOK, Reason: "the collector is no longer registered"}
 	}
-	c := spool.Stuck(fmt.Sprintf("%s is not registered in cluster %s", d.collector(), q.cluster),
-		fmt.Sprintf("the files are kept; start a collector in cluster %s", q.cluster))
+	c := spool.Stuck(spool.CodeStranded, message.Format("%s is not registered in cluster %s", d.collector(), q.cluster),
+		message.Format("the files are kept; start a collector in cluster %s", message.Cluster(q.cluster)))
 	c.Since = q.collector.unlistedSince
 	return c
 }
@@ -92,48 +93,47 @@ func (d diagnosis) unlisted() spool.Condition {
 // not authorized to receive them.
 func (d diagnosis) failing() spool.Condition {
 	q := d.q
-	c := spool.Condition{Status: spool.StatusWaiting, Reason: d.failure(), Since: q.schedule.Health().Since}
+	c := spool.Waiting(spool.CodeRetrying, d.failure(), "")
+	c.Since = q.schedule.Health().Since
 	switch q.collector.failureCode() {
 	case link.CodePlainOnly:
-		c.Remedy = fmt.Sprintf("configure a token on the node of collector %s; for a Node.js collector, add its address to plain_from on this node and reload", q.id)
+		c.Code = spool.CodeToken
+		c.SetRemedy("configure a token on the node of %s; for a Node.js collector, add its address to plain_from on %s and reload", message.Collector(q.id, ""), message.ThisNode())
 	case link.CodeTokenOver:
-		c.Remedy = "follow the remedy that `bucket-relay sites --problems` shows on a member; the queued files are kept"
+		c.Code = spool.CodeToken
+		c.SetRemedy("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
+	case codeWrongCollector:
+		c.SetRemedy("%s", wrongCollectorRemedy(q.id))
 	}
-	if c.Remedy != "" && d.files > 0 {
+	if c.Code == spool.CodeToken && d.files > 0 {
 		c.Status = spool.StatusStuck
-	}
-	if q.collector.failureCode() == codeWrongCollector {
-		c.Remedy = remedyWrongCollector
 	}
 	return c
 }
 
 // Another collector responds at the address in the table. That is brief unless the node cannot update its table.
-const (
-	codeWrongCollector   = "wrong-collector"
-	remedyWrongCollector = "if this persists, run `bucket-relay status` on this node and on the collector's node, and follow the remedy; the files are kept"
-)
+const codeWrongCollector = "wrong-collector"
+
+func wrongCollectorRemedy(id fsm.CollectorID) message.Text {
+	return message.Format("if this persists, run %s, then %s, and follow the remedy; the files are kept",
+		message.Run("status"), message.RunAtCollector(id, "status"))
+}
 
 // failure describes the collector's last failure.
-func (d diagnosis) failure() string {
+func (d diagnosis) failure() message.Text {
 	e := d.q.collector.failure
 	if e.Code == codeGossip {
-		return fmt.Sprintf("%s is unreachable (%s)", d.collector(), e.Detail)
+		return message.Format("%s is unreachable (%s)", d.collector(), e.Detail)
 	}
 	return e.Describe(d.collector())
 }
 
 // collector names the queue's collector, and its node if the name is known.
-func (d diagnosis) collector() string {
-	return describeCollector(d.q.id, d.q.nodeNameLocked())
-}
+func (d diagnosis) collector() message.Text { return message.Collector(d.q.id, d.q.nodeNameLocked()) }
 
-func describeCollector(id fsm.CollectorID, nodeName string) string {
-	text := "collector " + string(id)
-	if nodeName != "" {
-		text += " on " + nodeName
-	}
-	return text
+// command returns a command whose argument is the queue.
+func (d diagnosis) command(name string) message.Command {
+	return message.Run(name, message.Queue(d.q.name))
 }
 
 // holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
@@ -156,7 +156,7 @@ func (d diagnosis) stuckFiles() spool.Condition {
 	q := d.q
 	if q.dir != nil {
 		if fault := q.dir.fault(); fault != "" {
-			return spool.Stuck(fault, diskRemedy(q.u.outbox))
+			return spool.Stuck(spool.CodeDisk, fault, diskRemedy(q.u.outbox))
 		}
 	}
 	for f := range q.schedule.Delayed() {
@@ -171,22 +171,23 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 	q := d.q
 	switch f.code {
 	case codeUnreadable:
-		remedy := fmt.Sprintf("give the node's user read access to the file, which is in the .relay directory of %s", q.u.outbox)
+		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", spool.UserName(), q.u.outbox.Text())
 		if errors.Is(f.readErr, syscall.EMFILE) {
-			remedy = intake.RemedyOpenFiles
+			remedy = message.Of(intake.RemedyOpenFiles)
 		}
-		return spool.Stuck(fmt.Sprintf("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
+		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:
-		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
-			"upgrade the node of that collector; the files are then delivered within a minute")
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
+			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector()))
 	case link.CodeLegacyName:
-		remedy := "replace that collector with a bucket-relay node"
+		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
 		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order
-			remedy += ", or stop this node, run `bucket-relay queue unpack` and give the files shorter names"
+			remedy = message.Format("%s, or stop %s, run %s as user %s and give the files shorter names",
+				remedy, message.ThisNode(), message.Run("queue unpack", message.Path(q.u.outbox.Dir())), spool.UserName())
 		}
-		return spool.Stuck(fmt.Sprintf("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoSubdirectories:
-		return spool.Stuck(fmt.Sprintf("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
+		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
 			"set `subdirectories: true` for that collector and reload its node; an older version must be upgraded first, "+
 				"and a Node.js collector does not support subdirectories")
 	}
@@ -198,24 +199,25 @@ func poolCondition(p *pool, depth outbox.Depth) spool.Condition {
 	r, period, now := &p.u.router, p.u.period.Load(), time.Now()
 	switch {
 	case p.fault != nil:
-		return spool.Stuck("cannot distribute files to the collectors: "+p.fault.Error(), diskRemedy(p.u.outbox))
+		return spool.Stuck(spool.CodeDisk, "cannot distribute files to the collectors: "+p.fault.Error(), diskRemedy(p.u.outbox))
 	case depth.Files == 0:
 		return healthy
 	case !r.pauseOf(p.cluster, "").OK():
 		return r.pauseOf(p.cluster, "")
 	case len(r.members[p.cluster]) == 0:
-		return spool.Stuck(fmt.Sprintf("cluster %s has no collectors", p.cluster),
-			fmt.Sprintf("start a collector in that cluster, or move the files to another cluster with `bucket-relay queue move %s --to CLUSTER@`", p.files.Name()))
+		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no collectors", p.cluster),
+			message.Format("start a collector in that cluster, or move the files to another cluster with %s",
+				message.Run("queue move", message.Queue(p.files.Name())).With("--to", message.Choice("CLUSTER@"))))
 	case period.closed && !p.files.HasUrgent():
 		return period.condition(p.u.cfg.SendWindow)
 	case !slices.ContainsFunc(r.members[p.cluster], func(q *queue) bool { return q.available(now) }):
-		return spool.Waiting(fmt.Sprintf("no collector of cluster %s is accepting files", p.cluster),
-			fmt.Sprintf("if this persists, check the collectors of cluster %s and their nodes", p.cluster))
+		return spool.Waiting(spool.CodeRetrying, message.Format("no collector of cluster %s is accepting files", p.cluster),
+			message.Format("if this persists, check the collectors of cluster %s and their nodes", message.Cluster(p.cluster)))
 	}
 	return healthy
 }
 
 // diskRemedy returns the remedy for files that cannot be claimed, moved or removed.
-func diskRemedy(ob *outbox.Outbox) string {
-	return fmt.Sprintf("check that the disk of %s is mounted, has free space and is writable by the node's user", ob)
+func diskRemedy(ob *outbox.Outbox) message.Text {
+	return message.Format("check that the disk of %s is mounted, has free space and is writable by user %s", ob.Text(), spool.UserName())
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -98,7 +99,9 @@ func (h *holder) isLiveStandIn() bool {
 }
 
 // name names the collector for an operator.
-func (h *holder) name() string { return describeCollector(h.to.id, h.from.u.nodeName(h.target.node)) }
+func (h *holder) name() message.Text {
+	return message.Collector(h.to.id, h.from.u.nodeName(h.target.node))
+}
 
 func (h *holder) idOf(f *retainedFile) spool.ID { return h.from.dir.files.IDOf(&f.RetainedFile) }
 

@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -125,10 +125,11 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 	case c.OK():
 		return c
 	}
-	c.Reason += fmt.Sprintf("; the ordered queue waits with %s in front", first.item.Name)
+	c.SetReason("%s; the ordered queue waits with %s in front", c.ReasonText(), first.item.Name)
 	if q.collector.listed && !q.schedule.Health().OK() && c.Status == spool.StatusWaiting && !routing.IsAll(q.collector.mode) {
-		c.Remedy = fmt.Sprintf("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
-			"run `bucket-relay drain %s` (in a static network, remove it from the static file) and `bucket-relay queue move %s`", d.collector(), q.id, q.name)
+		c.SetRemedy("restore %s, because ordered files do not fail over; to give up the order of its unread files instead, "+
+			"run %s (in a static network, remove it from the static file) and %s",
+			d.collector(), message.RunOnMember("drain", message.CollectorID(q.id)), d.command("queue move"))
 	}
 	return c
 }
@@ -137,17 +138,18 @@ func (d diagnosis) inOrder(c spool.Condition) spool.Condition {
 func (d diagnosis) blocked(first *file) spool.Condition {
 	c := d.stuckFile(first)
 	if c.OK() {
-		c = spool.Stuck(fmt.Sprintf("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the collector, and the file is retried")
+		c = spool.Stuck(spool.CodeBlocked, message.Format("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the collector, and the file is retried")
 	}
 	if first.code == outbox.CodeCorrupt {
-		c = spool.Stuck(first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+
+		c = spool.Stuck(spool.CodeBlocked, first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+
 			"(to send the file unchanged, run touch on it)", first.item.Path()))
 	}
 	if first.code == outbox.CodeDiffers {
-		c = spool.Stuck(first.reason, fmt.Sprintf("restore the delivered content of %s and the file is sent in its position", first.item.Path()))
+		c = spool.Stuck(spool.CodeBlocked, first.reason, fmt.Sprintf("restore the delivered content of %s and the file is sent in its position", first.item.Path()))
 	}
-	c.Reason = fmt.Sprintf("%s blocks the ordered queue: %s", first.item.Name, c.Reason)
-	c.Remedy += fmt.Sprintf("; or run `bucket-relay queue skip %s`, which makes the file a dead letter and sends the later files without it", d.q.name)
+	c.Code = spool.CodeBlocked
+	c.SetReason("%s blocks the ordered queue: %s", first.item.Name, c.ReasonText())
+	c.SetRemedy("%s; or run %s, which makes the file a dead letter and sends the later files without it", c.RemedyText(), d.command("queue skip"))
 	return c
 }
 
@@ -155,8 +157,8 @@ func (d diagnosis) blocked(first *file) spool.Condition {
 // that of the queue, which applies to all its files and names the first.
 func (q *queue) fileStatusInOrderLocked(s FileStatus, id spool.ID) FileStatus {
 	first, ok := q.firstLocked()
-	if ok && first.item.ID != id && s.Condition.OK() {
-		s.Condition.Reason = cmp.Or(s.Condition.Reason, fmt.Sprintf("the ordered queue is sending %s first", first.item.Name))
+	if ok && first.item.ID != id && s.Condition.OK() && s.Condition.Reason == "" {
+		s.Condition.SetReason("the ordered queue is sending %s first", first.item.Name)
 	}
 	if _, until, isDelayed := q.schedule.FirstDelayed(); isDelayed {
 		s.NextAttempt = until

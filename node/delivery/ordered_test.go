@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -87,7 +88,7 @@ func TestRejectedFileBlocksAnOrderedQueueUntilItIsAccepted(t *testing.T) {
 			!strings.Contains(c.Reason, "injected by the test") || !strings.Contains(c.Remedy, "queue skip c@a") {
 			t.Errorf("got %+v", s)
 		}
-		if c := b.up.FileStatus("c@a", spool.ID{Seq: 1}).Condition; c != s.Condition {
+		if c := b.up.FileStatus("c@a", spool.ID{Seq: 1}).Condition; !reflect.DeepEqual(c, s.Condition) {
 			t.Errorf("a later file has the condition %+v", c)
 		}
 		if n := s.Totals.Failures[link.CodeBehind]; n > 0 || len(b.dead()) > 0 {

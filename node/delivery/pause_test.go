@@ -18,7 +18,7 @@ func TestPausedCollectorGetsNothing(t *testing.T) {
 			paused := b.r
 			paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 				if id == "a" {
-					return spool.Waiting("paused", "")
+					return spool.Waiting("", "paused", "")
 				}
 				return spool.Condition{}
 			}
@@ -48,7 +48,7 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
 		b.start()
 		paused := b.r
-		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }
 		b.up.SetRoutes(paused)
 		files := numbered("f", 50)
 		b.drop(files...)
@@ -58,7 +58,7 @@ func TestPausedClusterKeepsItsFiles(t *testing.T) {
 		}
 		paused.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
 			if id == "" {
-				return spool.Waiting("paused", "")
+				return spool.Waiting("", "paused", "")
 			}
 			return spool.Condition{}
 		}

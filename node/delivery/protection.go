@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // A retained file survives the loss of a machine only if its sender and its collector are on different machines.
@@ -38,28 +40,32 @@ func (q *queue) receipts() receiptKind {
 }
 
 // unprotected returns [Retained.Unprotected] for a queue. It is empty until the collector has issued a receipt.
-func (r *router) unprotected(q *queue) string {
+func (r *router) unprotected(q *queue) message.Text {
 	kind := q.receipts()
 	if kind == noReceipt || kind == finalReceipt && !slices.ContainsFunc(r.members[q.cluster], func(other *queue) bool { return other.receipts() == retainingReceipt }) {
-		return ""
+		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	name := diagnosis{q: q}.collector()
 	switch {
 	case !q.collector.listed:
-		return ""
+		return nil
 	case q.collector.legacy:
-		return name + " runs bucket-relay for Node.js, which does not acknowledge processed files"
+		return message.Format("%s runs bucket-relay for Node.js, which does not acknowledge processed files", name)
 	case kind == finalReceipt:
-		return name + " does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, " +
-			"or for a site run `bucket-relay sites set SITE --collect " + string(q.cluster) + ",processed` on a member; its node needs release 0.5.0"
+		site := message.Choice("SITE")
+		if node := q.nodeNameLocked(); node != "" {
+			site = message.Site(node)
+		}
+		return message.Format("%s does not acknowledge processed files, unlike other collectors of its cluster; set `acknowledge: processed` for it, "+
+			"or for a site run %s; its node needs release 0.5.0", name, message.RunOnMember("sites set", site).With("--collect", message.Word(string(q.cluster)+",processed")))
 	case q.u.cfg.MaxAge > 0:
-		return "the outbox has max_age, so it deletes each file at its receipt"
+		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
 	case r.RetainingHere[q.id]:
-		return name + " runs on this node, so both copies of a file are on one machine"
+		return message.Format("%s runs on this node, so both copies of a file are on one machine", name)
 	case q.u.isOwnAddress(q.collector.endpoint.Address):
-		return name + " runs on this machine, so both copies of a file are on one machine"
+		return message.Format("%s runs on this machine, so both copies of a file are on one machine", name)
 	}
-	return ""
+	return nil
 }

@@ -21,7 +21,7 @@ func TestModeOnePrefersACollectorOnAnotherNode(t *testing.T) {
 		b.change("b", func(in *fakeInbox) { in.down = true })
 		b.deliver("while-b-is-down")
 		b.wantPublished("a", "while-b-is-down")
-		if text := b.status("a").Retained.Unprotected; !strings.Contains(text, "runs on this node") {
+		if text := b.status("a").Retained.Unprotected.String(); !strings.Contains(text, "runs on this node") {
 			t.Errorf("unprotected: %q", text)
 		}
 
@@ -47,7 +47,7 @@ func TestUnprotectedFilesAreExplained(t *testing.T) {
 			prepare(b)
 			b.start()
 			b.deliver("f1")
-			if got := b.status("192.0.2.1").Retained.Unprotected; !strings.Contains(got, want) || want == "" && got != "" {
+			if got := b.status("192.0.2.1").Retained.Unprotected.String(); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("unprotected: %q, want %q", got, want)
 			}
 			if b.cfg.MaxAge > 0 {

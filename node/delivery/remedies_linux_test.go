@@ -266,7 +266,7 @@ func TestMoveGivesASharedFileOfAnUnorderedOutboxToItsOwnClusterOnly(t *testing.T
 	synctest.Test(t, func(t *testing.T) {
 		b := newAuditFixture(t, false, cluster("c", fsm.ModeKey, "a"))
 		b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition { // a paused queue does not fail over
-			return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("paused", "")}[id]
+			return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("", "paused", "")}[id]
 		}
 		b.start()
 		b.complete(mixed...)
@@ -315,7 +315,7 @@ func TestRepeatedMoveKeepsTheOrderAfterADiskErrorAtAnyStep(t *testing.T) {
 			b.start()
 			b.complete(names...)
 			b.r = Routes{Rules: withAudit(), Table: tableOf(cluster("c", fsm.ModeAll, "b"), cluster("audit", fsm.ModeAll, "z")),
-				Paused: func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }}
+				Paused: func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }}
 			b.up.SetRoutes(b.r)
 			b.advance(time.Second)
 			sim.FailAt(step, syscall.EIO)
@@ -362,7 +362,7 @@ func TestOrderedQueueIsNotUnpackedForANodeJSCollector(t *testing.T) {
 		b.start()
 		b.complete("1")
 		b.advance(time.Minute)
-		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace that collector") || strings.Contains(remedy, "unpack") {
+		if remedy := b.status("a").Condition.Remedy; !strings.Contains(remedy, "replace collector a") || strings.Contains(remedy, "unpack") {
 			t.Errorf("got the remedy %q", remedy)
 		}
 	})
@@ -377,7 +377,7 @@ func TestMoveGivesACopyToItsOwnClusterOnly(t *testing.T) {
 					sim.FailWhen(func(op disktest.Op) error { return map[string]error{lacking: syscall.EOPNOTSUPP}[op.Kind] })
 					b.openDir = sim.Open
 					b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
-						return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("paused", "")}[id]
+						return map[fsm.CollectorID]spool.Condition{"a": spool.Waiting("", "paused", "")}[id]
 					}
 					b.start()
 					b.complete(mixed...)

@@ -178,7 +178,7 @@ func TestRepairAppliesToEveryQueueOfASharedFile(t *testing.T) {
 				b.stop()
 				rewrite(t, path, "corrupt", 0)
 				b.r.Paused = func(_ fsm.ClusterName, id fsm.CollectorID) spool.Condition {
-					return map[fsm.CollectorID]spool.Condition{"z": spool.Waiting("paused", "")}[id]
+					return map[fsm.CollectorID]spool.Condition{"z": spool.Waiting("", "paused", "")}[id]
 				}
 				b.net.setResponder(nil)
 				b.start()

@@ -1,15 +1,15 @@
 package delivery
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -22,7 +22,6 @@ const (
 // statusLocked describes the retained files. It does not set Unprotected.
 func (rt *retention) statusLocked() Retained {
 	s := Retained{LastFinished: rt.lastFinished, Processed: rt.processed, Discarded: rt.discarded}
-	var standIns []string
 	for _, h := range rt.holders {
 		if len(h.files) == 0 {
 			continue
@@ -33,14 +32,17 @@ func (rt *retention) statusLocked() Retained {
 			s.Oldest, s.Holder, s.HolderNode = since, h.to.id, rt.q.u.nodeName(h.target.node)
 		}
 		if h.to != rt.q {
-			s.AtStandIns, standIns = s.AtStandIns+len(h.files), append(standIns, h.name())
+			if s.AtStandIns += len(h.files); s.StandIns == nil {
+				s.StandIns = h.name()
+			} else {
+				s.StandIns = message.Format("%s and %s", s.StandIns, h.name())
+			}
 		}
 		if h.failed > 0 && s.FailedName == "" {
 			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
 			s.FailedName, s.FailedReason = files.ItemOf(&f.RetainedFile).Name, f.state().Reason
 		}
 	}
-	s.StandIns = strings.Join(standIns, " and ")
 	return s
 }
 
@@ -86,9 +88,9 @@ func (d diagnosis) withRetained(c spool.Condition) spool.Condition {
 // keepsRoutingKeys describes a draining collector that still gets the new files of an ordered outbox. Another
 // collector's consumer could otherwise process them before the retained files.
 func (d diagnosis) keepsRoutingKeys() spool.Condition {
-	return spool.Waiting(fmt.Sprintf("%s is draining, but still receives new files, because the outbox is ordered and earlier files are not processed yet", d.collector()),
-		fmt.Sprintf("stop adding files to the outbox until the queue retains none; or run `bucket-relay queue move %s`, "+
-			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.q.name))
+	return spool.Waiting(spool.CodeDraining, message.Format("%s is draining, but still receives new files, because the outbox is ordered and earlier files are not processed yet", d.collector()),
+		message.Format("stop adding files to the outbox until the queue retains none; or run %s, "+
+			"which also gives the retained files to the other collectors, flagged as possible duplicates", d.command("queue move")))
 }
 
 // condition reports queries that keep failing, a collector that keeps losing its files, and files that are not durable.
@@ -96,24 +98,24 @@ func (h *holder) condition() spool.Condition {
 	var c spool.Condition
 	switch e := h.failure; {
 	case h.failures >= reportedFailures:
-		c = spool.Waiting(fmt.Sprintf("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
-			fmt.Sprintf("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name()))
+		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
+			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name()))
 		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
-			c.Status, c.Remedy = spool.StatusStuck, "remove that cause; the files are kept until the collector responds"
+			c.Status = spool.StatusStuck
+			c.SetRemedy("remove that cause; the files are kept until %s responds", h.name())
 		} else if e.Code == codeWrongCollector {
-			c.Remedy = remedyWrongCollector
+			c.SetRemedy("%s", wrongCollectorRemedy(h.to.id))
 		}
 	case h.recoveries >= reportedFailures && len(h.files)+h.from.dir.files.Delivered().Released > 0:
-		c = spool.Waiting(fmt.Sprintf("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
+		c = spool.Waiting(spool.CodeRetained, message.Format("%s repeatedly has no record of files that it has received, so they are sent again", h.name()),
 			"check that its inbox is on a persistent disk, and that only one collector responds at its address")
 	case !h.unstoredSince().IsZero():
-		c = spool.Waiting("retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
-			diskRemedy(h.from.u.outbox)+"; this warning ends when the files are processed")
+		c = spool.Waiting(spool.CodeRetained, "retained files may not survive a power cut, because they or their receipts could not be synced: "+disk.RootCauseText(h.unstored.err),
+			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.from.u.outbox)))
 		c.Since = h.unstored.since
 	default:
 		return healthy
 	}
-	c.Code = spool.CodeRetained
 	return c
 }
 
@@ -121,13 +123,20 @@ func (h *holder) condition() spool.Condition {
 func (d diagnosis) full() spool.Condition {
 	rt := &d.q.retention
 	h := slices.MaxFunc(rt.holders, func(a, b *holder) int { return len(a.files) - len(b.files) })
-	c := spool.Waiting(fmt.Sprintf("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
-		fmt.Sprintf("start or repair the consumer of the inbox of %s; if that inbox is never emptied, remove `acknowledge: processed` from the collector and reload its node", h.name()))
+	c := spool.Waiting(spool.CodeRetained, message.Format("the queue sends no more files, because it retains its limit of %d files until the consumer of %s has processed them", rt.limit, h.name()),
+		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, remove `acknowledge: processed` from the collector and reload its node", h.name()))
 	if h.failed > 0 && (h.failed+h.behind > len(h.files)/2 || d.q.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed) {
-		c.Remedy = fmt.Sprintf("the consumer of %s has failed to process files; retry or remove the dead letters of its inbox with `bucket-relay dead retry` or `bucket-relay dead rm`", h.name())
+		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
 	}
-	if c.Code = spool.CodeRetained; time.Since(rt.lastFinished) >= fullStuckAfter {
+	if time.Since(rt.lastFinished) >= fullStuckAfter {
 		c.Status = spool.StatusStuck
 	}
 	return c
+}
+
+// FailedRemedy returns the remedy for retained files that are dead letters at a collector.
+func FailedRemedy(at fsm.CollectorID) message.Text {
+	id := message.Choice("ID")
+	return message.Format("run %s; %s processes a file again, and %s discards it",
+		message.RunAtCollector(at, "dead ls"), message.RunAtCollector(at, "dead retry", id), message.RunAtCollector(at, "dead rm", id).With("--yes"))
 }

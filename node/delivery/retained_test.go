@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -67,7 +68,7 @@ func TestFinalReceiptCausesNoQuery(t *testing.T) {
 		b.deliver("f1")
 		b.wantEmpty()
 		b.advance(time.Hour)
-		if n, s := b.inbox("a").queries, b.status("a"); n != 0 || s.Retained != (Retained{}) {
+		if n, s := b.inbox("a").queries, b.status("a"); n != 0 || !reflect.DeepEqual(s.Retained, Retained{}) {
 			t.Errorf("%d queries and status %+v", n, s.Retained)
 		}
 	})
@@ -313,7 +314,7 @@ func TestQueriesObeyPauses(t *testing.T) {
 		b.start()
 		b.deliver("f1")
 		paused := b.r
-		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }
 		b.up.SetRoutes(paused)
 		b.consume("a", spool.ProcessingDone)
 		b.advance(time.Hour)

@@ -204,16 +204,16 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 var reasonFilter = intake.Reason{Kind: intake.Intended, Text: "name does not pass the filter"}
 
 func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.UnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",
-		Remedy: "correct the cluster's name in the rules and reload, or start a collector for that cluster; `bucket-relay clusters` lists the names"}
+	return intake.Reason{Kind: intake.UnknownCluster, Code: intake.CodeUnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",
+		Remedy: "correct the cluster's name in the rules and reload, or start a collector for that cluster"}
 }
 
 func reasonNoCollectors(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.NoCollector, Text: "cluster " + string(c) + " has no collectors",
+	return intake.Reason{Kind: intake.NoCollector, Code: "no-collectors", Cluster: string(c), Text: "cluster " + string(c) + " has no collectors",
 		Remedy: "start a collector for that cluster, or change the rules and reload"}
 }
 
 func reasonAllDraining(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.NoCollector, Text: "all collectors of cluster " + string(c) + " are draining",
-		Remedy: "run `bucket-relay drain COLLECTOR --undo` for one of them, or start another collector for that cluster"}
+	return intake.Reason{Kind: intake.NoCollector, Code: intake.CodeDraining, Cluster: string(c), Text: "all collectors of cluster " + string(c) + " are draining",
+		Remedy: "start another collector for that cluster"}
 }

@@ -79,16 +79,16 @@ func (p *sendPeriod) holds(f *file) bool { return p.closed && !f.Urgent() }
 
 // condition describes files that wait for the next window.
 func (p *sendPeriod) condition(ws sendwindow.Windows) spool.Condition {
-	c := spool.Waiting(fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")),
+	c := spool.Waiting(spool.CodeSendWindow, fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")),
 		fmt.Sprintf("to send earlier, change send_window (%s) and reload", ws))
-	c.Code, c.Since = spool.CodeSendWindow, p.since
+	c.Since = p.since
 	return c
 }
 
 // annotate adds a closed window to the reason of another condition.
 func (p *sendPeriod) annotate(c spool.Condition, ws sendwindow.Windows) spool.Condition {
 	if p.closed {
-		c.Reason += "; " + p.condition(ws).Reason
+		c.SetReason("%s; %s", c.ReasonText(), p.condition(ws).ReasonText())
 	}
 	return c
 }

@@ -209,7 +209,7 @@ func TestLatenessExcludesClosedWindowsAndPauses(t *testing.T) {
 		b.advance(15 * time.Minute)
 		wantLate("with an urgent file", 15*time.Minute)
 		paused := b.r
-		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }
 		b.up.SetRoutes(paused)
 		b.advance(5 * time.Minute)
 		wantLate("during a pause", 0)

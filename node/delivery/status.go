@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -55,7 +56,7 @@ type Retained struct {
 	// AtStandIns is how many of the files are at other collectors after a fail-over. StandIns describes those
 	// collectors, such as "collector b on n2 and collector c on n3".
 	AtStandIns int
-	StandIns   string
+	StandIns   message.Text
 	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the
 	// earlier files are too.
 	Behind int
@@ -68,7 +69,7 @@ type Retained struct {
 	Processed, Discarded uint64
 	// Unprotected explains why files of this queue do not survive the loss of the collector's machine, although
 	// the collector acknowledges processed files. It is usually empty.
-	Unprotected string
+	Unprotected message.Text
 }
 
 // State says whether a queue sends to its collector. Its values appear in the API.
@@ -225,7 +226,8 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 	}
 	for f, until := range q.schedule.Delayed() {
 		if f.item.ID == id {
-			s.Condition.Status, s.Condition.Reason, s.NextAttempt = spool.StatusWaiting, f.reason, until
+			s.Condition.Status, s.Condition.Code, s.NextAttempt = spool.StatusWaiting, spool.CodeRetrying, until
+			s.Condition.SetReason("%s", f.reason)
 		}
 	}
 	return s
@@ -234,7 +236,7 @@ func (q *queue) fileStatus(id spool.ID) FileStatus {
 // Condition reports whether files can be claimed from the outbox.
 func (u *Uploader) Condition() spool.Condition {
 	if err := u.claimErr.Load(); err != nil {
-		return spool.Stuck("cannot claim files from the outbox: "+(*err).Error(), diskRemedy(u.outbox))
+		return spool.Stuck(spool.CodeDisk, "cannot claim files from the outbox: "+(*err).Error(), diskRemedy(u.outbox))
 	}
 	return healthy
 }

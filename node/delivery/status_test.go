@@ -171,7 +171,7 @@ func TestFileStatusReportsAPausedCollector(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
 		b.start()
 		paused := b.r
-		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "resume") }
+		paused.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "resume") }
 		b.up.SetRoutes(paused)
 		b.drop("f")
 		b.advance(time.Second)

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -43,7 +43,7 @@ func (t *triage) sort(r *request) {
 
 // sortStandIn handles the results of a request to a stand-in.
 func (t *triage) sortStandIn(r *request) {
-	t.each(r, func(f *file, e *link.Error) bool { return t.failedAtStandIn(f, e, r.to.id) })
+	t.each(r, func(f *file, e *link.Error) bool { return t.failedAtStandIn(f, e, r) })
 }
 
 // each counts an attempt for each file and calls failed for those without a receipt. If failed
@@ -105,15 +105,16 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 	return false
 }
 
-// failedAtStandIn handles a failure at the stand-in id.
-func (t *triage) failedAtStandIn(f *file, e *link.Error, id fsm.CollectorID) (requeue bool) {
+// failedAtStandIn handles a failure of a request to a stand-in.
+func (t *triage) failedAtStandIn(f *file, e *link.Error, r *request) (requeue bool) {
+	id := r.to.id
 	retryAt := t.now.Add(t.schedule.Backoff(f.attempts, 0))
 	if e.Code == link.CodeSource {
 		f.standIn.retryAt = retryAt
 		t.unreadable(f, e.Err)
 		return false
 	}
-	f.code, f.reason = e.Code, e.Describe("collector "+string(id))
+	f.code, f.reason = e.Code, e.Describe(r.receiverName()).String()
 	if t.final(f, e) {
 		return false
 	}
@@ -188,4 +189,12 @@ func corruptDeadLetterRemedy(it outbox.Item) string {
 // delay retries a file after its own backoff, or after the collector's retryAfter if that is longer.
 func (t *triage) delay(f *file, retryAfter time.Duration) {
 	t.schedule.Delay(f, t.now.Add(t.schedule.Backoff(f.attempts, retryAfter)))
+}
+
+// receiverName names the receiving collector in a reason that a dead letter may store.
+func (r *request) receiverName() message.Text {
+	if node := r.from.u.nodeName(r.node); node != "" {
+		return message.Format("collector %s on %s", r.to.cluster, node)
+	}
+	return message.Collector(r.to.id, "")
 }

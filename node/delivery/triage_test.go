@@ -199,7 +199,7 @@ func TestFileThatIsCorruptedWhileItWaitsBecomesADeadLetter(t *testing.T) {
 	for _, size := range []int{10, schedule.MaxBufferedSize + 1, schedule.MaxSmallSize + 1, minStreamedSize} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "x"))
-			b.r.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("paused", "") }
+			b.r.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return spool.Waiting("", "paused", "") }
 			content := bytes.Repeat([]byte("x"), size)
 			if err := os.WriteFile(filepath.Join(b.dir, "a"), content, 0o640); err != nil {
 				t.Fatal(err)

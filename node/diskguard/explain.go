@@ -4,12 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -26,25 +22,25 @@ var ErrOpening = errors.New("the directory is still being opened")
 func ErrorIssue(s health.Subject, path string, err error, started time.Time) health.Issue {
 	c := Explain(path, err)
 	if errors.Is(err, ErrOpening) || errors.Is(err, errNotMounted) && time.Since(started) < mountTime {
-		return s.Issue("opening", spool.Waiting(c.Reason, c.Remedy))
+		return s.Issue("opening", spool.Waiting(spool.CodeNotReady, c.Reason, c.Remedy))
 	}
 	return s.Issue("state", c)
 }
 
 // StallIssue describes an outbox or inbox whose disk does not respond. dirs names its directories.
 func StallIssue(s health.Subject, dirs string) health.Issue {
-	return s.Issue("stall", spool.Stuck(
+	return s.Issue("stall", spool.Stuck(spool.CodeDisk,
 		fmt.Sprintf("the disk does not respond: an operation on %s has been running for more than %s", dirs, StallTime),
 		"check the kernel log for a failing device, a frozen file system or a lost mount; work continues when the disk responds"))
 }
 
 // Explain returns the stuck condition for an error of the outbox or inbox at path.
 func Explain(path string, err error) spool.Condition {
-	reason := strings.ReplaceAll(err.Error(), "\n", "; ")
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
 	if known, ok := errors.AsType[*spool.RemedyError](err); ok {
-		return spool.Stuck(strings.Replace(reason, "; "+known.Remedy, "", 1), known.Remedy)
+		return spool.Stuck(spool.CodeDisk, known.WithoutRemedy(text), known.Remedy)
 	}
-	return spool.Stuck(reason, remedyFor(path, err))
+	return spool.Stuck(spool.CodeDisk, text, remedyFor(path, err))
 }
 
 func remedyFor(path string, err error) string {
@@ -60,7 +56,7 @@ func remedyFor(path string, err error) string {
 	case errors.Is(err, fs.ErrPermission):
 		return permissionRemedy(path, err)
 	case errors.Is(err, syscall.EDQUOT):
-		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", userName(), path)
+		return fmt.Sprintf("raise the disk quota that applies to user %s in %s, or remove files", spool.UserName(), path)
 	case disk.IsFull(err):
 		return "free space on the disk of " + path
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
@@ -77,7 +73,7 @@ func remedyFor(path string, err error) string {
 
 // permissionRemedy names the directory at path, and also the denied path if that is outside it, as an archive may.
 func permissionRemedy(path string, err error) string {
-	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", userName(), path)
+	remedy := fmt.Sprintf("give user %s read and write access to %s, including everything in its .relay directory", spool.UserName(), path)
 	if denied, ok := errors.AsType[*fs.PathError](err); ok && filepath.IsAbs(denied.Path) {
 		if rel, err := filepath.Rel(path, denied.Path); err != nil || !filepath.IsLocal(rel) {
 			remedy += ", and to " + denied.Path
@@ -85,15 +81,3 @@ func permissionRemedy(path string, err error) string {
 	}
 	return remedy
 }
-
-// userName returns the name of the user that runs the node, or else the user id.
-var userName = sync.OnceValue(func() string {
-	id := strconv.Itoa(os.Geteuid())
-	if u, err := user.LookupId(id); err == nil {
-		return u.Username
-	}
-	if u, err := user.Current(); err == nil && id == "-1" { // Windows
-		return u.Username
-	}
-	return id
-})

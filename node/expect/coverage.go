@@ -4,14 +4,16 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-const remedyGap = "look for the files in the inbox; the problem ends with the next file of each sender, and `bucket-relay history` lists the gaps"
+var remedyGap = message.Format("look for the files in the inbox; the problem ends with the next file of each sender, and %s lists the gaps", message.RunOnMember("history"))
 
 // doubt says why a member cannot tell whether a file has arrived.
 type doubt struct {
-	reason, remedy string
-	failingSince   time.Time // set if a member cannot be read, which may end without an operator
+	reason       string
+	remedy       message.Text
+	failingSince time.Time // set if a member cannot be read, which may end without an operator
 }
 
 func (d doubt) exists() bool { return d.reason != "" }
@@ -78,7 +80,7 @@ func (c *coverage) finish(member, failure string, now time.Time) {
 		c.failure.failingSince = now
 	}
 	c.failure.reason = member + " " + failure
-	c.failure.remedy = "start or repair " + member + "; `bucket-relay history` shows whether its history can be read"
+	c.failure.remedy = message.Format("start or repair %s; %s shows whether its history can be read", member, message.RunOnMember("history"))
 }
 
 // evidence is the coverage that all witnesses have in common.

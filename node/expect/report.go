@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -28,10 +29,10 @@ type result struct {
 // pending returns the result of a rule that has waited for its first evaluation for the given time. Its issue has
 // the cause of all others, so that a restart does not report the recovery of a file that is still missing.
 func (r rule) pending(waited time.Duration) result {
-	c := spool.Waiting("not checked yet", "wait until the member has joined its network and has read the history")
+	c := spool.Waiting(spool.CodeExpect, "not checked yet", "wait until the member has joined its network and has read the history")
 	if waited >= pendingGrace {
-		c = spool.Stuck("not checked yet, because the member has not joined its network or is still reading the history",
-			"`bucket-relay members` shows the network, and `bucket-relay history` shows whether the history can be read")
+		c = spool.Stuck(spool.CodeExpect, "not checked yet, because the member has not joined its network or is still reading the history",
+			message.Format("%s shows the network, and %s shows whether the history can be read", message.RunOnMember("members"), message.RunOnMember("history")))
 	}
 	return r.result(httpapi.Expectation{State: httpapi.ExpectPending}, c, time.Time{})
 }
@@ -52,28 +53,37 @@ func (t *tally) report(v verdict, s scope, now time.Time) result {
 		e.State, c = httpapi.ExpectMissing, t.missingCondition(v, s)
 	case len(v.unknown) > 0:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Stuck(fmt.Sprintf("cannot tell whether a %s%s: %s", t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)
+		c = spool.Stuck(spool.CodeExpect, fmt.Sprintf("cannot tell whether a %s%s: %s", t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)
 		if since := v.doubt.failingSince; !since.IsZero() && now.Sub(since) < failureGrace {
 			c.Status = spool.StatusWaiting
 		}
 	case len(s.senders) == 0 && !s.hasCollector:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(fmt.Sprintf("cluster %s has no collector, and no site that matches %s may send to it, so no file is expected", t.Cluster, strings.Join(t.From, ", ")),
-			"compare `cluster` with the names in `bucket-relay clusters`, and `from` with those in `bucket-relay sites`")
+		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("cluster %s has no collector, and no site that matches %s may send to it, so no file is expected", t.Cluster, strings.Join(t.From, ", ")),
+			message.Format("compare `cluster` with the names in %s, and `from` with those in %s", message.RunOnMember("clusters"), message.RunOnMember("sites")))
 	case len(s.senders) == 0 && s.hasBarredSites:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(fmt.Sprintf("no site that matches %s may send to cluster %s, so no file is expected", strings.Join(t.From, ", "), t.Cluster),
-			fmt.Sprintf("correct `cluster`, or run `bucket-relay sites set SITE --send %s`", t.Cluster))
+		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("no site that matches %s may send to cluster %s, so no file is expected", strings.Join(t.From, ", "), t.Cluster),
+			message.Format("correct `cluster`, or run %s", t.permitCommand()))
 	case len(s.senders) == 0:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(fmt.Sprintf("no site matches %s, so no file is expected in cluster %s", strings.Join(t.From, ", "), t.Cluster),
-			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined, and until it is revoked or may no longer send to the cluster")
+		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("no site matches %s, so no file is expected in cluster %s", strings.Join(t.From, ", "), t.Cluster),
+			message.Format("compare `from` with the names in %s; a site counts after it has joined, and until it is revoked or may no longer send to the cluster", message.RunOnMember("sites")))
 	case len(s.unmatched) > 0:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Waiting(fmt.Sprintf("no site or member is named %s, so no file is expected from there", list(s.unmatched)),
-			"compare `from` with the names in `bucket-relay sites`; a site counts after it has joined")
+		c = spool.Waiting(spool.CodeExpect, fmt.Sprintf("no site or member is named %s, so no file is expected from there", list(s.unmatched)),
+			message.Format("compare `from` with the names in %s; a site counts after it has joined", message.RunOnMember("sites")))
 	}
 	return t.result(e, c, v.deadline)
+}
+
+// permitCommand returns the command that lets the expected senders send to the cluster.
+func (t *tally) permitCommand() message.Command {
+	var sites []message.Subject
+	for _, pattern := range t.From {
+		sites = append(sites, message.Site(pattern))
+	}
+	return message.RunOnMember("sites set", sites...).With("--send", message.Cluster(t.Cluster))
 }
 
 func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
@@ -84,17 +94,17 @@ func (t *tally) missingCondition(v verdict, s scope) spool.Condition {
 	if len(v.unknown) > 0 {
 		reason += fmt.Sprintf("; cannot tell for %s: %s", list(v.unknown), v.doubt.reason)
 	}
-	remedy := "check the program that writes the file at each of these senders; `bucket-relay sites` shows whether a site is silent or has waiting files"
+	remedy := message.Format("check the program that writes the file at each of these senders; %s shows whether a site is silent or has waiting files", message.RunOnMember("sites"))
 	switch {
 	case !s.hasCollector:
-		remedy = fmt.Sprintf("cluster %s has no collector; compare the name with `bucket-relay clusters`", t.Cluster)
+		remedy = message.Format("cluster %s has no collector; compare the name with %s", message.Cluster(t.Cluster), message.RunOnMember("clusters"))
 	case len(t.From) == 0:
-		remedy = "check the program that writes the file; `bucket-relay spools --all` shows whether it waits in an outbox"
+		remedy = message.Format("check the program that writes the file; %s shows whether it waits in an outbox", message.RunOnMember("spools").With("--all"))
 	}
 	if len(v.repeating) > 0 {
-		remedy += "; an unchanged file counts again only with a new modification time"
+		remedy = message.Format("%s; an unchanged file counts again only with a new modification time", remedy)
 	}
-	c := spool.Stuck(reason, remedy)
+	c := spool.Stuck(spool.CodeExpect, reason, remedy)
 	if t.Every == 0 {
 		c.Since = t.window.Closes
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/query"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // surroundings is the network at one moment.
@@ -53,7 +54,7 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 		if s.hasCollector, collects[c.Node] = true, true; !isMember[c.Node] && !unrecorded.exists() {
 			unrecorded = doubt{
 				reason: fmt.Sprintf("cluster %s has a collector that is not on a member, and no member records the files that sites send there", r.Cluster),
-				remedy: "collect the cluster only on members, or remove the entry from expect",
+				remedy: message.Of("collect the cluster only on members, or remove the entry from expect"),
 			}
 		}
 	}

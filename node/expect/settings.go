@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/query"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -117,8 +118,8 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 		}
 	}
 	differs := func(setting string, names []string) spool.Condition {
-		return spool.Waiting(fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(names)),
-			fmt.Sprintf("give all members the same %s and run `bucket-relay reload` on each, because only the leader reports sites and missing files", setting))
+		return spool.Waiting(spool.CodeConfiguration, fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(names)),
+			message.Format("give all members the same %s and run %s on each, because only the leader reports sites and missing files", setting, message.RunOnMember("reload")))
 	}
 	inExpect := differs("expect", expect)
 	if now.Sub(c.differSince) >= rolloutGrace {
@@ -127,7 +128,7 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 	add("expect", expect, inExpect)
 	add("notify", notify, differs("notify", notify))
 	if c.own.Expect != "" {
-		add("version", older, spool.Waiting("an older version without the setting expect runs on "+list(older), "upgrade all members, because only the leader reports missing files"))
+		add("version", older, spool.Waiting(spool.CodeConfiguration, "an older version without the setting expect runs on "+list(older), "upgrade all members, because only the leader reports missing files"))
 	}
 	return warnings, issues
 }

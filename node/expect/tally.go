@@ -162,7 +162,11 @@ func (t *tally) judge(now time.Time, s scope) (v verdict) {
 		}
 		p := t.prospectOf(files, known, now, isSatisfied)
 		v.needsSearch = v.needsSearch || p.needsSearch
-		if d := cmp.Or(t.doubtAbout(from, known, deadline, now), p.doubt); d.exists() {
+		d := t.doubtAbout(from, known, deadline, now)
+		if !d.exists() {
+			d = p.doubt
+		}
+		if d.exists() {
 			if v.unknown = append(v.unknown, from.name); !v.doubt.exists() {
 				v.doubt = d
 			}

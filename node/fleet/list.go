@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Surroundings is what a list of sites needs to know about the rest of the network.
@@ -116,11 +117,11 @@ func (e entry) sharedToken(sites []httpapi.Site, self int, machines []int) spool
 	if len(machines) < 2 || sites[self].Verified && !slices.ContainsFunc(machines, func(i int) bool { return i != self && !sites[i].Silent }) {
 		return spool.Condition{}
 	}
-	remedy := fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine", e.TokenName)
+	remedy := message.Format("run %s, which locks them all out, and give the invitation to the site's own machine", e.replaceCommand())
 	if sites[self].Silent && !sites[self].Verified {
-		remedy = fmt.Sprintf("if this machine was replaced, run `bucket-relay sites rm %s`", sites[self].Name)
+		remedy = message.Format("if this machine was replaced, run %s", removeCommand(sites[self].Name))
 	}
-	return spool.Stuck(fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, machineNames(sites, machines)), remedy)
+	return spool.Stuck(spool.CodeToken, fmt.Sprintf("%d machines use its token %s, which was issued for one site: %s", len(machines), e.Token, machineNames(sites, machines)), remedy)
 }
 
 // sharedName returns the condition of the entry's site if several working machines were invited under its name.
@@ -129,8 +130,16 @@ func (e entry) sharedName(sites []httpapi.Site, machines []int) spool.Condition 
 	if len(machines) < 2 {
 		return spool.Condition{}
 	}
-	return spool.Stuck(fmt.Sprintf("%d machines were invited as %s, so they count as one sender: %s", len(machines), e.TokenName, machineNames(sites, machines)),
-		fmt.Sprintf("run `bucket-relay invite %s --replace`, which locks them all out, and give the invitation to the site's own machine; invite each other machine under its own name", e.TokenName))
+	return spool.Stuck(spool.CodeToken, fmt.Sprintf("%d machines were invited as %s, so they count as one sender: %s", len(machines), e.TokenName, machineNames(sites, machines)),
+		message.Format("run %s, which locks them all out, and give the invitation to the site's own machine; invite each other machine under its own name", e.replaceCommand()))
+}
+
+func (e entry) replaceCommand() message.Command {
+	return message.RunOnMember("invite", message.Site(e.TokenName)).With("--replace")
+}
+
+func removeCommand(site string) message.Command {
+	return message.RunOnMember("sites rm", message.Site(site))
 }
 
 // machineNames lists the first few of the sites with the given indexes.
@@ -187,18 +196,18 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 // condition returns the worst of what the site has reported and what the members observe.
 func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Surroundings, now time.Time) spool.Condition {
 	var token, silence, reported spool.Condition
-	retire := fmt.Sprintf("if the site is retired, run `bucket-relay sites rm %s`", s.Name)
 	if s.Revoked {
-		token = spool.Stuck(fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
+		token = spool.Stuck(spool.CodeToken, fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
 	} else if s.TokenExpires != nil && now.After(*s.TokenExpires) {
-		token = spool.Stuck(fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
+		token = spool.Stuck(spool.CodeToken, fmt.Sprintf("its token %s has expired", e.Token), e.lockedOutRemedy(s, around.Table))
 		token.Since = *s.TokenExpires
 	}
 	if e.Silent {
-		silence = spool.Waiting("silent: no contact since "+s.LastContact.Format(time.RFC3339), "check the site's power and its link; "+retire)
+		silence = spool.Waiting(spool.CodeSilent, "silent: no contact since "+s.LastContact.Format(time.RFC3339),
+			message.Format("check the site's power and its link; if the site is retired, run %s", removeCommand(s.Name)))
 		silence.Since = s.LastContact
 		if around.HasOlderMembers {
-			silence.Reason += ", unless it uses a member of an older version"
+			silence.SetReason("%s, unless it uses a member of an older version", silence.ReasonText())
 		}
 	}
 	if e.Report != nil {

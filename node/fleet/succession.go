@@ -1,13 +1,13 @@
 package fleet
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Heir identifies a device by its token, which names a site.
@@ -89,12 +89,12 @@ func nameDevices(entries []entry, around Surroundings, collectors map[string][]s
 }
 
 // lockedOutRemedy returns the next step for a device whose token is revoked or has expired.
-func (e entry) lockedOutRemedy(s httpapi.Site, table fsm.Table) string {
+func (e entry) lockedOutRemedy(s httpapi.Site, table fsm.Table) message.Text {
 	switch {
 	case strings.Contains(s.Name, "~"):
-		return fmt.Sprintf("another device has its name; unless that device is about to take over its collectors, run `bucket-relay sites rm %s`", s.Name)
+		return message.Format("another device has its name; unless that device is about to take over its collectors, run %s", removeCommand(s.Name))
 	case e.TokenName == "":
-		return fmt.Sprintf("give the site a token from `bucket-relay token new --site %s` with the scopes of its old token, and reload it", s.Name)
+		return message.Format("give the site a token from %s with the scopes of its old token, and reload it", message.RunOnMember("token new").With("--site", message.Site(s.Name)))
 	}
 	return httpapi.LockedOutRemedy(table, s.Name, e.Token)
 }

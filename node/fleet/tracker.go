@@ -13,11 +13,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // TrackerConfig configures a Tracker. All fields are required.
 type TrackerConfig struct {
-	Name, DataDir string // of the member
+	Place         message.Place // for which the conditions of sites are rendered
+	Name, DataDir string        // of the member
 	Identity      *datadir.Keeper
 	Raft          *consensus.Peer
 	Gossip        *membership.Pool

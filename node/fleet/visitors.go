@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // visitLifetime is how long a poll counts. It exceeds the longest delay of a site that rejects its server.
@@ -175,12 +176,12 @@ func (o *Orphans) Fault() spool.Condition {
 		return spool.Condition{}
 	}
 	if !slices.ContainsFunc(orphans, func(v visitor) bool { return v.Network != own }) {
-		return spool.Stuck("the network has no record of the tokens of these sites, so it can neither renew nor revoke them: "+listVisitors(orphans),
-			"run `bucket-relay sites adopt`, with `--revoke NAME` for a site that must have no access")
+		return spool.Stuck(spool.CodeNetwork, "the network has no record of the tokens of these sites, so it can neither renew nor revoke them: "+listVisitors(orphans),
+			message.Format("run %s, with `--revoke NAME` for a site that must have no access", message.Run("sites adopt")))
 	}
-	return spool.Stuck("sites of another network with the same network key contact this member, and exchange no files with it: "+listVisitors(orphans),
-		"if this node replaces the only member of their network, run `bucket-relay sites adopt`. "+
-			"If that network still has a member, set network.join to it, stop this node, move its data_dir away and start it again")
+	return spool.Stuck(spool.CodeNetwork, "sites of another network with the same network key contact this member, and exchange no files with it: "+listVisitors(orphans),
+		message.Format("if this node replaces the only member of their network, run %s. "+
+			"If that network still has a member, set network.join to it, stop this node, move its data_dir away and start it again", message.Run("sites adopt")))
 }
 
 // listVisitors returns the first names for a message.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Kind is the kind of a Subject. Its values appear in the log and in the metric relay_status.
@@ -35,8 +36,8 @@ func (s Subject) Issue(cause string, c spool.Condition) Issue {
 type Issue struct {
 	Subject
 	spool.Condition
-	// Cause identifies the issue over time. It stays constant even if numbers in Reason change, and is
-	// the same for all affected queues.
+	// Cause identifies the issue over time. It must not depend on the wording of Reason or Remedy, because the ids
+	// of notifications are derived from it. It is the same for all affected queues.
 	Cause  string
 	Files  int           // number of affected files; 0 if unknown
 	Oldest time.Duration // age of the oldest affected file; 0 if unknown
@@ -57,7 +58,7 @@ func (i Issue) Affecting(files int, oldest time.Time) Issue {
 // the subject is one.
 func (i Issue) ForSpool() spool.Condition {
 	if i.Kind == KindQueue {
-		i.Reason = i.Name + ": " + i.Reason
+		i.SetReason("%s: %s", message.Queue(i.Name), i.ReasonText())
 	}
 	return i.Condition
 }
@@ -65,9 +66,14 @@ func (i Issue) ForSpool() spool.Condition {
 // ForNode returns the issue as the condition of the node. The reason names the subject unless that
 // is the node.
 func (i Issue) ForNode() spool.Condition {
-	if i.Kind != KindNode && !i.OK() {
-		i.Reason = string(i.Kind) + " " + i.Name + ": " + spool.WithoutPath(i.Reason, i.Name)
+	if i.Kind == KindNode || i.OK() {
+		return i.Condition
 	}
+	reason := i.ReasonText()
+	if reason.IsPlain() { // an error of the operating system may repeat the path
+		reason = message.Of(spool.WithoutPath(i.Reason, i.Name))
+	}
+	i.SetReason("%s %s: %s", i.Kind, message.Subject{Kind: message.Kind(i.Kind), ID: i.Name}, reason)
 	return i.Condition
 }
 

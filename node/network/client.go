@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // client connects a node to a network of which it is not a member. It follows the table and
@@ -65,8 +66,8 @@ func (c *client) close() {
 }
 
 // remedyOtherNetwork is the remedy for a client node whose server belongs to another network.
-const remedyOtherNetwork = "if the server replaces the only member of this node's network, run `bucket-relay sites adopt` on it; " +
-	"to switch to that network, remove " + datadir.IdentityFile + " and " + datadir.TableFile + " from data_dir"
+var remedyOtherNetwork = message.Format("if the server replaces the only member of this node's network, run %s; "+
+	"to switch to that network, remove %s and %s from data_dir", message.RunOnMember("sites adopt"), datadir.IdentityFile, datadir.TableFile)
 
 // checkNetwork permanently adopts the first network that responds, and rejects any other. A server of
 // another network would send files to the wrong collectors.

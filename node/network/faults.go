@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -34,14 +35,14 @@ func (n *Network) Fault() spool.Condition {
 		return spool.Condition{}
 	}
 	if err := m.peer.DiskErr(); err != nil {
-		return spool.Stuck(err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
+		return spool.Stuck(spool.CodeDisk, err.Error(), "repair the disk of data_dir, then restart this node; files are still delivered in the meantime")
 	}
 	for _, r := range m.pool.Refusals() {
 		switch {
 		case r.Fatal && !r.Clash:
-			return spool.Stuck(r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name")
+			return spool.Stuck(spool.CodeNetwork, r.Reason, "stop one of the two nodes; to run both, give one an empty data_dir and another name")
 		case r.Fatal && time.Since(r.At) >= clashGrace:
-			return spool.Stuck(r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
+			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
 	return spool.Worst(m.splitFault(), m.keyFault(), m.orphans.Fault())
@@ -53,7 +54,7 @@ func (m *Member) keyFault() spool.Condition {
 	if m.id.Get().NetworkID == "" || !strings.Contains(alone, keyring.ErrOtherKey.Error()) {
 		return spool.Condition{}
 	}
-	return spool.Stuck(alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. "+
+	return spool.Stuck(spool.CodeNetwork, alone, "if network.join is wrong, correct it and restart. Otherwise give all members the same file in network.key_file and restart. "+
 		"If the nodes have formed separate networks, their status then says how to keep one of them")
 }
 
@@ -75,7 +76,7 @@ func (m *Member) splitFault() spool.Condition {
 	}
 	reason := fmt.Sprintf("network.join lists %s, which belongs to another network; this node's data_dir holds network %s, and networks never merge",
 		strings.Join(foreign, " and "), m.id.Get().NetworkID)
-	return spool.Stuck(reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, "+
+	return spool.Stuck(spool.CodeNetwork, reason, "if network.join is wrong, correct it and restart. Otherwise choose the network to keep, stop every node of the other networks, "+
 		"move their data_dir away and start them again. Their outboxes and inboxes stay; their cluster settings and token records are lost")
 }
 
@@ -91,20 +92,21 @@ func (n *Network) conflictFault(r *registrar) spool.Condition {
 		if !hasLasted {
 			return spool.Condition{}
 		}
-		return spool.Stuck(reason, "give the collector another `port`, or remove the collector that has the address with `bucket-relay collectors rm ID`")
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the collector another `port`, or remove the collector that has the address with %s",
+			message.RunOnMember("collectors rm", message.Choice("ID"))))
 	}
 	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
 		return spool.Condition{}
 	}
 	if r.obstacle.remedies.Site != "" && keyring.IsClient(holder.Node) {
-		return spool.Stuck(reason, "if this device replaces another one, "+r.obstacle.remedies.NewToken())
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if this device replaces another one, %s", r.obstacle.remedies.NewToken()))
 	}
 	owner := holder.Node
 	if m, _ := n.parts(); m != nil {
 		owner = m.peer.DisplayName(owner)
 	}
-	return spool.Stuck(reason, fmt.Sprintf("if this node replaces node %s, run `bucket-relay collectors rm %s` on a member while this node runs; "+
-		"otherwise give the collector another `id`", owner, id))
+	return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if %s replaces node %s, run %s while %s runs; "+
+		"otherwise give the collector another `id`", message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
 }
 
 // LoopbackCheck finds collectors that are registered at a loopback address in a network of several
@@ -137,7 +139,7 @@ func (l LoopbackCheck) Own(cluster fsm.ClusterName, id fsm.CollectorID) spool.Co
 	if !listed || c.Node != l.self || !config.IsLoopback(c.Address) || len(l.peers()) == 0 {
 		return spool.Condition{}
 	}
-	return loopbackFault(c, "this node")
+	return loopbackFault(c, message.Format("%s", message.ThisNode()))
 }
 
 // Remote is stuck if this node cannot reach a collector of a member on another host.
@@ -148,31 +150,31 @@ func (l LoopbackCheck) Remote(cluster fsm.ClusterName, id fsm.CollectorID) spool
 	}
 	for _, p := range l.peers() {
 		if p.nodeID == c.Node || p.nodeID == "" {
-			return loopbackFault(c, p.name)
+			return loopbackFault(c, message.Of(p.name))
 		}
 	}
 	return spool.Condition{}
 }
 
 // GatewayRemedy returns the remedy for an unreachable collector if this node sends through its servers and
-// its last poll of a server has failed. Otherwise it returns "".
-func (l LoopbackCheck) GatewayRemedy() string {
+// its last poll of a server has failed. Otherwise it returns nil.
+func (l LoopbackCheck) GatewayRemedy() message.Text {
 	if !l.tunneled {
-		return ""
+		return nil
 	}
 	if _, c := l.network.parts(); c == nil || c.follower.status() == "" {
-		return ""
+		return nil
 	}
-	return "if this persists, check this node's servers and the link to them, because all its files pass through a server"
+	return message.Format("if this persists, check %s's servers and the link to them, because all its files pass through a server", message.ThisNode())
 }
 
 // AdoptionRemedy returns the remedy for a queue of an unknown collector while sites wait for an adoption.
-// Otherwise it returns "".
-func (l LoopbackCheck) AdoptionRemedy() string {
+// Otherwise it returns nil.
+func (l LoopbackCheck) AdoptionRemedy() message.Text {
 	if !l.adoption() {
-		return ""
+		return nil
 	}
-	return "the files are kept; if this node replaces the only member of the collector's network, run `bucket-relay sites adopt`"
+	return message.Format("the files are kept; if %s replaces the only member of the collector's network, run %s", message.ThisNode(), message.Run("sites adopt"))
 }
 
 // awaitsAdoption reports whether sites of another network contact this member.
@@ -181,14 +183,14 @@ func (n *Network) awaitsAdoption() bool {
 	return m != nil && m.orphans.HasForeign()
 }
 
-func loopbackFault(c fsm.Collector, owner string) spool.Condition {
+func loopbackFault(c fsm.Collector, owner message.Text) spool.Condition {
 	orTunnel := ""
 	if c.External {
 		orTunnel = "; or, behind NAT, set `network.tunnel: true` and restart"
 	}
-	return spool.Stuck(
-		fmt.Sprintf("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", c.ID, c.HostPort()),
-		fmt.Sprintf("on %s, set the collector's `address` to an address that the other hosts can reach, and reload%s", owner, orTunnel))
+	return spool.Stuck(spool.CodeAddress,
+		message.Format("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", message.CollectorID(c.ID), c.HostPort()),
+		message.Format("on %s, set the `address` of %s to an address that the other hosts can reach, and reload%s", owner, message.Collector(c.ID, ""), orTunnel))
 }
 
 // remotePeer is a node on another host. The servers of a client node have no id.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -128,6 +127,13 @@ func isRetryable(err error) bool {
 		errors.Is(err, context.DeadlineExceeded)
 }
 
+// noLeaderError is httpapi.ErrNoLeader with a message that explains it.
+type noLeaderError string
+
+func (e noLeaderError) Error() string { return string(e) }
+
+func (noLeaderError) Unwrap() error { return httpapi.ErrNoLeader }
+
 // noLeader returns the error for a write that no leader has confirmed. inDoubt says that a leader may have received it.
 func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
@@ -142,7 +148,7 @@ func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 		reason, outcome = peer.Reason, outcome+"; "+remedy // without the failed attempts to join the missing nodes
 	}
 	if reason != "" {
-		return fmt.Errorf("%w: %s; %s", httpapi.ErrNoLeader, strings.TrimPrefix(reason, "no leader: "), outcome)
+		return noLeaderError(reason + "; " + outcome)
 	}
 	outcome += "; try again"
 	if errors.Is(last, context.DeadlineExceeded) { // a leader is known, and gossip sees a majority

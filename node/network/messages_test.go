@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func TestShortenRemovesSocketDetails(t *testing.T) {
@@ -60,7 +61,7 @@ func TestStoredMessagesAreRewordedForDisplay(t *testing.T) {
 
 // A reload applies a collector's address.
 func TestLoopbackRemedyNeedsNoRestart(t *testing.T) {
-	if remedy := loopbackFault(fsm.Collector{ID: "c1"}, "n1").Remedy; !strings.HasSuffix(remedy, "and reload") {
+	if remedy := loopbackFault(fsm.Collector{ID: "c1"}, message.Of("n1")).Remedy; !strings.HasSuffix(remedy, "and reload") {
 		t.Errorf("remedy: %s", remedy)
 	}
 }

@@ -39,7 +39,7 @@ func (m *Member) Orphans() *fleet.Orphans { return m.orphans }
 func (m *Member) newTracker() *fleet.Tracker {
 	return fleet.NewTracker(fleet.TrackerConfig{
 		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
-		NetworkID: m.networkID, Names: m.names,
+		NetworkID: m.networkID, Names: m.names, Place: m.cfg.Place(),
 		Absent: func() map[fsm.CollectorID]time.Time {
 			absent, _ := m.tables.absentees()
 			return absent

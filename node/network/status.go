@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Table returns the node's current table, and a channel that is closed when the table or the set of
@@ -63,7 +65,9 @@ const remedyDisk = "check that the disk of data_dir works and has free space; fi
 // Status fills in the network fields of st. If the network keeps the node from being ready, the
 // result is waiting, and has a remedy if one is known.
 func (n *Network) Status(st *httpapi.Status) spool.Condition {
-	var reason, remedy string
+	var reason string
+	var remedy message.Text
+	code := spool.CodeNetwork
 	st.Index, st.NetworkID = n.tables.index(), n.ID()
 	m, c := n.parts()
 	switch {
@@ -76,14 +80,14 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case c != nil:
 		st.Role = httpapi.RoleClient
 		obstacle := c.follower.obstacle.get()
-		reason, remedy = obstacle.Reason, obstacle.Remedy
+		code, reason, remedy = cmp.Or(obstacle.Code, code), obstacle.Reason, obstacle.RemedyText()
 		if n.guard != nil && n.guard.ClockWarning() != "" {
 			st.Warnings = append(st.Warnings, n.guard.ClockWarning())
 		}
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
 	case n.notOpenReason() != "":
-		reason, remedy = n.notOpenReason(), remedyDisk
+		reason, remedy = n.notOpenReason(), message.Of(remedyDisk)
 	}
 	switch {
 	case n.HasLeft():
@@ -91,14 +95,14 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case n.Leaving():
 		reason = "leaving the network"
 	case m != nil && reason != "" && m.peer.Status().NoDisk:
-		remedy = remedyDisk
+		remedy = message.Of(remedyDisk)
 	case m != nil && reason != "":
-		remedy = m.remedy()
+		remedy = message.Of(m.remedy())
 	}
 	if reason == "" {
 		return spool.Condition{}
 	}
-	return spool.Waiting(reason, remedy)
+	return spool.Waiting(code, reason, remedy)
 }
 
 // AwaitingTable returns why a client node has never received a table. It returns "" if it has one, and
@@ -139,7 +143,7 @@ func (n *Network) Registrations() []Registration {
 	for _, r := range n.all() {
 		c := r.obstacle.get()
 		if !c.OK() && n.cfg.Kind() != config.KindClient {
-			c = spool.Waiting(c.Reason, "")
+			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
 		}
 		out = append(out, Registration{r.stored().ID, r.cfg.Spool, spool.Worst(n.conflictFault(r), c)})
 	}
@@ -171,17 +175,17 @@ func (o *obstacle) set(reason string, err error) {
 	case reason == "":
 		o.condition = spool.Condition{}
 	case errors.Is(err, httpapi.ErrForbidden) && o.cluster != "":
-		o.condition = spool.Stuck(reason, o.remedies.Scope("--collect", o.cluster))
+		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Scope("--collect", o.cluster))
 	case errors.Is(err, httpapi.ErrNoToken), errors.Is(err, httpapi.ErrForbidden), errors.Is(err, keyring.ErrOtherKey):
-		o.condition = spool.Stuck(reason, o.remedies.Rejected())
+		o.condition = spool.Stuck(spool.CodeToken, reason, o.remedies.Rejected())
 	case errors.Is(err, httpapi.ErrWrongNetwork):
-		o.condition = spool.Stuck(reason, remedyOtherNetwork)
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, remedyOtherNetwork)
 	case errors.Is(err, proxy.ErrDenied):
-		o.condition = spool.Stuck(reason, site.RemedyProxy)
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyProxy)
 	case errors.Is(err, httpapi.ErrOutdated):
-		o.condition = spool.Stuck(reason, "upgrade those members; the collector then registers by itself")
+		o.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
 	default:
-		o.condition = spool.Waiting(reason, "")
+		o.condition = spool.Waiting(spool.CodeNetwork, reason, "")
 	}
 	o.cause = err
 }

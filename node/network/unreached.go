@@ -1,13 +1,13 @@
 package network
 
 import (
-	"fmt"
 	"maps"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -69,7 +69,7 @@ func (u *unreachedSites) observe(o connectFailure, absent bool, lastContact, now
 
 // Unreached reports a collector of a client node that stays in contact with the network, although this
 // node has been unable to connect to it since the given time. cause describes the last failure.
-func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, since time.Time, cause string) spool.Condition {
+func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, since time.Time, cause message.Text) spool.Condition {
 	c, listed := l.table.Clusters[cluster].Collector(id)
 	if !listed || !c.External || c.Node == "" || c.Node == l.self {
 		return spool.Condition{}
@@ -82,12 +82,12 @@ func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, si
 	if _, isAbsent := absent[id]; !l.network.unreached.observe(connectFailure{id, since}, isAbsent, lastContact, now) {
 		return spool.Condition{}
 	}
-	remedy := "if the collector's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +
-		"otherwise open that port, or correct its `advertise`"
+	remedy := message.Of("if the collector's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +
+		"otherwise open that port, or correct its `advertise`")
 	if c.Tunneled() {
-		remedy = "run `bucket-relay status` on the collector's node, which shows why its tunnel is not open"
+		remedy = message.Format("run %s, which shows why its tunnel is not open", message.RunAtCollector(id, "status"))
 	}
-	return spool.Stuck(fmt.Sprintf("%s, although its node is in contact with the network", cause), remedy)
+	return spool.Stuck(spool.CodeAddress, message.Format("%s, although its node is in contact with the network", cause), remedy)
 }
 
 // lastContacts returns the time of each site's last contact, by node id. Only members know it.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func TestSiteIsUnreachedOnlyIfItIsInContactDuringTheOutage(t *testing.T) {
@@ -44,10 +45,10 @@ func TestClientNodeReportsAnUnreachedSiteAfterFiveMinutes(t *testing.T) {
 			if age == 3*time.Minute {
 				n.tables.setAbsent(map[fsm.CollectorID]time.Time{"offline": began})
 			}
-			if fault := check.Unreached("c", "offline", began, "unreachable"); !fault.OK() {
+			if fault := check.Unreached("c", "offline", began, message.Of("unreachable")); !fault.OK() {
 				t.Fatalf("an offline site after %v: %+v", age, fault)
 			}
-			fault := check.Unreached("c", "online", began, "unreachable")
+			fault := check.Unreached("c", "online", began, message.Of("unreachable"))
 			if age < 4*time.Minute && !fault.OK() || age >= 5*time.Minute && !strings.Contains(fault.Remedy, "network.tunnel") {
 				t.Fatalf("an online site after %v: %+v", age, fault)
 			}

@@ -4,14 +4,16 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Message is the JSON body that a webhook receives.
@@ -48,6 +50,9 @@ type Event struct {
 	Deadline time.Time `json:"deadline,omitzero"`
 	// CollectorName names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.
 	CollectorName string `json:"collector_name,omitempty"`
+	// Code and Detail are those of the condition. A recovery has no Detail.
+	Code   spool.Code      `json:"reason_code,omitempty"`
+	Detail *message.Detail `json:"detail,omitempty"`
 }
 
 // observation is a problem that the node has, as a webhook would receive it.
@@ -60,14 +65,6 @@ type observation struct {
 	idReason string    // Reason with the ids of collectors, as version 0.4.0 and older reported it
 }
 
-// onNode matches the node in a collector's description. After a restart, a queue does not know a removed collector's node.
-var onNode = regexp.MustCompile(`^(collector \S+) on \S+`)
-
-// hasReason reports whether a stored reason describes the observed problem.
-func (o observation) hasReason(stored string) bool {
-	return stored == o.Reason || stored == o.idReason || onNode.ReplaceAllString(stored, "$1") == o.idReason
-}
-
 // observations returns the problems in a snapshot by id. silentAfter is how long a silent site must
 // have been without contact to be alarming.
 func observations(s *status.Snapshot, node string, silentAfter time.Duration) map[string]observation {
@@ -76,8 +73,10 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 		if !isOfNetwork(p.Kind) { // all members give a problem of the network the same id
 			cause = node + " " + cause
 		}
+		idReason := p.Reason
+		p.Condition = s.View.Condition(p.Condition)
 		o := observe(cause, p)
-		o.CollectorName, o.Reason, o.Remedy = s.NameOf(p.Subject), s.Names().InText(o.Reason), s.Names().InText(o.Remedy)
+		o.CollectorName, o.idReason = s.NameOf(p.Subject), idReason
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
@@ -99,21 +98,32 @@ func observe(cause string, p status.Problem) observation {
 	return observation{
 		Event: Event{
 			ID: digest(cause), Status: StatusStuck, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
-			Deadline: p.Deadline.UTC(),
+			Deadline: p.Deadline.UTC(), Code: p.Code, Detail: p.Detail,
 		},
-		alarming: p.Alarming, absent: p.Absent, idReason: p.Reason,
+		alarming: p.Alarming, absent: p.Absent,
 	}
 }
 
 // nameRecoveries names the collectors that had no known name when their problems were reported. It modifies events.
 func nameRecoveries(s *status.Snapshot, events []Event) []Event {
 	for i := range events {
-		if e := &events[i]; e.Status == StatusRecovered && e.CollectorName == "" {
-			e.CollectorName, e.Reason = s.NameOf(health.Subject{Kind: health.Kind(e.Kind), Name: e.Name}), s.Names().InText(e.Reason)
+		if e := &events[i]; e.Status == StatusRecovered {
+			if e.CollectorName == "" {
+				e.CollectorName, e.Reason = s.NameOf(health.Subject{Kind: health.Kind(e.Kind), Name: e.Name}), e.currentReason(s.View)
+			}
+			e.Detail = nil
 		}
 	}
 	slices.SortFunc(events, compareEvents)
 	return events
+}
+
+// currentReason renders the reason again, with the names that are known now.
+func (e Event) currentReason(view display.View) string {
+	if e.Detail == nil {
+		return view.Stored(e.Reason)
+	}
+	return view.Condition(spool.Condition{Reason: e.Reason, Detail: e.Detail}).Reason
 }
 
 // label returns what a text calls the subject of the event.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func namesOfShop() httpapi.CollectorNames {
@@ -16,21 +18,24 @@ func namesOfShop() httpapi.CollectorNames {
 	return table.CollectorNames(map[string]string{"id": "shop-4"})
 }
 
-func stuckQueue(remedy string) health.Issue {
-	return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "prices@p-1"}, Condition: spool.Stuck("collector p-1 is gone", remedy), Cause: remedy}
+// stuckQueue returns an issue whose cause is its remedy, as in version 0.5.0.
+func stuckQueue[M message.Source](remedy M) health.Issue {
+	c := spool.Stuck(spool.CodeStranded, message.Format("%s is gone", message.Collector("p-1", "")), remedy)
+	return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "prices@p-1"}, Condition: c, Cause: c.Remedy}
 }
 
 func TestNamesChangeTheTextButNotTheID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		plain, named := newFixture(t), newFixture(t)
-		named.with(func() { named.snapshot.CollectorNames = namesOfShop })
-		plain.set(stuckQueue("run `queue drop prices@p-1`"))
-		named.set(stuckQueue("run `queue drop prices@p-1`"))
+		named.with(func() { named.snapshot.View = display.Viewer{Names: namesOfShop}.View() })
+		drop := message.Format("run %s", message.Run("queue drop", message.Queue("prices@p-1")))
+		plain.set(stuckQueue(drop))
+		named.set(stuckQueue(drop))
 		want, got := plain.after(time.Minute)[0].Events[0], named.after(time.Minute)[0]
 		if e := got.Events[0]; e.ID != want.ID || e.Name != "prices@p-1" || e.CollectorName != "prices on shop-4" {
 			t.Errorf("got %+v, and without names %+v", e, want)
 		}
-		if !strings.Contains(got.Text, "STUCK queue prices on shop-4: collector prices on shop-4 is gone\n  remedy: run 'queue drop prices@shop-4'") {
+		if !strings.Contains(got.Text, "STUCK queue prices on shop-4: collector prices on shop-4 is gone\n  remedy: run 'bucket-relay queue drop prices@shop-4'") {
 			t.Errorf("got %q", got.Text)
 		}
 	})
@@ -42,7 +47,7 @@ func TestUpgradeThatAddsNamesKeepsTheProblem(t *testing.T) {
 		f.set(stuckQueue("start it"))
 		f.expect(time.Minute, "stuck prices@p-1")
 		f.stop()
-		f.with(func() { f.snapshot.CollectorNames = namesOfShop })
+		f.with(func() { f.snapshot.View = display.Viewer{Names: namesOfShop}.View() })
 		f.set(stuckQueue("start it again"))
 		f.start()
 		f.expect(time.Hour)
@@ -54,7 +59,7 @@ func TestRecoveryHasANameThatTheProblemLacked(t *testing.T) {
 		f := newFixture(t)
 		f.set(stuckQueue("adopt the site"))
 		problem := f.after(time.Minute)[0].Events[0]
-		f.with(func() { f.snapshot.CollectorNames = namesOfShop })
+		f.with(func() { f.snapshot.View = display.Viewer{Names: namesOfShop}.View() })
 		f.set()
 		got := f.after(time.Hour)[0]
 		if e := got.Events[0]; e.ID != problem.ID || e.Name != problem.Name || !strings.Contains(got.Text, "RECOVERED queue prices on shop-4") || strings.Contains(got.Text, "p-1") {
@@ -66,11 +71,23 @@ func TestRecoveryHasANameThatTheProblemLacked(t *testing.T) {
 func TestUpgradeKeepsTheProblemOfAQueueThatHasForgottenItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, before := newFixture(t), stuckQueue("start it")
-		before.Reason = "collector p-1 on shop-4 is gone"
+		before.SetReason("collector p-1 on shop-4 is gone")
 		f.set(before)
 		f.expect(time.Minute, "stuck prices@p-1")
 		f.stop()
 		f.set(stuckQueue("move the files"))
+		f.start()
+		f.expect(time.Hour)
+	})
+}
+
+func TestUpgradeKeepsTheProblemOfUnclaimedFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, outbox := newFixture(t), health.Subject{Kind: health.KindOutbox, Name: "out"}
+		f.set(outbox.Issue("no rule matches", spool.Stuck("", "no rule matches (example file: a)", "add a rule")))
+		f.expect(time.Minute, "stuck out")
+		f.stop()
+		f.set(outbox.Issue("unclaimed unrouted", spool.Stuck(spool.CodeUnclaimed, "no rule matches (example file: b)", "add a rule")))
 		f.start()
 		f.expect(time.Hour)
 	})

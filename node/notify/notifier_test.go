@@ -117,7 +117,7 @@ func (f *fixture) expect(d time.Duration, want ...string) {
 }
 
 func stuck(name string) health.Issue {
-	return health.Subject{Kind: health.KindOutbox, Name: name}.Issue("full", spool.Stuck("the disk is full", "free space"))
+	return health.Subject{Kind: health.KindOutbox, Name: name}.Issue("full", spool.Stuck("", "the disk is full", "free space"))
 }
 
 func waiting(name string) health.Issue {
@@ -179,7 +179,7 @@ func TestRestartNeitherRepeatsNorForgets(t *testing.T) {
 func TestUpgradeThatRewordsARemedyKeepsTheProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := func(name, reason, remedy string) health.Issue {
-			return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: name}, Condition: spool.Stuck(reason, remedy), Cause: remedy}
+			return health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: name}, Condition: spool.Stuck("", reason, remedy), Cause: remedy}
 		}
 		f := newFixture(t)
 		f.set(queue("c@a", "a is gone", "start a"), queue("c@b", "b is gone", "start b"))
@@ -347,7 +347,7 @@ func TestMissingFilesAreReportedOncePerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := []*fixture{newFixture(t), newFixture(t)}
 		set := func(leader int, deadline time.Time) {
-			issue := health.Subject{Kind: health.KindExpect, Name: "sales"}.Issue("overdue", spool.Stuck("no file arrived", "check the export"))
+			issue := health.Subject{Kind: health.KindExpect, Name: "sales"}.Issue("overdue", spool.Stuck("", "no file arrived", "check the export"))
 			issue.Deadline = deadline
 			for i, f := range members {
 				s := status.Snapshot{Status: httpapi.Status{Leader: "leader"}, Issues: []health.Issue{issue}}

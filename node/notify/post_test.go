@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -34,7 +35,7 @@ func TestNamesStayPlainText(t *testing.T) {
 }
 
 func TestTextStatesTheStatusOnce(t *testing.T) {
-	if text := describe(Event{Status: StatusSilent, Kind: "site", Name: "a", Reason: "silent: no contact"}); text != "SILENT site a: no contact\n" {
+	if text := describe(Event{Status: StatusSilent, Kind: "site", Name: "a", Reason: "silent: no contact", Since: time.Unix(0, 0).UTC()}); text != "SILENT site a: no contact since 1970-01-01T00:00:00Z\n" {
 		t.Errorf("got %q", text)
 	}
 }

@@ -83,7 +83,10 @@ func describe(e Event) string {
 	if e.Status == StatusRecovered {
 		return plain(fmt.Sprintf("RECOVERED %s %s, after %s. The problem was: %s", e.Kind, e.label(), max(0, e.Until.Sub(e.Since)).Round(time.Second), e.Reason)) + "\n"
 	}
-	reason := strings.TrimPrefix(e.Reason, string(e.Status)+": ") // a silent site's reason repeats the status
+	reason := e.Reason
+	if e.Status == StatusSilent { // its reason would repeat the status
+		reason = "no contact since " + e.Since.Format(time.RFC3339)
+	}
 	lines := plain(fmt.Sprintf("%s %s %s: %s", strings.ToUpper(string(e.Status)), e.Kind, e.label(), reason)) + "\n"
 	if e.Remedy != "" {
 		lines += "  remedy: " + plain(e.Remedy) + "\n"

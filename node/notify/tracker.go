@@ -46,7 +46,7 @@ type problem struct {
 	absent   time.Time // since when the cause has been absent; zero while it is present
 	restored bool      // the cause has not been seen since the node started
 	newID    string    // the id that this version gives the cause, if it differs from the stored id
-	remedies []string  // of the delivered events of a site; a remedy identifies a cause
+	causes   []string  // of the delivered events of a site
 }
 
 // tracker holds the reported and unreported problems of one webhook, by event id. It has no clock and does
@@ -57,7 +57,7 @@ type tracker map[string]*problem
 func newTracker(known []Event) tracker {
 	t := tracker{}
 	for _, e := range known {
-		t[e.ID] = &problem{event: e, phase: reported, known: true, restored: true, remedies: []string{e.Remedy}}
+		t[e.ID] = &problem{event: e, phase: reported, known: true, restored: true, causes: []string{e.siteCause()}}
 	}
 	return t
 }
@@ -75,29 +75,6 @@ func (t tracker) observe(now time.Time, current map[string]observation) {
 			p.seen(now, o)
 		} else if !p.ended(now) {
 			delete(t, id)
-		}
-	}
-}
-
-// keepStoredIDs gives current problems the ids under which an earlier version reported them. The id of a
-// queue's problem is usually derived from its remedy, which an upgrade may reword. The webhook would otherwise
-// receive the recovery of a problem that lasts.
-func (t tracker) keepStoredIDs(current map[string]observation) {
-	for id, p := range t {
-		if _, lasts := current[id]; lasts {
-			continue
-		}
-		if p.restored && p.event.Kind == string(health.KindQueue) {
-			for newID, o := range current {
-				if t[newID] == nil && o.Kind == p.event.Kind && o.Name == p.event.Name && o.hasReason(p.event.Reason) {
-					p.newID = newID
-				}
-			}
-		}
-		if o, lasts := current[p.newID]; lasts {
-			delete(current, p.newID)
-			o.ID = id
-			current[id] = o
 		}
 	}
 }
@@ -134,7 +111,7 @@ func (p *problem) seen(now time.Time, o observation) {
 // isNewCause reports whether a site is stuck for a cause that the webhook does not know. All causes of a site
 // share one id, because a site reports only its worst.
 func (p *problem) isNewCause(o observation) bool {
-	return o.Reason != p.event.Reason && len(p.remedies) < maxSiteCauses && !slices.Contains(p.remedies, o.Remedy)
+	return o.Reason != p.event.Reason && len(p.causes) < maxSiteCauses && !slices.Contains(p.causes, o.siteCause())
 }
 
 // ended records that the node no longer has the problem. It reports whether the problem must be kept.
@@ -174,7 +151,7 @@ func (t tracker) delivered(events []Event) {
 		}
 		p := t[e.ID]
 		if p.phase, p.known = reported, true; e.Kind == string(health.KindSite) {
-			p.remedies = append(p.remedies, e.Remedy)
+			p.causes = append(p.causes, e.siteCause())
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -121,8 +122,8 @@ func (w *webhook) recordFailure(now time.Time, f *failure) {
 		w.failingSince = now
 	}
 	w.nextAttempt = now.Add(max(w.backoff.Next(retry.Rejected), min(f.retryAfter, maxRetryAfter)))
-	c := spool.Waiting(fmt.Sprintf("notifications do not reach the webhook %s: %v", w.name, f),
-		fmt.Sprintf("check the URL of %s and that this machine can reach it; `bucket-relay notify test` tries it, and `bucket-relay reload` retries at once", w.name))
+	c := spool.Waiting(spool.CodeWebhook, fmt.Sprintf("notifications do not reach the webhook %s: %v", w.name, f),
+		message.Format("check the URL of %s and that this machine can reach it; %s tries it, and %s retries at once", w.name, message.Run("notify test"), message.Run("reload")))
 	if c.Since = w.failingSince; f.permanent || now.Sub(c.Since) >= stuckAfter {
 		c.Status = spool.StatusStuck
 	}

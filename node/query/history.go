@@ -54,7 +54,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		}
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
-		names, collectors := h.NodeNames(), h.overview.collectorNames()
+		names, collectors := h.NodeNames(), h.overview.cfg.Viewer.View().Names()
 		isReceiver := receiverFilter(f.To, names)
 		for d := range mergeByTime(sources) {
 			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names

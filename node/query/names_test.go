@@ -11,7 +11,9 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // shops is a network in which each site collects prices, and shop-2 is silent.
@@ -68,7 +70,10 @@ func (n shops) Trace(context.Context, string, time.Time) httpapi.Trace {
 func (n shops) overview(t *testing.T) *Overview {
 	return New(Config{
 		Name: "hq", NodeID: "hq", Network: n, Tracer: n,
-		CollectorNames: func() httpapi.CollectorNames { return n.Clusters().CollectorNames(n.nodeNames()) },
+		Viewer: display.Viewer{
+			Place: message.Place{Node: "hq", Member: true},
+			Names: func() httpapi.CollectorNames { return n.Clusters().CollectorNames(n.nodeNames()) },
+		},
 		SiteClient: func(id string) (*httpapi.Client, error) {
 			t.Errorf("site %s is queried", id)
 			return nil, errors.New("no tunnel")
@@ -92,13 +97,13 @@ func TestRemediesInATraceSayWhereTheyRun(t *testing.T) {
 	sites[0].Managed = httpapi.ManagedAll
 	for node, want := range map[string]string{
 		"hq":     drop,
-		"hq-2":   drop + "; run the queue commands on hq-2",
+		"hq-2":   drop + " on hq-2",
 		"shop-1": "run `bucket-relay queue drop orders@gone --site shop-1`",
-		"shop-2": drop + "; run the queue commands on shop-2",
+		"shop-2": drop + " on shop-2",
 	} {
 		steps := []httpapi.Step{{Node: node, Remedy: drop}}
 		for range 2 { // a client node receives the result of its server
-			if o.locateRemedies(steps, sites); steps[0].Remedy != want {
+			if o.renderTrace(httpapi.Trace{Steps: steps}, sites); steps[0].Remedy != want {
 				t.Errorf("%s: got %q, want %q", node, steps[0].Remedy, want)
 			}
 		}
@@ -119,7 +124,7 @@ func TestHistoryByReceiverQueriesNoSite(t *testing.T) {
 func TestReceiverFilter(t *testing.T) {
 	n := shops(5)
 	d := httpapi.Delivery{Cluster: "prices", Collector: "p4"} // as an older member lists it
-	d.Receiver = receiverOf(d, n.nodeNames(), n.overview(t).collectorNames())
+	d.Receiver = receiverOf(d, n.nodeNames(), n.overview(t).cfg.Viewer.Names())
 	for to, want := range map[string]bool{
 		"": true, "Shop-4": true, "shop-*": true, "id4": true, "p4": true, "prices@shop-4": true, "prices on shop-4": true,
 		"shop-40": false, "shop": false, "alarms@shop-4": false, "id5": false,
@@ -129,7 +134,7 @@ func TestReceiverFilter(t *testing.T) {
 		}
 	}
 	d.Receiver, d.ReceiverID = "", "removed"
-	if got := receiverOf(d, n.nodeNames(), n.overview(t).collectorNames()); got != "" {
+	if got := receiverOf(d, n.nodeNames(), n.overview(t).cfg.Viewer.Names()); got != "" {
 		t.Errorf("a delivery to the previous owner of a configured id is attributed to %s", got)
 	}
 }

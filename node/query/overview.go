@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 )
 
@@ -39,8 +40,7 @@ type Config struct {
 	Reporter     Reporter
 	Tracer       Tracer
 	Activity     func() httpapi.Activity // returns this node's traffic in the last hour
-	// CollectorNames returns the current names of the collectors. It may be nil.
-	CollectorNames func() httpapi.CollectorNames
+	Viewer       display.Viewer
 	// MarkLate sets the field Late of the sites whose expected file is overdue. It may be nil.
 	MarkLate func([]httpapi.Site)
 	// SiteClient returns a client that reaches the site with a node id through its tunnel.
@@ -78,24 +78,27 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 		}
 		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
 	}
+	view := o.cfg.Viewer.View()
 	for _, n := range all[1:] {
-		locateSpoolRemedies(n)
+		if n.Site == nil {
+			view.Of(n.Name).Spools(n.Spools)
+			continue
+		}
+		view.Site(n.Site) // a server has listed it
+		view.OfSite(*n.Site).Spools(n.Spools)
 	}
 	return sortByName(withSiteSpools(all, o.cfg.Network.Sites()), func(n httpapi.NodeSpools) (name, id string) { return n.Name, n.NodeID })
 }
 
-// locateSpoolRemedies makes the remedies of another node say where their commands run.
-func locateSpoolRemedies(n httpapi.NodeSpools) {
-	for i := range n.Spools {
-		s := &n.Spools[i]
-		s.Remedy = httpapi.RemedyOn(n.Name, s.Remedy)
-		for j := range s.Targets {
-			s.Targets[j].Remedy = httpapi.RemedyOn(n.Name, s.Targets[j].Remedy)
-		}
-		for j := range s.Pools {
-			s.Pools[j].Remedy = httpapi.RemedyOn(n.Name, s.Pools[j].Remedy)
-		}
+// viewOf returns the view of the conditions that the node with a name or id has reported.
+func (o *Overview) viewOf(own display.View, node string, sites []httpapi.Site) display.View {
+	if node == o.cfg.Name || node == o.cfg.NodeID {
+		return own
 	}
+	if site, isSite := findSite(sites, node); isSite {
+		return own.OfSite(site)
+	}
+	return own.Of(node)
 }
 
 // At returns a client for the node with the given id or name, or nil for this node. It returns ErrNotFound

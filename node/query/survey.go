@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/page"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 )
 
 // Survey implements page.Network. A client node reports itself and one of its servers.
@@ -16,6 +17,7 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 		Spools: o.cfg.Reporter.Spools().Spools, Queues: o.cfg.Reporter.Queues().Queues, Activity: o.cfg.Activity(),
 	}}
 	responses, _ := queryOthers(ctx, o.cfg.Network, page.QueryWithActivity)
+	view := o.cfg.Viewer.View()
 	for _, resp := range responses {
 		if resp.IsSite {
 			continue // the page lists it by its last report
@@ -24,6 +26,7 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 		report.Name, report.NodeID = cmp.Or(report.Name, resp.Name), cmp.Or(resp.NodeID, report.NodeID)
 		report.Error, report.NotQueryable = resp.failure(), resp.KnownBy != ""
 		report.Stopped = resp.Client == nil && !report.NotQueryable
+		render(view.Of(report.Name), &report)
 		all = append(all, report)
 	}
 	return all
@@ -45,23 +48,18 @@ func (o *Overview) QuerySite(ctx context.Context, name string) (page.NodeReport,
 	if err != nil {
 		return page.NodeReport{}, fmt.Errorf("%w: %s", httpapi.ErrUnavailable, response[page.NodeReport]{err: err}.failure())
 	}
-	if texts, isSite := o.textsOf(name); isSite {
-		texts.InSpools(report.Spools)
-		texts.InQueues(report.Queues)
-	}
+	render(o.viewOf(o.cfg.Viewer.View(), name, o.Sites()), &report)
 	return report, nil
 }
 
-// NameQueues prepares the queues that a site has listed for an operator at this node. It does not change the
-// queues of other nodes.
+// NameQueues prepares the queues that another node has listed for an operator at this node.
 func (o *Overview) NameQueues(node string, queues []httpapi.Queue) {
-	if texts, isSite := o.textsOf(node); isSite {
-		texts.InQueues(queues)
-	}
+	o.viewOf(o.cfg.Viewer.View(), node, o.Sites()).Queues(queues)
 }
 
-func (o *Overview) textsOf(node string) (_ httpapi.SiteTexts, isSite bool) {
-	site, isSite := findSite(o.cfg.Network.Sites(), node)
-	table, _ := o.cfg.Network.Clusters().Table() // the node's own table is valid
-	return httpapi.NewSiteTexts(site, table, o.collectorNames()), isSite
+func render(view display.View, report *page.NodeReport) {
+	report.InferCodes() // before the text changes
+	view.Status(&report.Status)
+	view.NamedSpools(report.Spools)
+	view.Queues(report.Queues)
 }

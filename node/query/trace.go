@@ -20,7 +20,7 @@ func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Tra
 	switch {
 	case q.Local:
 		own := o.cfg.Tracer.Trace(ctx, q.Name, q.Before)
-		nameCollectors(own, o.collectorNames(), nil)
+		o.renderTrace(own, nil)
 		return own, nil
 	case q.Site == "":
 		return o.traceAll(ctx, q.Name, q.Before, ""), nil
@@ -73,8 +73,7 @@ func (o *Overview) traceAll(ctx context.Context, name string, before time.Time, 
 	nameSites(out.Nodes, sites)
 	out.Nodes = sortByName(uniqueNodes(out.Nodes), func(n httpapi.TracedNode) (name, id string) { return n.Name, n.NodeID })
 	namePeers(out)
-	nameCollectors(out, o.collectorNames(), sites)
-	o.locateRemedies(out.Steps, sites)
+	o.renderTrace(out, sites)
 	if name == "" {
 		out.Steps = out.Steps[max(0, len(out.Steps)-trace.LatestSteps):]
 	}

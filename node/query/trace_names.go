@@ -9,13 +9,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 )
 
-func (o *Overview) collectorNames() httpapi.CollectorNames {
-	if o.cfg.CollectorNames == nil {
-		return httpapi.CollectorNames{}
-	}
-	return o.cfg.CollectorNames()
-}
-
 // nameCollectors names the collectors in a trace, and sorts its steps. It keeps the names that a server has
 // given, because a client node knows none.
 func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpapi.Site) {
@@ -40,7 +33,6 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 		if s.Queue == "" && s.Step == httpapi.StepSetAside { // in an inbox
 			s.CollectorName = cmp.Or(names.Name(s.Spool), s.CollectorName)
 		}
-		s.Reason, s.Remedy = names.InText(s.Reason), names.InText(s.Remedy)
 	}
 	trace.SortSteps(t.Steps)
 	if t.Summary != nil {
@@ -48,24 +40,17 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 	}
 }
 
-// locateRemedies makes the remedies of other nodes say where their commands run.
-func (o *Overview) locateRemedies(steps []httpapi.Step, sites []httpapi.Site) {
-	lacksNode := func(s httpapi.Step) bool {
-		return s.Node != o.cfg.Name && httpapi.RemedyOn(s.Node, s.Remedy) != s.Remedy
-	}
-	if !slices.ContainsFunc(steps, lacksNode) {
-		return
-	}
-	names := o.collectorNames()
-	table, _ := o.cfg.Network.Clusters().Table() // the node's own table is valid
-	for i, s := range steps {
-		if !lacksNode(s) {
-			continue
+// renderTrace prepares a trace for an operator at this node.
+func (o *Overview) renderTrace(t httpapi.Trace, sites []httpapi.Site) {
+	view := o.cfg.Viewer.View()
+	nameCollectors(t, view.Names(), sites)
+	for i, s := range t.Steps {
+		if s.Reason != "" || s.Remedy != "" {
+			o.viewOf(view, s.Node, sites).Step(&t.Steps[i])
 		}
-		if site, isSite := findSite(sites, s.Node); isSite && !o.cfg.IsClient {
-			s.Remedy = httpapi.NewSiteTexts(site, table, names).Remedy(s.Remedy)
-		}
-		steps[i].Remedy = httpapi.RemedyOn(s.Node, s.Remedy)
+	}
+	for i := range t.Sites {
+		view.Site(&t.Sites[i])
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -106,7 +107,7 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 		}
 	}
 	if r := s.Retries; r.Files > 0 {
-		c := sidecar.ConditionByAge(time.Unix(r.Since, 0), retryReason(r), r.Remedy)
+		c := sidecar.ConditionByAge(spool.CodeEach, time.Unix(r.Since, 0), retryReason(r), r.Remedy)
 		if c.OK() { // the failure is known already
 			c.Status = spool.StatusWaiting
 		} else if !r.IsCommand { // like any other failure of a server
@@ -115,10 +116,10 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 		add("each-retrying", r.Files, c)
 	}
 	if s.Blocker.OK() {
-		add("each-hung", 1, sidecar.ConditionByAge(s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
+		add("each-hung", 1, sidecar.ConditionByAge(spool.CodeEach, s.Activity.Since, fmt.Sprintf("`bucket-relay each` makes no progress with %q", s.Activity.Oldest),
 			"check its command or server, and that `each` is not suspended; --timeout ends attempts that hang, and allows slow ones that much time"))
 	}
-	add("each-skips", 0, sidecar.ConditionByAge(s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
+	add("each-skips", 0, sidecar.ConditionByAge(spool.CodeEach, s.leftSince, "`bucket-relay each` is running, but leaves files in the inbox",
 		fmt.Sprintf("check that `each` is not suspended; the files in %s may need --subdirectories, have temporary names, or be open for writing", path)))
 	add("each-outputs-waiting", s.Chain.Waiting.Files, s.Chain.Waiting.Condition())
 	return all
@@ -128,13 +129,13 @@ func (s EachStatus) ageIssues(subject health.Subject, path string) (all []health
 // inbox from receiving files.
 func (s EachStatus) issues(subject health.Subject, path string) (all []health.Issue) {
 	add := func(cause string, files int, reason, remedy string) {
-		all = append(all, subject.Issue(cause, spool.Stuck(reason, remedy)).Affecting(files, time.Time{}))
+		all = append(all, subject.Issue(cause, spool.Stuck(spool.CodeEach, reason, remedy)).Affecting(files, time.Time{}))
 	}
 	if s.Err != nil {
-		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node")
+		add("each-unreadable", 0, "cannot read the state of `bucket-relay each`: "+s.Err.Error(), "run `bucket-relay each` as the same user as the node, "+spool.UserName())
 	}
 	if b := s.Blocker; !b.OK() {
-		b.Code, b.Reason = spool.CodeEachBlocked, blockerPrefix+b.Reason
+		b.Condition = blockerCondition(b)
 		if sidecar.IsOverdue(s.blockedSince) && sidecar.IsOverdue(s.BacklogSince) {
 			b.Status = spool.StatusStuck
 		}
@@ -153,11 +154,11 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		add("each-outputs-abandoned", a.Files, a.Reason(), each.AbandonedRemedy)
 	}
 	if b := s.Order.Dead; b.Keys > 0 {
-		c := spool.Stuck(blockedReason(b, "is a dead letter"), remedyDeadFront).WithCode(spool.CodeDeadLetters)
+		c := spool.Stuck(spool.CodeDeadLetters, blockedReason(b, "is a dead letter"), deadFrontRemedy())
 		all = append(all, subject.Issue("each-behind-dead", c).Affecting(b.Files, time.Time{}))
 	}
 	if b := s.Order.Retrying; b.Keys > 0 {
-		waiting := spool.Waiting(blockedReason(b, "failed and will be retried"), "`bucket-relay each` prints the cause on its standard error")
+		waiting := spool.Waiting(spool.CodeEach, blockedReason(b, "failed and will be retried"), "`bucket-relay each` prints the cause on its standard error")
 		all = append(all, subject.Issue("each-behind-retry", waiting).Affecting(b.Files, time.Time{}))
 	}
 	if skipped := s.Order.Skipped; skipped.Entries > 0 {
@@ -165,17 +166,30 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 			fmt.Sprintf("move them out of %s, or run `bucket-relay each` for them in another directory", path))
 	}
 	if s.Dead > 0 {
-		c := spool.Stuck("`bucket-relay each` has dead letters",
-			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` returns a file to the inbox, and `dead rm ID --yes` deletes it").WithCode(spool.CodeDeadLetters)
+		c := spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each` has dead letters",
+			deadRemedy("returns a file to the inbox", "deletes it"))
+
 		all = append(all, subject.Issue("each-dead", c).Affecting(s.Dead, time.Time{}))
 	}
 	return all
 }
 
-// blockerPrefix introduces the reason of a sidecar.Blocker.
-const blockerPrefix = "`bucket-relay each` cannot process files: "
+func blockerCondition(b sidecar.Blocker) spool.Condition {
+	b.SetReason("`bucket-relay each` cannot process files: %s", b.ReasonText())
+	return b.WithCode(spool.CodeEachBlocked)
+}
 
-const remedyDeadFront = "`bucket-relay dead ls` shows the reason and the id; `dead retry ID` tries the file again in its place, and `dead rm ID --yes` skips it"
+// deadRemedy returns the remedy for dead letters, given the effects of a retry and of a removal. It does not offer to
+// retry all files, because a command or an upload may have had its effect before it failed.
+func deadRemedy(retry, remove string) message.Text {
+	id := message.Choice("ID")
+	return message.Format("%s shows the reasons and ids; %s %s, and %s %s",
+		message.Run("dead ls"), message.Run("dead retry", id), retry, message.Run("dead rm", id).With("--yes"), remove)
+}
+
+func deadFrontRemedy() message.Text {
+	return deadRemedy("tries the file again in its place", "skips it")
+}
 
 // retryReason names the oldest file that will be retried, and why it has failed.
 func retryReason(r each.RetryStatus) string {
@@ -219,12 +233,12 @@ func (r *role) frontFinder(ctx context.Context) func(name string) each.Front {
 func explainUnread(s httpapi.Step, front each.Front, blocker sidecar.Blocker) httpapi.Step {
 	switch {
 	case front.IsDead:
-		s.Reason, s.Remedy = "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", remedyDeadFront
+		s.SetCondition(spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each --ordered` holds it back behind "+front.Name+", which is a dead letter", deadFrontRemedy()))
 	case blocker.Reason != "":
-		s.Reason, s.Remedy = blockerPrefix+blocker.Reason, blocker.Remedy
+		s.SetCondition(blockerCondition(blocker))
 	case front.Name != "":
-		s.Reason = "`bucket-relay each --ordered` holds it back behind " + front.Name + ", which failed and will be retried"
-		s.Remedy = "`bucket-relay each` prints the cause on its standard error"
+		s.SetCondition(spool.Waiting(spool.CodeEach, "`bucket-relay each --ordered` holds it back behind "+front.Name+", which failed and will be retried",
+			"`bucket-relay each` prints the cause on its standard error"))
 	}
 	return s
 }

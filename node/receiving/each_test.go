@@ -16,7 +16,7 @@ import (
 
 func TestFilesThatWaitForEachAreBacklogAndBecomeStuck(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
-	old, down := now.Add(-sidecar.StuckAfter), sidecar.Blocker{Condition: spool.Waiting("down", ""), Cause: remote.Unreachable}
+	old, down := now.Add(-sidecar.StuckAfter), sidecar.Blocker{Condition: spool.Waiting("", "down", ""), Cause: remote.Unreachable}
 	blocked := func(since time.Time, taken int) EachStatus {
 		return EachStatus{Counts: each.Counts{Blocker: down, Taken: taken}, blockedSince: since}
 	}

@@ -40,12 +40,12 @@ func (in *Inboxes) AcknowledgingProcessed() map[fsm.CollectorID]bool {
 // trackingIssues returns the issues of `bucket-relay each` that make senders retain files for good.
 func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []health.Issue) {
 	if s.WithoutNotes {
-		c := spool.Stuck("an older `bucket-relay each` does not record which files have failed, so no file is reported as processed",
+		c := spool.Stuck(spool.CodeEach, "an older `bucket-relay each` does not record which files have failed, so no file is reported as processed",
 			fmt.Sprintf("upgrade `bucket-relay each` and restart it for %s", path))
 		all = append(all, subject.Issue("each-without-notes", c))
 	}
 	if s.Outputs > 0 {
-		c := sidecar.ConditionByAge(s.uncheckedSince, "senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
+		c := sidecar.ConditionByAge(spool.CodeEach, s.uncheckedSince, "senders retain files until `bucket-relay each` has seen their outputs leave the outbox, but it is not running",
 			fmt.Sprintf("start `bucket-relay each` for %s", path))
 		if c.OK() { // the cause is known already
 			c.Status = spool.StatusWaiting

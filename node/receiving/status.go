@@ -115,7 +115,7 @@ func (r *role) blockers() (all []health.Issue) {
 		all = append(all, diskguard.ErrorIssue(subject, path, err, r.started))
 	}
 	if full := box.Stats().Full; full != "" {
-		all = append(all, subject.Issue("full", spool.Stuck(full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))
+		all = append(all, subject.Issue("full", spool.Stuck(spool.CodeDisk, full, fmt.Sprintf("free space on the disk of %s, or lower `reserve` of this inbox and reload", path))))
 	}
 	if err := box.AccessErr(); err != nil {
 		all = append(all, subject.Issue("access", diskguard.Explain(path, err)))
@@ -132,7 +132,7 @@ func readerIssue(subject health.Subject, path string, u inbox.Unread, now time.T
 	if u.Files == 1 {
 		reason = "1 file has been unread since " + since
 	}
-	issue := subject.Issue("reader", spool.Waiting(reason, fmt.Sprintf("if this persists, start or repair the program that reads %s", path)))
+	issue := subject.Issue("reader", spool.Waiting(spool.CodeUnread, reason, fmt.Sprintf("if this persists, start or repair the program that reads %s", path)))
 	issue.Since, issue.Files, issue.Oldest = u.Oldest, u.Files, now.Sub(u.Oldest)
 	return issue
 }

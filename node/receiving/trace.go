@@ -66,15 +66,17 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 	found, err := each.Find(r.cfg.Spool, s.Name)
 	s.Step, s.Now = httpapi.StepTried, true
 	for _, one := range found {
-		s.Attempts, s.Next, s.Reason = one.Tries, trace.Time(one.Next), "the command is running"
+		s.Attempts, s.Next = one.Tries, trace.Time(one.Next)
+		c := spool.Condition{Reason: "the command is running"}
 		switch {
 		case status.Waiting > 0:
-			s.Next, s.Reason, s.Remedy = nil, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool
+			s.Next, c = nil, spool.Stuck(spool.CodeEach, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool)
 		case s.Next != nil && status.Blocker.Reason != "":
-			s.Reason, s.Remedy = blockerPrefix+status.Blocker.Reason, status.Blocker.Remedy
+			c = blockerCondition(status.Blocker)
 		case s.Next != nil:
-			s.Reason = "the command failed and will be retried"
+			c = spool.Waiting(spool.CodeEach, "the command failed and will be retried", "")
 		}
+		s.SetCondition(c)
 		search.Add(s)
 	}
 	return err

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
@@ -50,15 +50,14 @@ func (s *fetcherSample) describe(subject health.Subject, path string, ready inta
 	for _, f := range s.fetchers {
 		own := fetcherIssues(subject, path, f)
 		if ready == intake.DoneFile { // a fetcher does not know the outbox's settings
-			own = append(own, subject.Issue("fetch-done-file "+f.Source, spool.Stuck(
-				fmt.Sprintf("`bucket-relay fetch` of %s writes no .done files, so its files are not sent under `ready: done-file`", f.Source),
-				"remove `ready: done-file` from this outbox, or retire the fetcher and give it an outbox of its own").WithCode(spool.CodeFetch)))
+			own = append(own, subject.Issue("fetch-done-file "+f.Source, spool.Stuck(spool.CodeFetch, fmt.Sprintf("`bucket-relay fetch` of %s writes no .done files, so its files are not sent under `ready: done-file`", f.Source),
+				"remove `ready: done-file` from this outbox, or retire the fetcher and give it an outbox of its own")))
 		}
 		statuses, issues = append(statuses, FetcherStatus{f, health.Worst(own).Condition}), append(issues, own...)
 	}
 	if s.err != nil {
-		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck("cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),
-			fmt.Sprintf("let the node's user read %s, for example with `sudo bucket-relay grant USER %s`", filepath.Join(path, ".fetch"), config.ShellWord(path)))))
+		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck(spool.CodeDisk, "cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),
+			message.Format("let the node's user read %s, for example with %s", filepath.Join(path, ".fetch"), message.Grant(spool.UserName(), path)))))
 	}
 	return statuses, issues
 }
@@ -66,33 +65,37 @@ func (s *fetcherSample) describe(subject health.Subject, path string, ready inta
 // fetcherIssues returns the issues of one fetcher, the most important first.
 func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []health.Issue) {
 	add := func(kind string, files int, c spool.Condition) {
-		c.Reason = fmt.Sprintf("`bucket-relay fetch` of %s %s", f.Source, c.Reason)
-		all = append(all, subject.Issue("fetch-"+kind+" "+f.Source, c.WithCode(spool.CodeFetch)).Affecting(files, time.Time{}))
+		c.SetReason("`bucket-relay fetch` of %s %s", f.Source, c.Reason)
+		all = append(all, subject.Issue("fetch-"+kind+" "+f.Source, c).Affecting(files, time.Time{}))
 	}
-	retire := fmt.Sprintf("; if this source is no longer fetched, run `bucket-relay fetch %s --out %s --retire`", config.ShellWord(f.Source), config.ShellWord(path))
+	retire := message.Format("; if this source is no longer fetched, run %s",
+		message.Run("fetch", message.Word(f.Source)).With("--out", message.Path(path)).With("--retire"))
 	switch {
 	case f.IsRunning:
-		retire = ""
+		retire = nil
 	case f.IsService:
-		add("stopped", 0, spool.Stuck("is not running", "start it again"+retire))
+		add("stopped", 0, spool.Stuck(spool.CodeFetch, "is not running", message.Format("start it again%s", retire)))
 		return all // its last problems may be long past
 	case f.IsMissing():
-		add("stopped", 0, spool.Condition{Status: spool.StatusStuck, Reason: "has missed two runs", Remedy: "check the job that starts it" + retire, Since: f.Due})
+		c := spool.Stuck(spool.CodeFetch, "has missed two runs", message.Format("check the job that starts it%s", retire))
+		c.Since = f.Due
+		add("stopped", 0, c)
 		return all
 	}
 	if b := f.Blocked; b.Reason != "" {
 		add("blocked-"+string(b.Cause), 0, problemCondition(b, "is blocked: "+b.Reason, retire))
 	}
 	if failed := f.Failed; failed.Count > 0 {
+		more := retire
 		if failed.Count > 1 {
-			failed.Remedy += "; the output of `fetch` names each file with its own cause"
+			more = message.Format("; the output of `fetch` names each file with its own cause%s", retire)
 		}
-		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), retire))
+		add("failed", failed.Count, problemCondition(failed.Problem, fmt.Sprintf("fails for %s: %s", examples(failed), failed.Reason), more))
 	}
-	if c := sidecar.ConditionByAge(f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
+	if c := sidecar.ConditionByAge(spool.CodeFetch, f.LastProgress, "makes no progress in its round", remedyHungRound); !c.OK() {
 		add("hung", 0, c)
 	}
-	if c := sidecar.ConditionByAge(f.InterruptedSince(), "keeps ending before it has finished a round", remedyInterrupted+retire); !c.OK() {
+	if c := sidecar.ConditionByAge(spool.CodeFetch, f.InterruptedSince(), "keeps ending before it has finished a round", message.Format("%s%s", remedyInterrupted, retire)); !c.OK() {
 		add("interrupted", 0, c)
 	}
 	if c := notReadyCondition(f, retire); !c.OK() {
@@ -107,9 +110,9 @@ const (
 )
 
 // notReadyCondition rates the files that a fetcher has seen and left on the server.
-func notReadyCondition(f fetch.Fetcher, moreRemedy string) spool.Condition {
+func notReadyCondition(f fetch.Fetcher, moreRemedy message.Text) spool.Condition {
 	late := f.NotReady
-	c := sidecar.ConditionByAge(late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), late.Remedy+moreRemedy)
+	c := sidecar.ConditionByAge(spool.CodeFetch, late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), message.Format("%s%s", late.Remedy, moreRemedy))
 	// A daily round may have met an upload by chance. The next round then fetches the file without an operator.
 	if c.Status == spool.StatusStuck && f.LastRound.Equal(late.Since) && (f.IsRunning || !f.Due.IsZero()) {
 		c.Status = spool.StatusWaiting
@@ -118,8 +121,9 @@ func notReadyCondition(f fetch.Fetcher, moreRemedy string) spool.Condition {
 }
 
 // problemCondition is waiting while a problem could still end by itself, and otherwise stuck.
-func problemCondition(p fetch.Problem, reason, moreRemedy string) spool.Condition {
-	c := spool.Condition{Status: spool.StatusStuck, Reason: reason, Remedy: p.Remedy + moreRemedy, Since: p.Since}
+func problemCondition(p fetch.Problem, reason string, moreRemedy message.Text) spool.Condition {
+	c := spool.Stuck(spool.CodeFetch, reason, message.Format("%s%s", p.Remedy, moreRemedy))
+	c.Since = p.Since
 	if (p.Cause.IsTransient() || p.Cause == remote.Damaged || p.Cause == remote.Conflict) && !sidecar.IsOverdue(p.Since) {
 		c.Status = spool.StatusWaiting
 	}

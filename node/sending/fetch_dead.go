@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/fetch"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -25,11 +26,12 @@ func (s *Status) addFetchDead(n int) {
 	if n == 0 {
 		return
 	}
-	c := spool.Stuck("`bucket-relay fetch` has dead letters: downloads that may be incomplete, of files that the server may no longer have",
-		"`bucket-relay dead ls` shows the reasons and ids, and `trace ID` the path; ask the partner to send those files again, and then run "+
-			"`dead rm ID --yes`; `dead retry ID` sends a file as it is")
+	id := message.Choice("ID")
+	c := spool.Stuck(spool.CodeDeadLetters, "`bucket-relay fetch` has dead letters: downloads that may be incomplete, of files that the server may no longer have",
+		message.Format("%s shows the reasons and ids, and %s the path; ask the partner to send those files again, and then run %s; %s sends a file as it is",
+			message.Run("dead ls"), message.Run("trace", id), message.Run("dead rm", id).With("--yes"), message.Run("dead retry", id)))
 	s.Stats.Dead += n
-	s.Issues = append(s.Issues, s.subject().Issue("fetch-dead", c.WithCode(spool.CodeDeadLetters)).Affecting(n, time.Time{}))
+	s.Issues = append(s.Issues, s.subject().Issue("fetch-dead", c).Affecting(n, time.Time{}))
 }
 
 // fetchDeadLetters returns the selected dead letters of the outbox's fetchers.
@@ -82,10 +84,12 @@ func (r *role) locateFetchDead(ctx context.Context, search *trace.Search) error 
 		if !search.Wanted.Matches(d.ID, d.Name) {
 			return nil
 		}
-		search.Add(httpapi.Step{
+		step := httpapi.Step{
 			Step: httpapi.StepSetAside, Now: true, At: trace.Time(d.At), Name: d.Name, ID: d.ID.String(), Size: &d.Size, Spool: r.name,
-			From: strings.TrimSuffix(d.Source, "/") + "/" + d.Name, Reason: fetchDeadReason(d), Remedy: d.Remedy,
-		})
+			From: strings.TrimSuffix(d.Source, "/") + "/" + d.Name,
+		}
+		step.SetCondition(spool.Stuck(spool.CodeDeadLetters, fetchDeadReason(d), d.Remedy))
+		search.Add(step)
 		return search.CheckLimit()
 	})
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 func (s Status) subject() health.Subject {
@@ -35,41 +34,42 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		all = append(all, subject.Issue("claim", claims).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	if s.Stats.Full {
-		all = append(all, subject.Issue("reserve", s.withRetained(spool.Stuck("the disk is full and the outbox's reserve is used up",
+		all = append(all, subject.Issue("reserve", s.withRetained(spool.Stuck(spool.CodeDisk, "the disk is full and the outbox's reserve is used up",
 			"free space on the disk of "+s.Path))).Affecting(s.Queued, s.Stats.Oldest))
 	}
 	for _, u := range slices.Concat(s.Rejected, s.Waiting) {
 		if u.Condition.OK() {
 			continue
 		}
-		issue := subject.Issue(u.Condition.Reason, u.Condition.WithCode(spool.CodeUnclaimed)).Affecting(u.Files, u.Condition.Since)
+		issue := subject.Issue(fmt.Sprint("unclaimed ", u.why.Code, " ", u.why.Cluster), u.Condition.WithCode(spool.CodeUnclaimed)).Affecting(u.Files, u.Condition.Since)
 		if u.Sample != "" {
-			issue.Reason += " (example file: " + u.Sample + ")"
+			issue.SetReason("%s (example file: %s)", issue.ReasonText(), u.Sample)
 		}
 		all = append(all, issue)
 	}
 	all = append(all, queueIssues(s.Queues)...)
 	all = append(all, s.retainedIssues()...)
 	if s.Stats.Dead > 0 { // dead letters are undelivered and are not retried automatically
-		all = append(all, subject.Issue("dead letters", spool.Stuck("the outbox has dead letters",
-			"`bucket-relay dead ls` shows the reasons and ids; `dead retry ID` sends a file again, and `dead rm ID --yes` deletes it").WithCode(spool.CodeDeadLetters)).Affecting(s.Stats.Dead, time.Time{}))
+		remedy := message.Format("%s shows the reasons and ids; after you remove the cause, %s sends the files again; %s deletes one",
+			message.Run("dead ls"), message.Run("dead retry").With("--all").With("--outbox", message.Outbox(s.Name)), message.Run("dead rm", message.Choice("ID")).With("--yes"))
+		all = append(all, subject.Issue("dead letters", spool.Stuck(spool.CodeDeadLetters, "the outbox has dead letters", remedy)).Affecting(s.Stats.Dead, time.Time{}))
 	}
 	if s.Space.Shortage != "" {
-		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting("its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
+		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting(spool.CodeDisk, "its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
 			"the node still sends its files; if that frees too little, free space on the disk of "+s.Path))))
 	}
 	return all
 }
 
-// queueIssues returns the issues of the queues that hold files, sorted by queue. Queues of listed collectors with
-// the same remedy share a cause, so the log has one line for a collector that several outboxes wait for. Retained
+// queueIssues returns the issues of the queues that hold files, sorted by queue. Queues of listed collectors
+// may share a cause, so the log has one line for a collector that several outboxes wait for. Retained
 // files are never late, so a queue that has no other files counts only if it is stuck or its
 // queries fail.
 func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 	for _, q := range queues {
 		isAffected := q.Depth.Files > 0 || q.Depth.AtLeast || q.Retained.Files > 0 && (q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained)
 		if Exists(q) && !q.Condition.OK() && isAffected {
-			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Remedy}
+			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Cause()}
 			if q.State == delivery.StateGone { // its remedy changes with the table, which must not look like a recovery
 				issue.Cause = "stranded " + q.Name
 			}
@@ -87,7 +87,7 @@ func (o *Outboxes) pauseIssues(subject health.Subject) (all []health.Issue) {
 	for _, p := range o.pauses.all() {
 		if p.Kind == httpapi.PauseOutbox && p.Name == subject.Name {
 			c := pauseCondition(p)
-			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Remedy})
+			all = append(all, health.Issue{Subject: subject, Condition: c, Cause: c.Cause()})
 		}
 	}
 	return all
@@ -102,10 +102,10 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 			continue
 		}
 		path := cmp.Or(o.waiting[key].Path, key)
-		c := spool.Waiting(fmt.Sprintf("files are waiting in the former outbox %s", path), "if this persists, check the collectors that the other former outboxes are waiting for")
+		c := spool.Waiting(spool.CodeNotReady, fmt.Sprintf("files are waiting in the former outbox %s", path), "if this persists, check the collectors that the other former outboxes are waiting for")
 		if err := o.waitingErr[key]; err != nil {
 			failure := diskguard.Explain(path, err)
-			c = spool.Stuck(c.Reason+": "+failure.Reason, failure.Remedy)
+			c = spool.Stuck(spool.CodeDisk, c.Reason+": "+failure.Reason, failure.Remedy)
 		}
 		all = append(all, health.Subject{Kind: health.KindOutbox, Name: cfg.Name}.Issue(key, c))
 	}
@@ -115,7 +115,7 @@ func (o *Outboxes) formerIssues(cfg config.Uploader) (all []health.Issue) {
 // claimCondition reports whether files can be claimed from the outbox.
 func (r *role) claimCondition() spool.Condition {
 	if reason := r.awayReason.Load(); reason != nil {
-		return spool.Stuck(*reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that the node's user can write to it", r.path()))
+		return spool.Stuck(spool.CodeDisk, *reason, fmt.Sprintf("check that %s exists, that its disk works and has free space, and that user %s can write to it", r.path(), spool.UserName()))
 	}
 	return r.uploader.Condition()
 }
@@ -133,95 +133,53 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	if q.State == delivery.StateGone && q.Depth.Files > 0 {
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
 		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
-		c.Remedy = stranded{q, loopback.Table(), loopback.ActiveSince}.remedy()
+		c.SetRemedy("%s", stranded{q, loopback.Table(), loopback.ActiveSince}.remedy())
 		if q.NodeName == "" { // the collector was never in this node's table, so it may belong to a lost network
-			c.Remedy = cmp.Or(loopback.AdoptionRemedy(), c.Remedy)
+			c.SetRemedy("%s", message.First(loopback.AdoptionRemedy(), c.RemedyText()))
 		}
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeTokenOver {
-		c.Remedy = cmp.Or(formerDeviceRemedy(q), tokenRemedy(loopback.Table(), q.Collector), c.Remedy)
+		c.SetRemedy("%s", message.First(formerDeviceRemedy(q), tokenRemedy(loopback.Table(), q.Collector), c.RemedyText()))
 	} else if q.State == delivery.StateBackoff && q.Code == link.CodeUnreachable && q.Depth.Files > 0 {
-		if fault := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.Reason); !fault.OK() {
+		if fault := loopback.Unreached(q.Cluster, q.Collector, c.Since, c.ReasonText()); !fault.OK() {
 			fault.Since = c.Since
 			return fault
 		}
 		if c.Status == spool.StatusWaiting {
-			c.Remedy = cmp.Or(loopback.GatewayRemedy(), c.Remedy)
+			c.SetRemedy("%s", message.First(loopback.GatewayRemedy(), c.RemedyText()))
 		}
 	}
 	return c
 }
 
 // formerDeviceRemedy returns the remedy for a locked-out collector whose node has lost its name to another
-// device, or "" if the node still has its name.
-func formerDeviceRemedy(q delivery.QueueStatus) string {
+// device, or nil if the node still has its name.
+func formerDeviceRemedy(q delivery.QueueStatus) message.Text {
 	if !strings.Contains(q.NodeName, "~") {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("another device has the site's name; unless that device is about to take over the collector, run `bucket-relay sites rm %s`; "+
-		"the queued files are kept, and `bucket-relay queue ls` then shows how to move them", q.NodeName)
+	return message.Format("another device has the site's name; unless that device is about to take over the collector, run %s; "+
+		"the queued files are kept, and %s then shows how to move them", message.RunOnMember("sites rm", message.Site(q.NodeName)), message.Run("queue ls"))
 }
 
-// tokenRemedy returns the remedy for a collector whose node's token is rejected, or "" if the table
+// tokenRemedy returns the remedy for a collector whose node's token is rejected, or nil if the table
 // does not list the collector. For a node that was not invited, the suggested command names every cluster
 // that it collects for, because the new token replaces the old one and so needs all of its scopes.
-func tokenRemedy(table fsm.Table, id fsm.CollectorID) string {
+func tokenRemedy(table fsm.Table, id fsm.CollectorID) message.Text {
 	failing, listed := table.Collector(id)
 	if !listed {
-		return ""
+		return nil
 	}
 	if grant, _ := table.Grant(failing.Token); grant.Site != "" {
-		return httpapi.LockedOutRemedy(table, grant.Site, failing.Token) + "; the queued files are kept"
+		return message.Format("%s; the queued files are kept", httpapi.LockedOutRemedy(table, grant.Site, failing.Token))
 	}
 	if failing.Tunneled() { // only members know the site's name
-		return "follow the remedy that `bucket-relay sites --problems` shows on a member; the queued files are kept"
+		return message.Format("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
 	}
-	var flags []string
-	for name, cluster := range table.Clusters {
-		if slices.ContainsFunc(cluster.Collectors, func(c fsm.Collector) bool { return c.Node == failing.Node }) {
-			flags = append(flags, "--collect "+string(name))
+	create := message.RunOnMember("token new")
+	for _, name := range slices.Sorted(maps.Keys(table.Clusters)) {
+		if slices.ContainsFunc(table.Clusters[name].Collectors, func(c fsm.Collector) bool { return c.Node == failing.Node }) {
+			create = create.With("--collect", message.Cluster(name))
 		}
 	}
-	slices.Sort(flags)
-	return fmt.Sprintf("give the collector's node a token from `bucket-relay token new %s` that also has the other scopes of its current token; "+
-		"the queued files are kept", strings.Join(flags, " "))
-}
-
-// unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest
-// is the earliest time at which one of them last changed.
-func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
-	c := spool.Condition{Status: spool.StatusOK, Reason: why.Text, Since: oldest}
-	switch {
-	case why.Kind == intake.Intended, why == intake.Scheduled:
-	case why.Remedy != "":
-		c.Status, c.Remedy = spool.StatusStuck, why.Remedy
-	case !oldest.IsZero() && time.Since(oldest) >= writingTime:
-		c.Status, c.Remedy = spool.StatusWaiting, "if this persists, check the program that writes these files"
-	}
-	return c
-}
-
-// explainMissingTable corrects the condition of files whose cluster is unknown only because the
-// node has no table yet. cause says why the node has no table, and is empty if the node has a
-// table.
-func explainMissingTable(all []Unclaimed, cause string) {
-	for i := range all {
-		if c := &all[i].Condition; cause != "" && all[i].why.Kind == intake.UnknownCluster {
-			c.Status, c.Reason = spool.StatusWaiting, cause+", so "+c.Reason
-			c.Remedy = "the files are sent once a server responds; if this lasts, check the link and network.servers"
-		}
-	}
-}
-
-// writingTime is how long an unfinished file may stay unchanged before its status changes from ok
-// to waiting.
-const writingTime = time.Minute
-
-// countIntended counts the files that the configuration leaves in the outbox on purpose.
-func countIntended(st outbox.Stats) (n int) {
-	for why, c := range st.Waiting {
-		if why.Kind == intake.Intended {
-			n += c.N
-		}
-	}
-	return n
+	return message.Format("give the collector's node a token from %s that also has the other scopes of its current token; the queued files are kept", create)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // pauses holds the pauses that operators have set. They are stored in the data directory and survive
@@ -67,11 +68,10 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 }
 
 func pauseCondition(p httpapi.Pause) spool.Condition {
-	return spool.Condition{Status: spool.StatusWaiting, Code: spool.CodePaused, Reason: p.String(), Remedy: resumeRemedy(p), Since: p.Since}
-}
-
-func resumeRemedy(p httpapi.Pause) string {
-	return fmt.Sprintf("`bucket-relay resume %s %s` ends the pause; until then, new files are queued", p.Kind, p.Name)
+	resume := message.Run("resume", message.Word(p.Kind), message.Subject{Kind: message.Kind(p.Kind), ID: p.Name})
+	c := spool.Waiting(spool.CodePaused, p.String(), message.Format("%s ends the pause; until then, new files are queued", resume))
+	c.Since = p.Since
+	return c
 }
 
 // loop calls apply after each change and when a pause expires, until stop is closed.

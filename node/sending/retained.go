@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // This file warns before retained files reach the limit of a queue or fill the disk of an outbox. Their age
@@ -75,7 +76,7 @@ func (s Status) retainedIssues() (all []health.Issue) {
 	}
 	add := func(cause string, c spool.Condition) {
 		if !c.OK() {
-			all = append(all, s.subject().Issue(cause, c.WithCode(spool.CodeRetained)).Affecting(s.Retained.Files, s.Retained.Oldest))
+			all = append(all, s.subject().Issue(cause, c).Affecting(s.Retained.Files, s.Retained.Oldest))
 		}
 	}
 	add("retained space", s.retainedSpace())
@@ -98,9 +99,9 @@ func (s Status) retainedSpace() spool.Condition {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(s.largestHolder())
-	c := spool.Waiting(fmt.Sprintf("retained files (about %s) use at least %s of the %s available to the outbox, because %s",
+	c := spool.Waiting(spool.CodeRetained, message.Format("retained files (about %s) use at least %s of the %s available to the outbox, because %s",
 		roundedBytes(s.Retained.Bytes), shareText(share), resource, cause.text),
-		cause.remedy+", or free space on the disk of "+s.Path+"; programs cannot add files once that disk is full")
+		message.Format("%s, or free space on the disk of %s; programs cannot add files once that disk is full", cause.remedy, message.Path(s.Path)))
 	if share >= alarmShare {
 		c.Status = spool.StatusStuck
 	}
@@ -116,8 +117,8 @@ func (s Status) retainedFiles() spool.Condition {
 		return spool.Condition{}
 	}
 	cause := causeOfRetention(q)
-	c := spool.Waiting(fmt.Sprintf("a queue retains at least %s of its limit of %d files, because %s", shareText(share), delivery.MaxRetained, cause.text),
-		cause.remedy+"; at the limit, the queue sends no more files")
+	c := spool.Waiting(spool.CodeRetained, message.Format("a queue retains at least %s of its limit of %d files, because %s", shareText(share), delivery.MaxRetained, cause.text),
+		message.Format("%s; at the limit, the queue sends no more files", cause.remedy))
 	if share >= alarmShare && cause.lasts {
 		c.Status = spool.StatusStuck
 	}
@@ -130,8 +131,8 @@ func (s Status) withRetained(c spool.Condition) spool.Condition {
 		return c
 	}
 	cause := causeOfRetention(s.largestHolder())
-	c.Reason += fmt.Sprintf("; retained files use about %s, because %s", roundedBytes(s.Retained.Bytes), cause.text)
-	c.Remedy += "; to release the retained files, " + cause.remedy
+	c.SetReason("%s; retained files use about %s, because %s", c.ReasonText(), roundedBytes(s.Retained.Bytes), cause.text)
+	c.SetRemedy("%s; to release the retained files, %s", c.RemedyText(), cause.remedy)
 	return c
 }
 
@@ -144,35 +145,37 @@ func (s Status) largestHolder() delivery.QueueStatus {
 
 // retentionCause explains why a queue retains many files.
 type retentionCause struct {
-	text, remedy string
+	text, remedy message.Text
 	lasts        bool // the files do not finish without an operator
 }
 
 func causeOfRetention(q delivery.QueueStatus) retentionCause {
-	r, collector := q.Retained, "collector "+string(holderOf(q))
+	r, collector := q.Retained, message.Collector(holderOf(q), "")
 	isIdle := time.Since(r.LastFinished) >= idleTime && time.Since(r.Oldest) >= idleTime
 	switch {
 	case q.Condition.Code == spool.CodeRetained && r.Files < delivery.MaxRetained: // the queries fail
-		return retentionCause{"of a problem with " + collector + " (" + q.Condition.Reason + ")", q.Condition.Remedy, isIdle}
+		return retentionCause{message.Format("of a problem with %s (%s)", collector, q.Condition.ReasonText()), q.Condition.RemedyText(), isIdle}
 	case q.State == delivery.StateBackoff && holderOf(q) == q.Collector, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
 		return retentionCause{
-			text:   fmt.Sprintf("the node cannot ask %s which files are processed (%s)", collector, q.Condition.Reason),
-			remedy: cmp.Or(q.Condition.Remedy, "check "+collector+" and the network path to it"), lasts: isIdle,
+			text:   message.Format("the node cannot ask %s which files are processed (%s)", collector, q.Condition.ReasonText()),
+			remedy: message.First(q.Condition.RemedyText(), message.Format("check %s and the network path to it", collector)), lasts: isIdle,
 		}
 	case r.Failed > 0 && (q.Ordered || 2*r.Failed >= r.Files): // an ordered queue retains all files behind a failed one
-		return retentionCause{"files have failed at " + collector, FailedRemedy(q), true}
+		return retentionCause{message.Format("files have failed at %s", collector), FailedRemedy(q), true}
 	case isIdle:
-		return retentionCause{"the consumer of " + collector + " has stopped finishing files", "start or repair the program that reads the inbox of " + collector, true}
+		return retentionCause{message.Format("the consumer of %s has stopped finishing files", collector),
+			message.Format("start or repair the program that reads the inbox of %s", collector), true}
 	}
-	return retentionCause{"the consumer of " + collector + " has not finished them", "check that the program that reads the inbox of " + collector + " runs and keeps up", false}
+	return retentionCause{message.Format("the consumer of %s has not finished them", collector),
+		message.Format("check that the program that reads the inbox of %s runs and keeps up", collector), false}
 }
 
-// FailedRemedy returns the remedy for the failed files that a queue retains, or "" if it has none.
-func FailedRemedy(q delivery.QueueStatus) string {
+// FailedRemedy returns the remedy for the failed files that a queue retains, or nil if it has none.
+func FailedRemedy(q delivery.QueueStatus) message.Text {
 	if q.Retained.Failed == 0 {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("run `bucket-relay dead ls` on the node of collector %s; there, `dead retry ID` processes a file again, and `dead rm ID --yes` discards it", holderOf(q))
+	return delivery.FailedRemedy(holderOf(q))
 }
 
 // holderOf returns the collector that has the oldest retained file of a queue. It may be a stand-in.

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +41,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 	const stopped = "the consumer of collector k1 has stopped finishing files"
 	working := func(_ *Status, q *delivery.QueueStatus) { q.Retained.LastFinished = time.Now() }
 	unreachable := func(_ *Status, q *delivery.QueueStatus) {
-		q.State, q.Condition = delivery.StateBackoff, spool.Waiting("connection refused", "start it")
+		q.State, q.Condition = delivery.StateBackoff, spool.Waiting("", "connection refused", "start it")
 	}
 	failed := func(n int, ordered bool) func(*Status, *delivery.QueueStatus) {
 		return func(_ *Status, q *delivery.QueueStatus) { q.Retained.Failed, q.Ordered = n, ordered }
@@ -55,10 +56,10 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"an unreachable collector":       {retaining(100, 1e6, unreachable), spool.StatusOK, "", ""},
 		"an unknown disk": {retaining(100, 9e9, func(s *Status, _ *delivery.QueueStatus) { s.Space = diskguard.Space{} }),
 			spool.StatusOK, "", ""},
-		"a stuck queue without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) { q.Condition = spool.Stuck("blocked", "unblock") }),
+		"a stuck queue without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) { q.Condition = spool.Stuck("", "blocked", "unblock") }),
 			spool.StatusStuck, "blocked", "unblock"},
 		"failing queries without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) {
-			q.Condition = spool.Waiting("503", "").WithCode(spool.CodeRetained)
+			q.Condition = spool.Waiting(spool.CodeRetained, "503", "")
 		}),
 			spool.StatusWaiting, "503", ""},
 
@@ -77,7 +78,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"a stand-in has the files": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) { unreachable(s, q); q.Retained.Holder = "k2" }),
 			spool.StatusStuck, "the consumer of collector k2 has stopped", ""},
 		"queries fail": {retaining(100, 3e9, func(_ *Status, q *delivery.QueueStatus) {
-			q.Condition = spool.Waiting("503", "check it").WithCode(spool.CodeRetained)
+			q.Condition = spool.Waiting(spool.CodeRetained, "503", "check it")
 		}),
 			spool.StatusStuck, "because of a problem with collector k1 (503)", "check it"},
 		"dead letters are the cause":   {retaining(100, 3e9, failed(50, false)), spool.StatusStuck, "files have failed at collector k1", "dead ls"},
@@ -99,7 +100,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 // Each change of a reason costs a site a report.
 func TestRetainedWarningStaysTheSameWhileFilesArrive(t *testing.T) {
 	before, after := retaining(60000, 1.21e9, nil).retainedIssues(), retaining(60100, 1.22e9, nil).retainedIssues()
-	if len(before) != 2 || len(after) != 2 || before[0].Condition != after[0].Condition || before[1].Condition != after[1].Condition {
+	if len(before) != 2 || len(after) != 2 || !reflect.DeepEqual(before[0].Condition, after[0].Condition) || !reflect.DeepEqual(before[1].Condition, after[1].Condition) {
 		t.Errorf("%+v became %+v", before, after)
 	}
 }

@@ -1,7 +1,6 @@
 package sending
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -38,15 +38,6 @@ type Status struct {
 	Swept     uint64 // files that were removed from the archive
 	Throttled bool   // Config.Rate slows deliveries
 	Space     diskguard.Space
-}
-
-// Unclaimed describes the files that stay in an outbox for one reason.
-type Unclaimed struct {
-	Condition spool.Condition // has a Reason even if it is ok
-	Files     int
-	Sample    string // the name of one file
-
-	why intake.Reason
 }
 
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
@@ -103,7 +94,9 @@ func (o *Outboxes) statusOf(r *role) Status {
 	}
 	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
 	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
-	s.Waiting, s.Rejected = unclaimed(s.Stats.Waiting), unclaimed(s.Stats.Rejected)
+	loopback := o.network.Loopback()
+	steps := r.unclaimedSteps(loopback.Table())
+	s.Waiting, s.Rejected = steps.describe(s.Stats.Waiting), steps.describe(s.Stats.Rejected)
 	token := o.ownToken(r)
 	token.explainUnclaimed(s.Waiting)
 	explainMissingTable(s.Waiting, o.network.AwaitingTable())
@@ -111,7 +104,6 @@ func (o *Outboxes) statusOf(r *role) Status {
 	if space := r.space.Load(); space != nil {
 		s.Space = *space
 	}
-	loopback := o.network.Loopback()
 	s.Retained = retainedOf(s.Queues, loopback.Table(), s.Stats.Claimed+s.Stats.Retained)
 	s.WireBytes = make(map[string]uint64, len(s.Queues))
 	for i, q := range s.Queues {
@@ -122,10 +114,10 @@ func (o *Outboxes) statusOf(r *role) Status {
 
 	s.Issues = s.issues(claims) // their causes do not depend on the outbox
 	for i, issue := range s.Issues {
-		s.Issues[i].Remedy = o.selectOutbox(r, issue.Remedy)
+		s.Issues[i].Condition = o.selectOutbox(r, issue.Condition)
 	}
 	for i, q := range s.Queues {
-		s.Queues[i].Condition.Remedy = o.selectOutbox(r, q.Condition.Remedy)
+		s.Queues[i].Condition = o.selectOutbox(r, q.Condition)
 	}
 	if sample := r.fetchers.Load(); sample != nil && !r.former {
 		var issues []health.Issue
@@ -134,8 +126,8 @@ func (o *Outboxes) statusOf(r *role) Status {
 	}
 	s.addFetchDead(int(r.fetchDead.Load()))
 	if reason := r.sweepErr.Load(); reason != nil {
-		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck("cannot remove expired files from the archive: "+*reason,
-			fmt.Sprintf("check that the node's user can remove files from %s and that its disk works", r.cfg.Archive))))
+		s.Issues = append(s.Issues, s.subject().Issue("archive", spool.Stuck(spool.CodeDisk, "cannot remove expired files from the archive: "+*reason,
+			fmt.Sprintf("check that user %s can remove files from %s and that its disk works", spool.UserName(), r.cfg.Archive))))
 	}
 	if diskguard.IsStalled(r.monitor) {
 		s.Issues = slices.Insert(s.Issues, 0, diskguard.StallIssue(s.subject(), outboxDirs(r.cfg)))
@@ -144,6 +136,21 @@ func (o *Outboxes) statusOf(r *role) Status {
 		s.Issues = slices.Concat(o.pauseIssues(s.subject()), s.Issues, o.formerIssues(r.cfg))
 	}
 	return s
+}
+
+// selectOutbox adds --outbox to the steps of a remedy whose queue exists in another outbox too.
+func (o *Outboxes) selectOutbox(r *role, c spool.Condition) spool.Condition {
+	if c.Detail == nil {
+		return c
+	}
+	c.SetRemedy("%s", c.RemedyText().MapSteps(func(step message.Command) message.Command {
+		hasQueue := func(other *role) bool { return other != r && other.uploader.HasQueue(step.Queue()) }
+		if step.Queue() == "" || !slices.ContainsFunc(o.all(), hasQueue) {
+			return step
+		}
+		return step.With("--outbox", message.Outbox(r.name))
+	}))
+	return c
 }
 
 // pendingStatuses reports the configured outboxes that are not open.
@@ -172,14 +179,6 @@ func inFlight(queues []delivery.QueueStatus) (files int) {
 		files += q.InFlight
 	}
 	return files
-}
-
-func unclaimed(byReason map[intake.Reason]intake.Count) (all []Unclaimed) {
-	for why, c := range byReason {
-		all = append(all, Unclaimed{unclaimedCondition(why, c.Oldest), c.N, c.Sample, why})
-	}
-	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })
-	return all
 }
 
 // nameCache holds the names of the known nodes. An uploader needs the names while it holds its own

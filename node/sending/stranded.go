@@ -2,7 +2,6 @@ package sending
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/routing"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // stranded is a queue whose collector is not in the table. Its methods choose the operator's next step.
@@ -21,43 +21,43 @@ type stranded struct {
 }
 
 // remedy returns one step. If no collector can take the files, that is the uploader's remedy, which keeps them.
-func (q stranded) remedy() string {
-	if remedy := q.siteRemedy(); remedy != "" {
+func (q stranded) remedy() message.Text {
+	if remedy := q.siteRemedy(); remedy != nil {
 		return remedy
 	}
 	if site := q.possibleOwner(); site != "" {
-		return fmt.Sprintf("the files are kept; they may be for %s, which has not registered its inbox; check that site's power and its link", site)
+		return message.Format("the files are kept; they may be for %s, which has not registered its inbox; check that site's power and its link", site)
 	}
-	remedy := cmp.Or(q.clusterRemedy(), q.Condition.Remedy)
+	remedy := message.First(q.clusterRemedy(), q.Condition.RemedyText())
 	if q.table.IsRevoked(q.Token) {
-		return "its token was revoked; " + remedy
+		return message.Format("its token was revoked; %s", remedy)
 	}
 	return remedy
 }
 
 // siteRemedy returns the step for the collector of a site that has a valid token: its right was withdrawn or
-// restored, or its device was replaced. It returns "" in other cases.
-func (q stranded) siteRemedy() string {
+// restored, or its device was replaced. It returns nil in other cases.
+func (q stranded) siteRemedy() message.Text {
 	last, _ := q.table.Grant(q.Token)
 	site := cmp.Or(last.Site, q.NodeName) // a member outside raft does not know the token
 	i := slices.IndexFunc(q.table.Grants, func(g fsm.Grant) bool {
 		return site != "" && strings.EqualFold(g.Site, site) && !q.table.IsRevoked(g.Token)
 	})
 	if i < 0 {
-		return ""
+		return nil
 	}
 	grant, collectors := q.table.Grants[i], q.table.Clusters[q.Cluster].Collectors
 	current := slices.IndexFunc(collectors, func(c fsm.Collector) bool { return c.Token == grant.Token })
 	switch {
 	case !grant.Allows("collect:" + string(q.Cluster)):
-		return "the site's right was withdrawn; " + cmp.Or(q.clusterRemedy(),
-			fmt.Sprintf("deliver the files with `bucket-relay sites set %s --collect %s`", grant.Site, q.Cluster))
+		restore := message.RunOnMember("sites set", message.Site(grant.Site)).With("--collect", message.Cluster(q.Cluster))
+		return message.Format("the site's right was withdrawn; %s", message.First(q.clusterRemedy(), message.Format("deliver the files with %s", restore)))
 	case current >= 0 && grant.Token != q.Token:
-		return "the site has a new device; " + q.moveTo(collectors[current:current+1])
+		return message.Format("the site has a new device; %s", q.moveTo(collectors[current:current+1]))
 	case current < 0 && grant.Revision > 0:
-		return fmt.Sprintf("the files are kept until %s opens its inbox again; `bucket-relay sites` shows why it has not", grant.Site)
+		return message.Format("the files are kept until %s opens its inbox again; %s shows why it has not", message.Site(grant.Site), message.RunOnMember("sites"))
 	}
-	return ""
+	return nil
 }
 
 // possibleOwner returns a site that may collect for the cluster and has no collector, if the queue's collector was
@@ -81,23 +81,23 @@ func (q stranded) possibleOwner() string {
 	return ""
 }
 
-// clusterRemedy returns the step that follows from the cluster's mode, or "" if the cluster has no active collector.
-func (q stranded) clusterRemedy() string {
+// clusterRemedy returns the step that follows from the cluster's mode, or nil if the cluster has no active collector.
+func (q stranded) clusterRemedy() message.Text {
 	const condition = "if the collector will not return"
 	cluster := q.table.Clusters[q.Cluster]
 	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token) })
 	switch {
 	case len(active) == 0:
-		return ""
+		return nil
 	case !routing.IsAll(cluster.Mode) && (q.Ordered || q.Depth.Shared == 0): // a shared file from a time of mode all needs --to
-		return fmt.Sprintf("%s, give the files to the other collectors with `bucket-relay queue move %s`", condition, q.Name)
+		return message.Format("%s, give the files to the other collectors with %s", condition, message.Run("queue move", message.Queue(q.Name)))
 	case routing.IsAll(cluster.Mode) && q.hasOnlyCopies(active):
-		return fmt.Sprintf("%s and has no successor, discard its copy of the files with `bucket-relay queue drop %s`", condition, q.Name)
+		return message.Format("%s and has no successor, discard its copy of the files with %s", condition, message.Run("queue drop", message.Queue(q.Name)))
 	}
 	if q.Depth.Shared > 0 {
-		return condition + ", accept possible duplicates and " + q.moveTo(active)
+		return message.Format("%s, accept possible duplicates and %s", condition, q.moveTo(active))
 	}
-	return condition + ", " + q.moveTo(active)
+	return message.Format("%s, %s", condition, q.moveTo(active))
 }
 
 // hasOnlyCopies reports whether each file was also queued for one of the active collectors. It is not enough that
@@ -108,14 +108,14 @@ func (q stranded) hasOnlyCopies(active []fsm.Collector) bool {
 }
 
 // moveTo returns the step that moves the files to one of the candidates. The operator chooses among several.
-func (q stranded) moveTo(candidates []fsm.Collector) string {
-	to := "COLLECTOR"
+func (q stranded) moveTo(candidates []fsm.Collector) message.Text {
+	to := message.Choice("COLLECTOR")
 	if len(candidates) == 1 {
-		to = httpapi.QueueName(string(q.Cluster), string(candidates[0].ID))
+		to = message.Queue(httpapi.QueueName(string(q.Cluster), string(candidates[0].ID)))
 	}
-	step := fmt.Sprintf("move the files with `bucket-relay queue move %s --to %s`", q.Name, to)
+	step := message.Format("move the files with %s", message.Run("queue move", message.Queue(q.Name)).With("--to", to))
 	if q.Ordered {
-		step += "; they keep their order, but arrive after any later files that the destination already has"
+		return message.Format("%s; they keep their order, but arrive after any later files that the destination already has", step)
 	}
 	return step
 }

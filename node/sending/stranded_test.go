@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -21,17 +22,17 @@ func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 		Clusters: map[fsm.ClusterName]fsm.Cluster{"prices": {Collectors: []fsm.Collector{{ID: "other"}, {ID: "b", Token: "new"}}}},
 	}
 	q := delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: "shop~1", Token: "old"}
-	if got := formerDeviceRemedy(q); !strings.Contains(got, "sites rm shop~1`") {
+	if got := formerDeviceRemedy(q).String(); !strings.Contains(got, "sites rm shop~1`") {
 		t.Errorf("before the removal: got %q", got)
 	}
-	if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, "queue move prices@a --to prices@b`") {
+	if got := (stranded{q, table, isSenior}).remedy().String(); !strings.Contains(got, "queue move prices@a --to prices@b`") {
 		t.Errorf("after the removal: got %q", got)
 	}
 	q.NodeName, q.Ordered = "shop", true
-	if got := formerDeviceRemedy(q); got != "" {
+	if got := formerDeviceRemedy(q).String(); got != "" {
 		t.Errorf("a device that has its name: got %q", got)
 	}
-	if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, "--to prices@b`") || !strings.Contains(got, "after any later files") {
+	if got := (stranded{q, table, isSenior}).remedy().String(); !strings.Contains(got, "--to prices@b`") || !strings.Contains(got, "after any later files") {
 		t.Errorf("an ordered queue: got %q", got)
 	}
 }
@@ -39,7 +40,7 @@ func TestRemediesForTheCollectorOfAReplacedDevice(t *testing.T) {
 func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
 	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Scopes: []string{"send:sales"}}}}
 	for name, want := range map[string]bool{"shop": true, "other": false, "": false} {
-		got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: name}, table, isSenior}.remedy()
+		got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", NodeName: name}, table, isSenior}.remedy().String()
 		if strings.Contains(got, "sites set shop --collect prices`") != want {
 			t.Errorf("node %q: got %q", name, got)
 		}
@@ -48,7 +49,7 @@ func TestRemedyForAWithdrawnRightNeedsOnlyTheSitesName(t *testing.T) {
 
 func TestRemedyForARestoredRightIsToWait(t *testing.T) {
 	table := fsm.Table{Grants: []fsm.Grant{{Token: "t", Site: "shop", Revision: 2, Scopes: []string{"collect:prices"}}}}
-	got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: "t"}, table, isSenior}.remedy()
+	got := stranded{delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: "t"}, table, isSenior}.remedy().String()
 	if !strings.Contains(got, "until shop opens its inbox again") {
 		t.Errorf("got %q", got)
 	}
@@ -84,8 +85,8 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 			if want == keep && token == "withdrawn" {
 				want = "sites set shop --collect prices`"
 			}
-			q := delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: token, Depth: c.depth, Condition: spool.Stuck("gone", keep)}
-			if got := (stranded{q, table, isSenior}).remedy(); !strings.HasSuffix(got, want) || strings.Count(got, "`") != 2 || !strings.Contains(got, token) {
+			q := delivery.QueueStatus{Name: "prices@a", Cluster: "prices", Collector: "a", Token: token, Depth: c.depth, Condition: spool.Stuck("", "gone", keep)}
+			if got := (message.Place{Member: true}).Text(stranded{q, table, isSenior}.remedy()); !strings.HasSuffix(got, want) || strings.Count(got, "`") != 2 || !strings.Contains(got, token) {
 				t.Errorf("%s, token %q: got %q, want only %q", name, token, got, want)
 			}
 		}
@@ -95,7 +96,7 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 func TestNextStepOfAStrandedQueueIsNoNewProblem(t *testing.T) {
 	causeOf := func(queue, remedy string) string {
 		return queueIssues([]delivery.QueueStatus{{
-			Name: queue, State: delivery.StateGone, HasDirectory: true, Depth: outbox.Depth{Files: 1}, Condition: spool.Stuck("gone", remedy),
+			Name: queue, State: delivery.StateGone, HasDirectory: true, Depth: outbox.Depth{Files: 1}, Condition: spool.Stuck("", "gone", remedy),
 		}})[0].Cause
 	}
 	if a, b, other := causeOf("c@a", "start"), causeOf("c@a", "move"), causeOf("c@b", "start"); a != b || a == other {
@@ -111,7 +112,7 @@ func TestUnknownCollectorMayBelongToAnAdoptedSite(t *testing.T) {
 	}
 	for node, want := range map[string]string{"": "may be for shop-5,", "hub-2": "queue move"} {
 		q := delivery.QueueStatus{Cluster: "prices", Collector: "prices-819047c99577", NodeName: node, Depth: outbox.Depth{Files: 1}}
-		if got := (stranded{q, table, isSenior}).remedy(); !strings.Contains(got, want) {
+		if got := (stranded{q, table, isSenior}).remedy().String(); !strings.Contains(got, want) {
 			t.Errorf("node %q: got %q, want %q", node, got, want)
 		}
 	}

@@ -1,13 +1,12 @@
 package sending
 
 import (
-	"fmt"
-
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -40,23 +39,26 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 		c := &all[i].Condition
 		switch cluster := fsm.ClusterName(all[i].why.Cluster); {
 		case all[i].why.Kind == intake.NoCollector && t.managedFor != "":
-			c.Remedy = t.noCollectorRemedy()
+			c.SetRemedy("%s", t.noCollectorRemedy())
 		case all[i].why.Kind != intake.UnknownCluster:
 		case t.rejection != "":
-			c.Status, c.Reason, c.Remedy = spool.StatusStuck, c.Reason+"; "+t.rejection, t.remedies.Rejected()
+			c.Status = spool.StatusStuck
+			c.SetReason("%s; %s", c.ReasonText(), t.rejection)
+			c.SetRemedy("%s", t.remedies.Rejected())
 		case t.lacksScope(cluster):
-			c.Status, c.Reason = spool.StatusStuck, scopeReason(cluster)
-			c.Remedy = t.remedies.Scope("--send", cluster) + "; if the cluster's name is wrong, correct the rules instead"
+			c.Status = spool.StatusStuck
+			c.SetReason("%s", scopeReason(cluster))
+			c.SetRemedy("%s; if the cluster's name is wrong, correct the rules instead", t.remedies.Scope("--send", cluster))
 		case t.managedFor != "":
-			c.Remedy = t.noCollectorRemedy()
+			c.SetRemedy("%s", t.noCollectorRemedy())
 		}
 	}
 }
 
 // noCollectorRemedy is the remedy for a managed outbox whose cluster has no collector.
-func (t ownToken) noCollectorRemedy() string {
-	return fmt.Sprintf("start a collector for that cluster; if the cluster's name is wrong, run `bucket-relay sites set %s --no-send %s --send CLUSTER` on a member, "+
-		"which leaves the files in their directory", t.remedies.Site, t.managedFor)
+func (t ownToken) noCollectorRemedy() message.Text {
+	change := message.RunOnMember("sites set", message.Site(t.remedies.Site)).With("--no-send", message.Cluster(t.managedFor)).With("--send", message.Choice("CLUSTER"))
+	return message.Format("start a collector for that cluster; if the cluster's name is wrong, run %s, which leaves the files in their directory", change)
 }
 
 // explainQueue returns the condition of a queue, corrected if the token is the cause.
@@ -67,20 +69,22 @@ func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
 	case c.OK():
 		return c
 	case t.lacksScope(q.Cluster) && (isPool || q.State == delivery.StateGone || failing && q.Code == link.CodeForbidden):
-		c.Reason, c.Remedy = scopeReason(q.Cluster), t.remedies.Scope("--send", q.Cluster)+"; the queued files are kept"
+		c.SetReason("%s", scopeReason(q.Cluster))
+		c.SetRemedy("%s; the queued files are kept", t.remedies.Scope("--send", q.Cluster))
 	case t.rejection != "" && failing && q.Code == link.CodeNoToken:
-		c.Remedy = t.remedies.Rejected()
+		c.SetRemedy("%s", t.remedies.Rejected())
 	case t.rejection != "" && (failing || isPool && c.Status == spool.StatusWaiting):
-		c.Reason, c.Remedy = c.Reason+"; "+t.rejection, t.remedies.Rejected()
+		c.SetReason("%s; %s", c.ReasonText(), t.rejection)
+		c.SetRemedy("%s", t.remedies.Rejected())
 	default:
 		return c
 	}
-	if q.Depth.Files > 0 {
+	if c.Code = spool.CodeToken; q.Depth.Files > 0 {
 		c.Status = spool.StatusStuck
 	}
 	return c
 }
 
-func scopeReason(cluster fsm.ClusterName) string {
-	return fmt.Sprintf("this node's token does not permit sending to cluster %s", cluster)
+func scopeReason(cluster fsm.ClusterName) message.Text {
+	return message.Format("%s's token does not permit sending to cluster %s", message.ThisNode(), message.Cluster(cluster))
 }

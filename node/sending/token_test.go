@@ -29,7 +29,7 @@ func TestQueueConditionNamesTheOwnToken(t *testing.T) {
 		"valid token":                {ownToken{}, delivery.StateBackoff, "unreachable", spool.StatusWaiting, unchanged},
 	} {
 		got := c.token.explainQueue(delivery.QueueStatus{
-			Cluster: "c", Collector: "c1", State: c.state, Code: c.code, Depth: outbox.Depth{Files: 1}, Condition: spool.Waiting("failed", unchanged),
+			Cluster: "c", Collector: "c1", State: c.state, Code: c.code, Depth: outbox.Depth{Files: 1}, Condition: spool.Waiting("", "failed", unchanged),
 		})
 		if got.Status != c.status || !strings.Contains(got.Remedy, c.remedy) {
 			t.Errorf("%s: got %+v, want %s with the remedy %q", name, got, c.status, c.remedy)
@@ -44,7 +44,7 @@ func TestUnknownClusterIsExplainedByTheOwnToken(t *testing.T) {
 		"cluster c is unknown; the token was revoked":            {rejection: "the token was revoked"},
 		"cluster c is unknown":                                   {maySend: func(string) bool { return true }},
 	} {
-		all := []Unclaimed{{Condition: spool.Stuck("cluster c is unknown", "correct the rules"), why: intake.Reason{Kind: intake.UnknownCluster, Cluster: "c"}}}
+		all := []Unclaimed{{Condition: spool.Stuck("", "cluster c is unknown", "correct the rules"), why: intake.Reason{Kind: intake.UnknownCluster, Cluster: "c"}}}
 		if token.explainUnclaimed(all); all[0].Condition.Reason != want {
 			t.Errorf("got %+v, want the reason %q", all[0].Condition, want)
 		}

@@ -7,11 +7,13 @@ import (
 	"path"
 	"sync"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/trace"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // Locate implements trace.Locator. It searches every outbox, its queues and its dead letters, and asks its fetchers.
@@ -20,7 +22,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 	for _, r := range o.all() {
 		names, err := search.NamesIn(ctx, r.path(), r.cfg.Subdirectories)
 		for _, name := range names {
-			r.locateUnclaimed(search, name, o.ownToken(r))
+			r.locateUnclaimed(search, name, o.ownToken(r), o.network.Loopback().Table())
 		}
 		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
 			search.AddDead(deadFile(r, d), d.Queue)
@@ -31,7 +33,7 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 }
 
 // locateUnclaimed adds a step that explains why a file in the outbox is not claimed.
-func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken) {
+func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken, table fsm.Table) {
 	why, since := r.outbox.WaitReason(name)
 	if why.Text == "" && !trace.FileExists(r.path(), name) {
 		return
@@ -43,7 +45,7 @@ func (r *role) locateUnclaimed(search *trace.Search, name string, token ownToken
 	}
 	step := httpapi.Step{Step: httpapi.StepNotTaken, Now: true, At: trace.Time(since), Name: name, Spool: r.name, Reason: "the node has not scanned it yet"}
 	if why.Text != "" {
-		file := []Unclaimed{{why: why, Condition: unclaimedCondition(why, since)}}
+		file := r.unclaimedSteps(table).describe(map[intake.Reason]intake.Count{why: {N: 1, Oldest: since, Sample: name}})
 		token.explainUnclaimed(file)
 		step.SetCondition(file[0].Condition)
 	}
@@ -66,9 +68,7 @@ func (o *Outboxes) explainer(r *role) func(queue string, c spool.Condition) spoo
 		}
 		q := queues()[queue]
 		q.Condition = queueCondition(q, o.network.Loopback())
-		c = o.ownToken(r).explainQueue(q)
-		c.Remedy = o.selectOutbox(r, c.Remedy)
-		return c
+		return o.selectOutbox(r, o.ownToken(r).explainQueue(q))
 	}
 }
 
@@ -99,10 +99,12 @@ func asRetained(step httpapi.Step, file delivery.FileStatus) httpapi.Step {
 	step.Attempts, step.Next = 0, nil
 	switch state := file.Processing.State; {
 	case state == spool.ProcessingFailed:
-		step.Outcome, step.Reason = httpapi.OutcomeFailed, file.Processing.Reason
-		step.Remedy = "on the collector's node, `bucket-relay dead ls` shows the cause, and `dead retry` or `dead rm --yes` resolves it"
+		_, holder, _ := httpapi.CutQueueName(step.Queue)
+		step.Outcome = httpapi.OutcomeFailed
+		step.SetCondition(spool.Stuck(spool.CodeDeadLetters, file.Processing.Reason, delivery.FailedRemedy(fsm.CollectorID(holder))))
 	case state.Final(): // an ordered outbox finishes files only from the front of its queue
-		step.Outcome, step.Reason, step.Remedy = string(state), "", ""
+		step.Outcome = string(state)
+		step.SetCondition(spool.Condition{})
 	}
 	return step
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // authorizeRemote authorizes a request to a site's admin API that arrives through a tunnel.
@@ -37,13 +38,29 @@ func (t *Tunnels) authorizeQueueChange(r *http.Request) error {
 	if err := change.Check(); err != nil {
 		return err
 	}
-	cluster, _, _ := httpapi.CutQueueName(change.Queue)
+	return t.checkStranded(change.Queue)
+}
+
+// Accepts reports whether the site would run a command that a member forwards through the tunnel.
+func (t *Tunnels) Accepts(c message.Command) bool {
+	switch {
+	case t.site == nil:
+		return false
+	case t.cfg.Node.Network.RemoteAdmin, c.Name == "dead ls", c.Name == "queue ls":
+		return true
+	}
+	return (c.Name == "queue move" || c.Name == "queue drop") && !t.cfg.OptedOut() && t.checkStranded(c.Queue()) == nil
+}
+
+// checkStranded returns ErrForbidden unless a queue has lost its collector.
+func (t *Tunnels) checkStranded(queue string) error {
+	cluster, _, _ := httpapi.CutQueueName(queue)
 	table, _ := t.cfg.Network.Table()
 	switch name := t.cfg.Node.Name; {
 	case !t.cfg.Access.MaySend(cluster): // the site's table then lacks the cluster, even if it has collectors
 		return fmt.Errorf("%w: site %s may not send to cluster %s, and keeps the files until that right returns; run `bucket-relay sites set %[2]s --send %[3]s`",
 			httpapi.ErrForbidden, name, cluster)
-	case table.Index == 0 || !httpapi.IsStranded(table, httpapi.CollectorNames{}, change.Queue):
+	case table.Index == 0 || !httpapi.IsStranded(table, httpapi.CollectorNames{}, queue):
 		return fmt.Errorf("%w: site %s lets members change only a queue whose collector has left the table; remove the collector first, or run the command on the site",
 			httpapi.ErrForbidden, name)
 	}

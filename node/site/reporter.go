@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -144,7 +145,7 @@ func (r *Reporter) isNews(next httpapi.SiteReport, now time.Time) bool {
 }
 
 func sizeOf(report httpapi.SiteReport) int {
-	body, _ := json.Marshal(report) // a report has only strings and integers
+	body, _ := json.Marshal(report) // a report has only strings, integers and booleans
 	return len(body)
 }
 
@@ -159,7 +160,8 @@ func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 }
 
 func sameState(a, b httpapi.SiteState, elapsed time.Duration) bool {
-	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy && hasAged(a.OldestS, b.OldestS, elapsed)
+	return a.Files == b.Files && a.Dead == b.Dead && a.Status == b.Status && a.Reason == b.Reason && a.Remedy == b.Remedy &&
+		a.Code == b.Code && reflect.DeepEqual(a.Detail, b.Detail) && hasAged(a.OldestS, b.OldestS, elapsed)
 }
 
 func sameRetained(a, b httpapi.SiteRetained, elapsed time.Duration) bool {
@@ -207,25 +209,8 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	return r.Bounded()
 }
 
-// WithFormerNames names the collectors that have left the table in a report's messages. Members name the other
-// collectors, but a member that has joined after a removal does not know these. names is called only for a problem.
-func WithFormerNames(r httpapi.SiteReport, names func() httpapi.CollectorNames) httpapi.SiteReport {
-	r.Spools = slices.Clone(r.Spools)
-	name := func(s *httpapi.SiteState) {
-		if s.Status != httpapi.StatusOK {
-			former := names().OnlyFormer()
-			s.Reason, s.Remedy = former.InText(s.Reason), former.InText(s.Remedy)
-		}
-	}
-	name(&r.SiteState)
-	for i := range r.Spools {
-		name(&r.Spools[i].SiteState)
-	}
-	return r.Bounded()
-}
-
 func stateOf(c spool.Condition) httpapi.SiteState {
-	s := httpapi.SiteState{Status: string(cmp.Or(c.Status, spool.StatusOK)), Reason: c.Reason, Remedy: c.Remedy}
+	s := httpapi.SiteState{Status: string(cmp.Or(c.Status, spool.StatusOK)), Reason: c.Reason, Remedy: c.Remedy, Code: c.Code, Detail: c.Detail}
 	if !c.Since.IsZero() {
 		s.SinceS = int64(time.Since(c.Since).Seconds())
 	}

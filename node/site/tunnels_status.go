@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/proxy"
 	"github.com/bucket-relay/bucket-relay/httpapi/tunnel"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // RemedyProxy is the remedy for a client node whose proxy denies its connections.
@@ -37,33 +38,34 @@ func (t *Tunnels) Condition() spool.Condition {
 		return spool.Condition{}
 	}
 	var causes []string
-	remedy, lasting := "", true
+	var remedy message.Text
+	lasting := true
 	for _, s := range t.site.States() {
 		if s.Err == nil {
 			return spool.Condition{}
 		}
 		causes = append(causes, fmt.Sprintf("%s: %s", s.Server, s.Cause()))
 		remedy = t.remedyFor(s.Err)
-		lasting = lasting && remedy != ""
+		lasting = lasting && remedy != nil
 	}
 	reason := fmt.Sprintf("no tunnel is open (%s)", strings.Join(causes, "; "))
 	if lasting {
-		return spool.Stuck(reason, remedy)
+		return spool.Stuck(spool.CodeNetwork, reason, remedy)
 	}
-	return spool.Waiting(reason, "if this persists, check the link to the servers; the tunnels reconnect by themselves")
+	return spool.Waiting(spool.CodeNetwork, reason, "if this persists, check the link to the servers; the tunnels reconnect by themselves")
 }
 
-// remedyFor returns what an operator must do about a tunnel's error, or "" if a retry may succeed.
-func (t *Tunnels) remedyFor(err error) string {
+// remedyFor returns what an operator must do about a tunnel's error, or nil if a retry may succeed.
+func (t *Tunnels) remedyFor(err error) message.Text {
 	switch {
 	case errors.Is(err, tunnel.ErrOldServer):
-		return "upgrade the members; the tunnels then open by themselves"
+		return message.Of("upgrade the members; the tunnels then open by themselves")
 	case errors.Is(err, proxy.ErrDenied):
-		return RemedyProxy
+		return message.Of(RemedyProxy)
 	case errors.Is(err, httpapi.ErrNoToken):
 		return t.remedies.Rejected()
 	}
-	return ""
+	return nil
 }
 
 // RegistrationErr returns why a site may not register its collectors at a server now, or nil. The tunnel to
@@ -90,7 +92,7 @@ func (t *Tunnels) InboxCondition(id fsm.CollectorID, contacted time.Time) spool.
 	if t.cfg.Access.Guard() == nil {
 		remedy += ". A tunnel needs a network key and a token"
 	}
-	c := spool.Stuck(fmt.Sprintf("server %s cannot connect to collector %s at %s, and no sender has reached it", failure.server, id, failure.address), remedy)
+	c := spool.Stuck(spool.CodeAddress, message.Format("server %s cannot connect to collector %s at %s, and no sender has reached it", failure.server, message.Inbox(id), failure.address), remedy)
 	c.Since = failure.since
 	return c
 }

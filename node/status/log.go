@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -55,4 +56,10 @@ func (l *Log) warn(p Problem) {
 	}
 	l.log.Warn("problem persists", slog.String("kind", string(p.Kind)), slog.String("name", p.Name), slog.String("status", string(p.Status)),
 		slog.String("reason", p.Reason), slog.String("remedy", p.Remedy), slog.Int("files", p.Files), oldest)
+}
+
+// named returns a problem as the log shows it.
+func (s *Snapshot) named(p Problem) Problem {
+	p.Name, p.Condition = cmp.Or(s.NameOf(p.Subject), p.Name), s.View.Condition(p.Condition)
+	return p
 }

@@ -39,7 +39,7 @@ func TestLogReportsACauseOnceThenHourly(t *testing.T) {
 		if since > 150*time.Minute {
 			return nil
 		}
-		one := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "c@a"}, Cause: "a", Condition: spool.Stuck("gone", "start it"), Files: 2, Oldest: since}
+		one := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: "c@a"}, Cause: "a", Condition: spool.Stuck("", "gone", "start it"), Files: 2, Oldest: since}
 		return []health.Issue{one, one}
 	})
 	want := []string{
@@ -59,7 +59,7 @@ func TestLogIgnoresBriefIssues(t *testing.T) {
 		if since%(5*time.Minute) >= Interval {
 			return nil
 		}
-		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "", "")}}
 	})
 	if got != nil {
 		t.Errorf("got %q", got)
@@ -74,7 +74,7 @@ func TestLogReportsAnIntermittentIssueOnce(t *testing.T) {
 		if int(since/Interval)%3 == 2 {
 			return nil
 		}
-		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "")}}
+		return []health.Issue{{Cause: "a", Condition: spool.Waiting("", "", "")}}
 	})
 	if len(got) != 1 {
 		t.Errorf("got %q", got)

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Network is the part of the node's network that a Reporter reads. See [network.Network].
@@ -30,20 +31,20 @@ type Network interface {
 // registration, before the node is stuck. Elections and restarts of other nodes take far less.
 const settleTime = 2 * time.Minute
 
-const remedyPeers = "if this persists, check that the other nodes are running and reachable; `bucket-relay health` on a member lists them"
+var remedyPeers = message.Format("if this persists, check that the other nodes are running and reachable; %s lists them", message.RunOnMember("health"))
 
 // networkIssue describes a node whose network does not work.
 //
 // A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
 // the client reconnects by itself.
 func (r *Reporter) networkIssue(c spool.Condition) health.Issue {
-	reason, remedy := c.Reason, c.Remedy
-	issue := r.node.Issue("network", spool.Waiting(reason, cmp.Or(remedy, remedyPeers)))
+	reason, remedy := c.ReasonText(), c.RemedyText()
+	issue := r.node.Issue("network", spool.Waiting(c.Code, reason, message.First(remedy, remedyPeers)))
 	switch {
-	case r.cfg.UsesToken && remedy != "":
-		issue.Condition = spool.Stuck(reason, remedy)
+	case r.cfg.UsesToken && remedy != nil:
+		issue.Condition = spool.Stuck(c.Code, reason, remedy)
 	case !r.cfg.IsClient && r.hasLasted(issue):
-		issue.Condition = spool.Stuck(reason, cmp.Or(remedy, "check that the other nodes are running and reachable; `bucket-relay members` shows which nodes this one reaches"))
+		issue.Condition = spool.Stuck(c.Code, reason, message.First(remedy, message.Format("check that the other nodes are running and reachable; %s shows which nodes this one reaches", message.Run("members"))))
 	}
 	return issue
 }
@@ -63,21 +64,20 @@ func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
 // if the node's network works. In that case the cause cannot be that other nodes are unreachable.
 func (r *Reporter) registrationIssue(reg network.Registration, connected bool) health.Issue {
 	collector := "collector " + string(reg.ID)
-	reason := collector + ": " + reg.Reason
-	issue := r.node.Issue(collector+": network", spool.Waiting(reason, remedyPeers))
+	reason := message.Format("collector %s: %s", message.Inbox(reg.ID), reg.ReasonText())
+	issue := r.node.Issue(collector+": network", spool.Waiting(spool.CodeUnregistered, reason, remedyPeers))
 	switch {
 	case r.cfg.Inboxes.ListenErr(reg.Spool) != nil:
-		issue.Condition = spool.Stuck(reason, "set the collector's `address` to an address of this machine, and reload")
+		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, "set the collector's `address` to an address of this machine, and reload")
 	case reg.Status == spool.StatusStuck:
-		issue.Condition = spool.Stuck(reason, reg.Remedy)
+		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, reg.RemedyText())
 	case connected:
-		issue = r.node.Issue(collector+": rejected", spool.Waiting(reason,
-			"if this persists, check the collector's id, cluster and port; `bucket-relay collectors --wide` shows the ids and ports that are in use"))
+		issue = r.node.Issue(collector+": rejected", spool.Waiting(spool.CodeUnregistered, reason,
+			message.Format("if this persists, check the collector's id, cluster and port; %s shows the ids and ports that are in use", message.Run("collectors").With("--wide"))))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck
 		}
 	}
-	issue.Code = spool.CodeUnregistered
 	return issue
 }
 
@@ -97,7 +97,7 @@ func (r *Reporter) unregisteredInboxes() map[string]unregisteredInbox {
 			continue
 		}
 		if issue := r.registrationIssue(reg, connected()); issue.Status == spool.StatusStuck {
-			issue.Reason = reg.Reason
+			issue.SetReason("%s", reg.ReasonText())
 			found[reg.Spool] = unregisteredInbox{issue, reg.ID}
 		}
 	}

@@ -12,14 +12,14 @@ import (
 
 func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 	t.Parallel()
-	conflict := network.Registration{ID: "c1", Condition: spool.Waiting("not registered: the id belongs to another node", "")}
+	conflict := network.Registration{ID: "c1", Condition: spool.Waiting("", "not registered: the id belongs to another node", "")}
 	for name, c := range map[string]struct {
 		isClient bool
 		describe func(*Reporter) health.Issue
 		later    spool.Status
 	}{
-		"member without a leader": {false, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("no leader", "")) }, spool.StatusStuck},
-		"client that is offline":  {true, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("timeout", "")) }, spool.StatusWaiting},
+		"member without a leader": {false, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("", "no leader", "")) }, spool.StatusStuck},
+		"client that is offline":  {true, func(r *Reporter) health.Issue { return r.networkIssue(spool.Waiting("", "timeout", "")) }, spool.StatusWaiting},
 		"rejected registration":   {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, true) }, spool.StatusStuck},
 		"registration offline":    {false, func(r *Reporter) health.Issue { return r.registrationIssue(conflict, false) }, spool.StatusWaiting},
 	} {
@@ -27,7 +27,7 @@ func TestLastingNetworkConditionsBecomeStuck(t *testing.T) {
 		first := c.describe(r)
 		r.sampler.latest.Store(&Snapshot{Problems: advance(nil, time.Now().Add(-settleTime), []health.Issue{first})})
 		later := c.describe(r)
-		if first.Status != spool.StatusWaiting || later.Status != c.later || later.Status == spool.StatusStuck && later.Remedy == remedyPeers {
+		if first.Status != spool.StatusWaiting || later.Status != c.later || later.Status == spool.StatusStuck && later.Remedy == remedyPeers.String() {
 			t.Errorf("%s: first %+v, later %+v", name, first, later)
 		}
 	}

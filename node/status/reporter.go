@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -13,10 +12,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Outboxes is the sending role. See [sending.Outboxes].
@@ -74,8 +75,7 @@ type Config struct {
 	Expectations Expectations
 	History      *history.Log
 	HistoryErr   error // why the history could not be opened
-	// CollectorNames returns the current names of the collectors. It may be nil.
-	CollectorNames func() httpapi.CollectorNames
+	Viewer       display.Viewer
 }
 
 // Reporter computes the status of a node, for its Sampler and for the admin API. Each method reads the
@@ -99,23 +99,26 @@ func (r *Reporter) Sampler() *Sampler { return r.sampler }
 
 // Status returns the response to GET /v1/status.
 func (r *Reporter) Status() httpapi.Status {
-	st, _ := r.status(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
-	r.nameStatus(&st)
+	st, _ := r.status(r.cfg.Viewer.View(), r.cfg.Outboxes.Statuses(), r.inboxStatuses())
 	return st
 }
 
 // Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
 func (r *Reporter) Spools() httpapi.Spools {
-	spools := r.spools(r.cfg.Outboxes.Statuses(), r.inboxStatuses())
-	r.collectorNames().InSpools(spools)
+	view := r.cfg.Viewer.View()
+	spools := r.spools(view, r.cfg.Outboxes.Statuses(), r.inboxStatuses())
+	view.NamedSpools(spools)
 	return httpapi.Spools{Spools: spools}
 }
 
 // Queues returns the response to GET /v1/queues.
 func (r *Reporter) Queues() httpapi.QueueList {
-	list, names := httpapi.QueueList{Queues: []httpapi.Queue{}}, r.collectorNames()
+	list, view := httpapi.QueueList{Queues: []httpapi.Queue{}}, r.cfg.Viewer.View()
 	for _, s := range r.cfg.Outboxes.Statuses() {
-		list.Queues = append(list.Queues, nameQueues(names, queuesOf(s))...)
+		queues := queuesOf(view, s)
+		view.Queues(queues)
+		slices.SortStableFunc(queues, func(a, b httpapi.Queue) int { return httpapi.CompareNames(a.Label(), b.Label()) })
+		list.Queues = append(list.Queues, queues...)
 	}
 	return list
 }
@@ -160,15 +163,17 @@ func (r *Reporter) WithoutLeader() []string {
 
 // snapshot reads each part of the node once.
 func (r *Reporter) snapshot() Snapshot {
-	outboxes, inboxes := r.cfg.Outboxes.Statuses(), r.inboxStatuses()
-	st, issues := r.status(outboxes, inboxes)
-	return Snapshot{Status: st, Spools: r.spools(outboxes, inboxes), Sites: r.cfg.Network.Sites(), Issues: issues, CollectorNames: sync.OnceValue(r.collectorNames)}
+	view, outboxes, inboxes := r.cfg.Viewer.View(), r.cfg.Outboxes.Statuses(), r.inboxStatuses()
+	st, issues := r.status(view, outboxes, inboxes)
+	spools := r.spools(view, outboxes, inboxes)
+	view.Spools(spools)
+	return Snapshot{Status: st, Spools: spools, Sites: r.cfg.Network.Sites(), Issues: issues, View: view}
 }
 
-func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
+func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
 	spools := []httpapi.Spool{}
 	for _, s := range outboxes {
-		spools = append(spools, outboxSpool(s, r.worst(s.Issues)))
+		spools = append(spools, outboxSpool(view, s, r.worst(s.Issues)))
 	}
 	unregistered := r.unregisteredInboxes()
 	for _, s := range inboxes {
@@ -187,7 +192,7 @@ func (r *Reporter) spools(outboxes []sending.Status, inboxes []receiving.Status)
 
 // status returns the status and all issues of the node and its spools. The order of the issues
 // decides which of several equally severe ones the status shows.
-func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status) (httpapi.Status, []health.Issue) {
+func (r *Reporter) status(view display.View, outboxes []sending.Status, inboxes []receiving.Status) (httpapi.Status, []health.Issue) {
 	st := r.basicStatus()
 	network := r.cfg.Network.Status(&st)
 	phase := r.cfg.State.Phase()
@@ -199,30 +204,32 @@ func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status)
 	}
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)
-		prefix := fmt.Sprintf("collector %s: ", s.Collector.ID)
+		about := func(text string) string {
+			return view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), text))
+		}
 		if s.Stopped != "" {
-			st.Reason = cmp.Or(st.Reason, prefix+s.Stopped)
+			st.Reason = cmp.Or(st.Reason, about(s.Stopped))
 		}
 		for _, warning := range s.Warnings {
-			st.Warnings = append(st.Warnings, prefix+warning)
+			st.Warnings = append(st.Warnings, about(warning))
 		}
 	}
 	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.Pending }); i >= 0 {
 		st.Reason = cmp.Or(st.Reason, outboxes[i].Issues[0].ForNode().Reason)
 	}
 	if phase != Running {
-		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(string(phase), "wait; if this persists, the log shows the last completed step")))
+		issues = append(issues, r.node.Issue(string(phase), spool.Waiting(spool.CodeNotReady, string(phase), "wait; if this persists, the log shows the last completed step")))
 	} else if !network.OK() {
 		issues = append(issues, r.networkIssue(network))
 	}
 	for _, reg := range r.cfg.Network.Registrations() {
 		if !reg.OK() {
 			issue := r.registrationIssue(reg, network.OK())
-			st.Reason, issues = cmp.Or(st.Reason, issue.Reason), append(issues, issue)
+			st.Reason, issues = cmp.Or(st.Reason, view.Text(issue.ReasonText())), append(issues, issue)
 		}
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)
-	issues = append(issues, r.webhookIssues(&st)...)
+	issues = append(issues, r.webhookIssues(view, &st)...)
 	if r.cfg.Expectations != nil {
 		issues = append(issues, r.cfg.Expectations.Report(&st, r.sampler.withSince)...)
 	}
@@ -230,19 +237,21 @@ func (r *Reporter) status(outboxes []sending.Status, inboxes []receiving.Status)
 	worst := r.worst(issues)
 	st.SetCondition(worst.ForNode())
 	st.Source = string(worst.Kind)
+	view.Status(&st)
+	namePauses(view, st.Pauses)
 	return st, issues
 }
 
 // webhookIssues returns the issues of failing webhooks. It also adds them to the status as warnings,
 // because the problem that a webhook cannot report hides them from the node's condition.
-func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
+func (r *Reporter) webhookIssues(view display.View, st *httpapi.Status) []health.Issue {
 	if r.cfg.Webhooks == nil {
 		return nil
 	}
 	issues := r.cfg.Webhooks.Issues()
 	st.FailingWebhooks = len(issues)
 	for _, issue := range issues {
-		st.Warnings = append(st.Warnings, issue.Reason+"; "+issue.Remedy)
+		st.Warnings = append(st.Warnings, issue.Reason+"; "+view.Text(issue.RemedyText()))
 	}
 	return issues
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 )
 
 // Interval is the time between two samples.
@@ -19,8 +20,8 @@ type Snapshot struct {
 	Spools []httpapi.Spool
 	Sites  []httpapi.Site // empty unless the node is a member
 	Issues []health.Issue // of the node and its spools
-	// CollectorNames may be nil; see [Snapshot.Names]. The other fields identify collectors by id.
-	CollectorNames func() httpapi.CollectorNames
+	// View renders the Issues and Problems. The conditions in the other fields are rendered already.
+	View display.View
 
 	// The Sampler sets the remaining fields.
 
@@ -34,6 +35,17 @@ type Snapshot struct {
 
 // Outdated returns a channel that is closed when the next snapshot has been published.
 func (s *Snapshot) Outdated() <-chan struct{} { return s.outdated }
+
+// NameOf returns the name of the collector of a queue or inbox, or "".
+func (s *Snapshot) NameOf(p health.Subject) string {
+	switch p.Kind {
+	case health.KindQueue:
+		return s.View.Names().OfQueue(p.Name)
+	case health.KindInbox:
+		return s.View.Names().Name(p.Name)
+	}
+	return ""
+}
 
 // Sampler publishes a node's snapshots. It never waits for a reader. Safe for concurrent use.
 type Sampler struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Phase is the lifecycle phase of a node. A phase other than Running is the reason why the node is not ready.
@@ -178,25 +179,25 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.space.Shortage != "" {
-		all = append(all, node.Issue("data_dir", spool.Stuck("the disk of data_dir is full: "+s.space.Shortage,
+		all = append(all, node.Issue("data_dir", spool.Stuck(spool.CodeDisk, "the disk of data_dir is full: "+s.space.Shortage,
 			fmt.Sprintf("free space on the disk of %s; files are still relayed, but changes to the network may be delayed and the file history may lose events", dataDir))))
 	}
 	if s.unsaved != nil {
-		all = append(all, node.Issue("data_dir: unsaved", spool.Stuck("cannot save the node's state: "+s.unsaved.Error(),
+		all = append(all, node.Issue("data_dir: unsaved", spool.Stuck(spool.CodeDisk, "cannot save the node's state: "+s.unsaved.Error(),
 			fmt.Sprintf("check that the disk of %s works and has free space; files are still relayed, and the node retries the write", dataDir))))
 	}
 	if s.loadErr != "" {
-		all = append(all, node.Issue("configuration", spool.Stuck("the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
-			"correct the file until `bucket-relay check` reports no errors, then reload")))
+		all = append(all, node.Issue("configuration", spool.Stuck(spool.CodeConfiguration, "the configuration was not reloaded, so the previous one stays in effect: "+s.loadErr,
+			message.Format("correct the file until %s reports no errors, then reload", message.Run("check")))))
 	}
 	for _, u := range s.cfg.Unmet {
 		if u.Failed() {
-			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(u.Problem.Message, u.Problem.Remedy)))
+			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(spool.CodeConfiguration, u.Problem.Message, u.Problem.Remedy)))
 		}
 	}
-	for _, reason := range s.failures {
-		all = append(all, node.Issue("reload: "+reason, spool.Stuck(reason,
-			"fix this error, then run `bucket-relay reload`; no restart is needed")))
+	for i, reason := range s.failures {
+		all = append(all, node.Issue(fmt.Sprint("reload ", i), spool.Stuck(spool.CodeConfiguration, reason,
+			message.Format("fix this error, then run %s; no restart is needed", message.Run("reload")))))
 	}
 	return all
 }

@@ -12,17 +12,18 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
 // outboxSpool returns an outbox's entry in GET /v1/spools. worst is its worst issue.
-func outboxSpool(s sending.Status, worst health.Issue) httpapi.Spool {
+func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpapi.Spool {
 	out := httpapi.Spool{
 		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
 		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
-		Targets: targetsOf(s), Pools: poolsOf(s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
+		Targets: targetsOf(view, s), Pools: poolsOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
 		Fetchers: fetchersOf(s.Fetchers), Notes: s.Stats.Fallbacks, Disk: diskOf(s.Space),
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
@@ -50,12 +51,12 @@ func rateText(bytesPerSecond int64) string {
 
 // targetsOf lists the collectors that the rules can select or that have queued or retained files. The result is
 // never nil.
-func targetsOf(s sending.Status) []httpapi.Target {
+func targetsOf(view display.View, s sending.Status) []httpapi.Target {
 	targets := []httpapi.Target{}
 	for _, q := range s.Queues {
 		hasFiles := q.Depth.Files > 0 || q.InFlight > 0 || q.Retained.Files > 0
 		if q.Collector != "" && (hasFiles || q.Routed && q.State != delivery.StateGone) {
-			targets = append(targets, targetOf(q, s.WireBytes[q.Name]))
+			targets = append(targets, targetOf(view, q, s.WireBytes[q.Name]))
 		}
 	}
 	slices.SortFunc(targets, func(a, b httpapi.Target) int {
@@ -64,38 +65,39 @@ func targetsOf(s sending.Status) []httpapi.Target {
 	return targets
 }
 
-func targetOf(q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
+func targetOf(view display.View, q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 	t := httpapi.Target{
 		Collector: string(q.Collector), Cluster: string(q.Cluster), State: string(q.State),
 		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
 		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
 	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
-	t.Retained, t.Processed, t.Discarded, t.Unprotected = retainedOf(q), q.Retained.Processed, q.Retained.Discarded, q.Retained.Unprotected
-	t.SetCondition(q.Condition)
+	t.Retained, t.Processed, t.Discarded, t.Unprotected = retainedOf(view, q), q.Retained.Processed, q.Retained.Discarded, view.Text(q.Retained.Unprotected)
+	c := q.Condition
 	switch wait := time.Until(q.NextAttempt); {
 	case q.State == delivery.StateBackoff && wait >= time.Second:
-		t.Reason += fmt.Sprintf("; retrying in %s", wait.Round(time.Second))
+		c.SetReason("%s; retrying in %s", c.ReasonText(), wait.Round(time.Second))
 	case q.State == delivery.StateDraining && (q.Retained.Files == 0 || q.Condition.OK()):
-		t.Reason = "receives no new files"
+		c.SetReason("receives no new files")
 	}
+	t.SetCondition(c)
 	return t
 }
 
-func retainedOf(q delivery.QueueStatus) httpapi.Retained {
+func retainedOf(view display.View, q delivery.QueueStatus) httpapi.Retained {
 	r := q.Retained
 	if r.Files == 0 {
 		return httpapi.Retained{}
 	}
 	return httpapi.Retained{
 		Files: r.Files, Bytes: r.Bytes, OldestS: secondsSince(r.Oldest),
-		Failed: r.Failed, FailedName: r.FailedName, FailedReason: r.FailedReason, Remedy: sending.FailedRemedy(q),
-		AtStandIns: r.AtStandIns, StandIns: r.StandIns,
+		Failed: r.Failed, FailedName: r.FailedName, FailedReason: r.FailedReason, Remedy: view.Text(sending.FailedRemedy(q)),
+		AtStandIns: r.AtStandIns, StandIns: view.Text(r.StandIns),
 	}
 }
 
 // queuesOf returns an outbox's entries in GET /v1/queues, sorted by name.
-func queuesOf(s sending.Status) (queues []httpapi.Queue) {
+func queuesOf(view display.View, s sending.Status) (queues []httpapi.Queue) {
 	for _, q := range s.Queues {
 		if !sending.Exists(q) {
 			continue
@@ -104,7 +106,7 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
 			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest), LateS: new(q.Late.Seconds()),
 		}
-		out.Ordered, out.BlockedBy, out.Retained = q.Ordered, q.BlockedBy, retainedOf(q)
+		out.Ordered, out.BlockedBy, out.Retained = q.Ordered, q.BlockedBy, retainedOf(view, q)
 		out.SetCondition(q.Condition)
 		queues = append(queues, out)
 	}
@@ -114,8 +116,8 @@ func queuesOf(s sending.Status) (queues []httpapi.Queue) {
 
 // poolsOf returns the pools that hold files. A pool is a queue whose files may go to any collector
 // of a cluster, so targetsOf, which lists collectors, does not cover it.
-func poolsOf(s sending.Status) []httpapi.Queue {
-	if pools := slices.DeleteFunc(queuesOf(s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
+func poolsOf(view display.View, s sending.Status) []httpapi.Queue {
+	if pools := slices.DeleteFunc(queuesOf(view, s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(pools) > 0 {
 		return pools
 	}
 	return nil
@@ -189,6 +191,17 @@ func closedInboxSpool(id fsm.CollectorID, path string, why health.Issue) httpapi
 func setIssue(out *httpapi.Spool, worst health.Issue) {
 	out.SetCondition(worst.ForSpool())
 	out.Source = string(worst.Kind)
+}
+
+func namePauses(view display.View, pauses []httpapi.Pause) {
+	for i, p := range pauses {
+		switch p.Kind {
+		case httpapi.PauseCollector:
+			pauses[i].CollectorName = view.Names().Name(p.Name)
+		case httpapi.PauseQueue:
+			pauses[i].CollectorName = view.Names().OfQueue(p.Name)
+		}
+	}
 }
 
 // setListeners adds the unencrypted requests and the HTTPS certificate to a node's status.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/delivery"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -26,7 +27,7 @@ func TestQueuesAppearInTheRightLists(t *testing.T) {
 		"pool":                           {delivery.QueueStatus{HasDirectory: true, Depth: oneFile}, false, true},
 	} {
 		s := sending.Status{Queues: []delivery.QueueStatus{c.queue}}
-		targets, queues := targetsOf(s), queuesOf(s)
+		targets, queues := targetsOf(display.View{}, s), queuesOf(display.View{}, s)
 		if targets == nil || (len(targets) == 1) != c.isTarget || (len(queues) == 1) != c.isQueue {
 			t.Errorf("%s: got targets %+v and queues %+v", name, targets, queues)
 		}
@@ -35,10 +36,10 @@ func TestQueuesAppearInTheRightLists(t *testing.T) {
 
 func TestTargetAndQueueHaveTheSameCondition(t *testing.T) {
 	t.Parallel()
-	want := spool.Stuck("reason", "remedy")
+	want := spool.Stuck("", "reason", "remedy")
 	want.Since = time.Date(2026, 5, 4, 10, 0, 0, 0, time.UTC)
 	s := sending.Status{Queues: []delivery.QueueStatus{{Collector: "a", Routed: true, HasDirectory: true, Condition: want}}}
-	if target, queue := targetsOf(s)[0].Condition(), queuesOf(s)[0].Condition(); target != want || queue != want {
+	if target, queue := targetsOf(display.View{}, s)[0].Condition(), queuesOf(display.View{}, s)[0].Condition(); target != want || queue != want {
 		t.Errorf("got target %+v and queue %+v, want %+v", target, queue, want)
 	}
 }
@@ -48,7 +49,7 @@ func TestOutboxListsThePoolsThatHoldFiles(t *testing.T) {
 	for i := range queues {
 		queues[i].HasDirectory, queues[i].Depth.Files = true, i
 	}
-	if got := outboxSpool(sending.Status{Queues: queues}, health.Issue{}).Pools; len(got) != 1 || got[0].Queue != "b@" || got[0].Files != 1 {
+	if got := outboxSpool(display.View{}, sending.Status{Queues: queues}, health.Issue{}).Pools; len(got) != 1 || got[0].Queue != "b@" || got[0].Files != 1 {
 		t.Errorf("got %+v, want only b@", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -168,18 +169,17 @@ func (s *Search) CheckLimit() error {
 
 // AddDead adds a step for a dead letter of an outbox, or of an inbox if queue is empty.
 func (s *Search) AddDead(d httpapi.DeadFile, queue string) {
-	remedy := "`bucket-relay dead retry %s` sends it again, and `dead rm --yes` with that id deletes it"
+	retry, remove := message.Run("dead retry", message.Word(d.ID)), message.Run("dead rm", message.Word(d.ID)).With("--yes")
+	remedy := message.Format("%s sends it again, and %s deletes it", retry, remove)
 	switch {
 	case queue == "":
-		remedy = "`bucket-relay dead retry %s` returns it to the inbox, and `dead rm --yes` with that id deletes it"
+		remedy = message.Format("%s returns it to the inbox, and %s deletes it", retry, remove)
 	case d.Code == outbox.CodeDiffers:
-		remedy = "`bucket-relay dead rm %s --yes` deletes it; a retry fails again unless you restore the delivered content"
+		remedy = message.Format("%s deletes it; a retry fails again unless you restore the delivered content", remove)
 	}
-	s.Add(httpapi.Step{
-		Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue,
-		Attempts: d.Attempts, Reason: d.WithoutOutput().Reason, // only an admin may see a command's output
-		Remedy: fmt.Sprintf(remedy, d.ID),
-	})
+	step := httpapi.Step{Step: httpapi.StepSetAside, Now: true, At: Time(d.At), Name: d.Name, ID: d.ID, Size: &d.Size, Spool: d.Spool, Queue: queue, Attempts: d.Attempts}
+	step.SetCondition(spool.Stuck(spool.CodeDeadLetters, d.WithoutOutput().Reason, remedy)) // only an admin may see a command's output
+	s.Add(step)
 }
 
 // SortSteps sorts past events by time, followed by the file's current locations by name.

@@ -208,7 +208,7 @@ func (u *failedUploads) add(since map[string]time.Time) {
 // failedBeforeStart stands for the failure of a file that an earlier process has put in backoff.
 var failedBeforeStart = &remote.Failure{
 	Reason: "its last attempt was interrupted or failed before `each` was restarted",
-	Remedy: "wait for the next attempt; `bucket-relay trace NAME` shows when it is due",
+	Remedy: "wait for the next attempt; the trace of the file shows when it is due",
 }
 
 // openRetryStatus replaces the last runner's RetryStatus with the files that are in backoff. It omits

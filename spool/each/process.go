@@ -75,7 +75,7 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 		if time.Since(began) > r.cfg.seams.exitTimeout {
 			poll = r.cfg.seams.exitTimeout / 5 // each check reads the list of all processes
 			if blocker == (sidecar.Blocker{}) {
-				r.status.set(&blocker, sidecar.Blocker{Condition: spool.Stuck("a process of an earlier attempt is still running and could not be killed",
+				r.status.set(&blocker, sidecar.Blocker{Condition: spool.Stuck("", "a process of an earlier attempt is still running and could not be killed",
 					"end that process; find it with: fuser -v "+work)})
 				r.reportError(fmt.Errorf("a process of an earlier attempt is still running and could not be killed; "+
 					"waiting for it to exit (find it with: fuser -v %s)", work))

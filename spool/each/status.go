@@ -31,13 +31,13 @@ func (r *runner) attemptBlocker(e commandResult) sidecar.Blocker {
 	case r.cfg.To != nil:
 		return sidecar.BlockerOf(e.err)
 	case e.outputFailed && r.cfg.Out == "":
-		return sidecar.Blocker{Condition: spool.Stuck(e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
+		return sidecar.Blocker{Condition: spool.Stuck("", e.err.Error(), "free up space where the standard output of `each` goes, or restart `each` with a writable one")}
 	case e.code == exitNotFound:
-		return sidecar.Blocker{Condition: spool.Stuck("the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program")}
+		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 127 (not found)", "install the missing program or correct PATH; the standard error of `each` names the program")}
 	case e.code == exitNotExecutable:
-		return sidecar.Blocker{Condition: spool.Stuck("the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program")}
+		return sidecar.Blocker{Condition: spool.Stuck("", "the command exits with 126 (not executable)", "make the program executable for the user of `each`; the standard error of `each` names the program")}
 	case e.startFailed:
-		return sidecar.Blocker{Condition: spool.Stuck("cannot start the command: "+e.err.Error(), "install the program and make it executable for the user of `each`")}
+		return sidecar.Blocker{Condition: spool.Stuck("", "cannot start the command: "+e.err.Error(), "install the program and make it executable for the user of `each`")}
 	}
 	return sidecar.BlockerOf(e.err)
 }
@@ -132,13 +132,13 @@ func readBlocker(each disk.Dir) (sidecar.Blocker, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return sidecar.Blocker{}, nil
 	}
-	reason, remedy, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
+	reason, rest, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
 	if err != nil || reason == "" {
 		return sidecar.Blocker{}, err
 	}
 	if running, err := sidecar.IsRunning(each); !running {
 		return sidecar.Blocker{}, err
 	}
-	remedy, cause, _ := strings.Cut(remedy, "\n")
+	remedy, cause, _ := strings.Cut(rest, "\n")
 	return sidecar.NewBlocker(remote.Cause(cause), reason, remedy), nil
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"path/filepath"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -42,18 +42,20 @@ func (w WaitingOutputs) Condition() spool.Condition {
 	if w.Files == 0 {
 		return spool.Condition{}
 	}
-	c := sidecar.ConditionByAge(time.Unix(w.Since, 0), "the next collector has not yet received or processed it",
-		"`bucket-relay spools` shows what the outbox waits for")
+	c := sidecar.ConditionByAge(spool.CodeEach, time.Unix(w.Since, 0), "the next collector has not yet received or processed it",
+		message.Format("%s shows what the outbox waits for", message.Run("spools")))
 	if c.Status == spool.StatusStuck && !sidecar.IsOverdue(time.Unix(w.HeldAt, 0)) {
 		c.Status = spool.StatusWaiting
 	}
 	switch {
 	case w.Reason != "":
-		c.Reason, c.Remedy = w.Reason, w.Remedy
+		c.SetReason("%s", w.Reason)
+		c.SetRemedy("%s", w.Remedy)
 	case c.Status == spool.StatusStuck:
-		c.Reason, c.Remedy = "`each` has stopped checking it", "check that `each` is not suspended, and that the disk of --out responds"
+		c.SetReason("`each` has stopped checking it")
+		c.SetRemedy("check that `each` is not suspended, and that the disk of --out responds")
 	}
-	c.Reason = fmt.Sprintf("`bucket-relay each` keeps an input pending until its output %q has left the outbox: %s", w.Oldest, c.Reason)
+	c.SetReason("`bucket-relay each` keeps an input pending until its output %q has left the outbox: %s", w.Oldest, c.Reason)
 	return c
 }
 

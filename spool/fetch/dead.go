@@ -14,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -72,7 +73,7 @@ type DeadLetter struct {
 	Size   int64  // of the downloaded content
 	Code   string // fetch-doubtful, fetch-vanished, fetch-interrupted or fetch-rejected
 	Reason string
-	Remedy string
+	Remedy message.Text
 	At     time.Time
 	Path   string // of the downloaded content
 
@@ -93,11 +94,13 @@ func (f deadFile) describe(dir disk.Dir, e manifestEntry, size int64) DeadLetter
 	if spool.CheckPath(e.Name) != nil {
 		d.Name, d.Reason = "unknown-"+f.id, deadReasons[f.cause]+"; its name was not recorded"
 	}
-	d.Remedy = fmt.Sprintf("check %s, and ask the partner to send the file again if it is incomplete; `bucket-relay dead retry %s` publishes it as it is", d.Path, d.ID)
+	id := message.Word(d.ID.String())
+	d.Remedy = message.Format("check %s on %s, and ask the partner to send the file again if it is incomplete; %s publishes it as it is",
+		message.Path(d.Path), message.ThisNode(), message.Run("dead retry", id))
 	if d.isLost {
-		d.Remedy = "ask the partner to send the file again"
+		d.Remedy = message.Of("ask the partner to send the file again")
 	}
-	d.Remedy += fmt.Sprintf(", and `bucket-relay dead rm %s --yes` deletes the dead letter", d.ID)
+	d.Remedy = message.Format("%s, and %s deletes the dead letter", d.Remedy, message.Run("dead rm", id).With("--yes"))
 	return d
 }
 
@@ -108,7 +111,7 @@ func (f *fetcher) reportDead(file deadFile, e manifestEntry, size int64, detail 
 		d.Reason += " (" + detail.Error() + ")"
 	}
 	result := resultOf(e.Version, Dead)
-	result.Name, result.Size, result.ID, result.Why = d.Name, size, d.ID.String(), "kept as a dead letter: "+d.Reason+"; "+d.Remedy
+	result.Name, result.Size, result.ID, result.Why = d.Name, size, d.ID.String(), "kept as a dead letter: "+d.Reason+"; "+d.Remedy.String()
 	f.summary.Dead++
 	f.summary.DeadLetters++
 	f.cfg.Report(result)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -90,7 +91,7 @@ func outboxError(path string, err error) error {
 		err = fmt.Errorf("%w: --out must name an existing outbox", err)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: run this command as the node's user, or give its user access with `sudo bucket-relay grant USER %s`", err, path)
+		err = fmt.Errorf("%w: run this command as the node's user, or give its user access with %s", err, message.Grant(spool.UserName(), path))
 	}
 	return spool.ErrorAt("outbox", path, err)
 }

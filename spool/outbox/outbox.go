@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -49,12 +50,18 @@ type Outbox struct {
 }
 
 // String describes the outbox and its archive for use in messages.
-func (o *Outbox) String() string {
+func (o *Outbox) String() string { return o.Text().String() }
+
+// Text is like String, with the directories as subjects.
+func (o *Outbox) Text() message.Text {
 	if o.cfg.Archive == "" {
-		return "outbox " + o.cfg.Dir
+		return message.Format("outbox %s", message.Path(o.cfg.Dir))
 	}
-	return "outbox " + o.cfg.Dir + " and its archive " + o.cfg.Archive
+	return message.Format("outbox %s and its archive %s", message.Path(o.cfg.Dir), message.Path(o.cfg.Archive))
 }
+
+// Dir returns the path of the outbox.
+func (o *Outbox) Dir() string { return o.cfg.Dir }
 
 // SpoolID returns the id of this outbox, the first part of each item's id.
 func (o *Outbox) SpoolID() spool.SpoolID { return o.id }

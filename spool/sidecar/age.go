@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // StuckAfter is how long a failure that could be temporary may last. After that the node reports it as
@@ -27,6 +28,8 @@ func StatusByAge(since time.Time) spool.Status {
 }
 
 // ConditionByAge returns a condition with the status of StatusByAge.
-func ConditionByAge(since time.Time, reason, remedy string) spool.Condition {
-	return spool.Condition{Status: StatusByAge(since), Reason: reason, Remedy: remedy, Since: since}
+func ConditionByAge[R, M message.Source](code spool.Code, since time.Time, reason R, remedy M) spool.Condition {
+	c := spool.Waiting(code, reason, remedy)
+	c.Status, c.Since = StatusByAge(since), since
+	return c
 }

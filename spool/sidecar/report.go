@@ -20,12 +20,12 @@ type Blocker struct {
 	Cause remote.Cause // empty unless a server has failed
 }
 
-// NewBlocker returns a Blocker that is waiting if its cause is transient, and otherwise stuck.
+// NewBlocker returns a Blocker that is waiting if its cause is transient, and otherwise stuck. The node adds the code.
 func NewBlocker(cause remote.Cause, reason, remedy string) Blocker {
 	if cause.IsTransient() {
-		return Blocker{spool.Waiting(reason, remedy), cause}
+		return Blocker{spool.Waiting("", reason, remedy), cause}
 	}
-	return Blocker{spool.Stuck(reason, remedy), cause}
+	return Blocker{spool.Stuck("", reason, remedy), cause}
 }
 
 // BlockerOf describes an error. Anything but a *remote.Failure counts as an error of the local disk.

@@ -61,7 +61,7 @@ export function queueButtons(q, { brief = false } = {}) {
   const blocked = q.in.find((queue) => queue.blocked_by);
   const isDraining = q.state === 'draining';
   const awaitsWindow = q.reason_code === 'send-window'; // the window applies to every destination
-  const needsMove = q.status === 'stuck' && q.remedy?.includes('queue move');
+  const needsMove = q.status === 'stuck' && q.detail?.remedy?.some((part) => part.step?.command === 'queue move');
   return [
     blocked && ['Skip the file …', () => skip(blocked, q.name), 'main'],
     q.files && !(brief && awaitsWindow) && ['Move …', () => move(q), brief && !blocked && needsMove ? 'main' : ''],

@@ -73,8 +73,8 @@ export class DeadLetters {
     this.next.hidden = !next;
     this.rows.replaceChildren(...dead.map((d) => el('li', {},
       el('input', { type: 'checkbox', 'aria-label': `Select ${d.name}`, onchange: (event) => this.select(d.id, event.target.checked) }),
-      el('div', {}, el('b', {}, d.name), el('span', { className: 'soft' }, ` ${size(d.size)} · `, when(d.at)),
-        message('reason', `${d.reason?.includes(`(${d.code})`) ? '' : `${d.code}: `}${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
+      el('div', {}, el('b', {}, d.name), el('span', { className: 'soft' }, ` ${size(d.size)} · ${d.code} · `, when(d.at)),
+        message('reason', `${d.reason}${d.attempts ? ` (${count(d.attempts, 'attempt', 'attempts')})` : ''}`)))));
     this.drawButtons();
   }
 

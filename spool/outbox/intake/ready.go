@@ -133,7 +133,7 @@ func (f *Finder) checkDoneFile(name string) Reason {
 		return Unreadable(err)
 	}
 	if text := disk.DescribeType(st.Mode); text != "" {
-		return rejected("its .done file "+text, remedyInvalidEntry)
+		return rejected("not-regular", "its .done file "+text, remedyInvalidEntry)
 	}
 	return Reason{}
 }

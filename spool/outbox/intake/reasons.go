@@ -14,15 +14,29 @@ import (
 // comparable. Code tests the Kind, or compares a reason with the values of this package.
 type Reason struct {
 	Kind Kind
+	// Code identifies the cause, whatever its wording. It may be empty if Kind is Intended.
+	Code Code
 	// Text is for people. It continues a sentence that begins with the file.
 	Text string
 	// Remedy is what an operator must do. It is "" if the file proceeds without that or is meant to stay.
+	// The node adds the commands for the Code.
 	Remedy string
 	// Rejected reports that the entry will not be taken as it is.
 	Rejected bool
-	// Cluster names the cluster if Kind is UnknownCluster.
+	// Cluster names the cluster if Kind is UnknownCluster or NoCollector.
 	Cluster string
 }
+
+// Code identifies the cause of a Reason. The ids of notifications are derived from it.
+type Code string
+
+// The codes whose remedies have a command.
+const (
+	CodeUnrouted       Code = "unrouted"
+	CodeUnknownCluster Code = "unknown-cluster"
+	CodeDraining       Code = "draining"
+	CodeDenied         Code = "denied" // the node's user may lack access
+)
 
 // Kind groups the reasons that code treats alike.
 type Kind uint8
@@ -41,31 +55,31 @@ func (r Reason) awaitsCluster() bool { return r.Kind == UnknownCluster || r.Kind
 
 // Reasons that need no operator.
 var (
-	Settling         = Reason{Text: "not ready: modified recently"}
-	HasWriter        = Reason{Text: "not ready: open for writing"}
-	Unconfirmed      = Reason{Text: "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"}
-	AwaitsDoneFile   = Reason{Text: "not ready: waiting for its .done file"}
-	OrphanedDoneFile = Reason{Text: "is a .done file without a matching file"}
-	AwaitsRename     = Reason{Text: "has a temporary name and is waiting to be renamed"}
-	AwaitsDirRename  = Reason{Text: "is in a directory with a temporary name and is waiting for the directory to be renamed"}
-	Scheduled        = Reason{Text: "is waiting for the next scan at cron_time"}
-	Behind           = Reason{Text: "is waiting behind an earlier file of the ordered outbox"}
+	Settling         = Reason{Code: "settling", Text: "not ready: modified recently"}
+	HasWriter        = Reason{Code: "has-writer", Text: "not ready: open for writing"}
+	Unconfirmed      = Reason{Code: "unconfirmed", Text: "not ready: the node cannot detect whether the file is still open, so it waits longer for changes"}
+	AwaitsDoneFile   = Reason{Code: "awaits-done-file", Text: "not ready: waiting for its .done file"}
+	OrphanedDoneFile = Reason{Code: "orphaned-done-file", Text: "is a .done file without a matching file"}
+	AwaitsRename     = Reason{Code: "awaits-rename", Text: "has a temporary name and is waiting to be renamed"}
+	AwaitsDirRename  = Reason{Code: "awaits-dir-rename", Text: "is in a directory with a temporary name and is waiting for the directory to be renamed"}
+	Scheduled        = Reason{Code: "scheduled", Text: "is waiting for the next scan at cron_time"}
+	Behind           = Reason{Code: "behind", Text: "is waiting behind an earlier file of the ordered outbox"}
 	Ignored          = Reason{Kind: Intended, Text: "is ignored because it matches `ignore` or is in lost+found"}
 )
 
 // Reasons that need an operator. An outbox adds Orphaned and Foreign for entries in its .relay directory.
 var (
 	NoRule        = Unrouted("no rule matches the file")
-	NotRenamed    = rejected("still has a temporary name", "rename the files, or allow their names with final_names")
-	DirNotRenamed = rejected("is still in a directory with a temporary name", "rename the directory, or allow its name with final_names")
-	UnreadableDir = rejected("is a directory that is unreadable or nested too deeply",
-		fmt.Sprintf("give the node's user read access to the directories, and nest them at most %d levels deep", spool.MaxDepth))
-	Reclaimed = rejected("was modified or open for writing each time the node tried to queue it",
+	NotRenamed    = rejected("not-renamed", "still has a temporary name", "rename the files, or allow their names with final_names")
+	DirNotRenamed = rejected("dir-not-renamed", "is still in a directory with a temporary name", "rename the directory, or allow its name with final_names")
+	UnreadableDir = rejected(CodeDenied, "is a directory that is unreadable or nested too deeply",
+		fmt.Sprintf("nest the directories at most %d levels deep, and give the node's user read access to the directories", spool.MaxDepth))
+	Reclaimed = rejected("reclaimed", "was modified or open for writing each time the node tried to queue it",
 		"stop the program that keeps opening or modifying the files; if there is none, the file system changes "+
 			"a file's inode number or time on rename, so move the outbox to another file system or set `ready` to rename or done-file")
-	Orphaned = rejected("is in no queue, probably because the outbox was copied without its symbolic links",
+	Orphaned = rejected("orphaned", "is in no queue, probably because the outbox was copied without its symbolic links",
 		"stop the node, copy the outbox again from its source with `rsync -aH`, and start the node")
-	Foreign = rejected("is in the .relay directory but was not created by the node",
+	Foreign = rejected("foreign", "is in the .relay directory but was not created by the node",
 		"move the files out of .relay and restart the node; to send a file, put it in the outbox itself")
 )
 
@@ -76,25 +90,30 @@ const remedyInvalidEntry = "move these entries away, or replace them with regula
 
 // Unrouted returns the reason of a file to which the rules give no cluster.
 func Unrouted(text string) Reason {
-	return Reason{Text: text, Remedy: "add a rule that matches the files, or start a collector for their cluster; `bucket-relay route` explains the rules"}
+	return Reason{Code: CodeUnrouted, Text: text, Remedy: "add a rule that matches the files, or start a collector for their cluster"}
 }
 
 // Unreadable returns the reason of a file that cannot be read.
 func Unreadable(err error) Reason {
-	return rejected("cannot be read: "+disk.RootCauseText(err),
-		diskRemedy(err, "give the node's user read access to the files, for example with `sudo bucket-relay grant USER DIRECTORY`"))
+	text := "cannot be read: " + disk.RootCauseText(err)
+	if errors.Is(err, syscall.EMFILE) {
+		return rejected("open-files", text, RemedyOpenFiles)
+	}
+	return rejected(CodeDenied, text, "give the node's user read access to the files")
 }
 
 // Unclaimable returns the reason of a file whose claim has failed.
 func Unclaimable(err error) Reason {
 	return Reason{
-		Kind: failedClaim, Text: "cannot be claimed: " + disk.RootCauseText(err),
+		Kind: failedClaim, Code: "unclaimable", Text: "cannot be claimed: " + disk.RootCauseText(err),
 		Remedy:   diskRemedy(err, "give the node's user permission to move the files, and check the disk for errors and free space"),
 		Rejected: disk.IsNotPermitted(err) || disk.IsCrossDevice(err),
 	}
 }
 
-func rejected(text, remedy string) Reason { return Reason{Text: text, Remedy: remedy, Rejected: true} }
+func rejected(code Code, text, remedy string) Reason {
+	return Reason{Code: code, Text: text, Remedy: remedy, Rejected: true}
+}
 
 func diskRemedy(err error, usual string) string {
 	if errors.Is(err, syscall.EMFILE) {
@@ -106,9 +125,9 @@ func diskRemedy(err error, usual string) string {
 // invalidName returns the reason of an entry whose name has failed a check of package spool.
 func invalidName(err error) Reason {
 	if errors.Is(err, spool.ErrNameEncoding) {
-		return rejected(err.Error(), "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8")
+		return rejected("name-encoding", err.Error(), "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8")
 	}
-	return rejected(err.Error(), remedyInvalidEntry)
+	return rejected("invalid-name", err.Error(), remedyInvalidEntry)
 }
 
 // checkType returns the reason of an entry that is not a regular file.
@@ -117,7 +136,7 @@ func checkType(mode fs.FileMode) Reason {
 	case mode.IsRegular():
 		return Reason{}
 	case mode.IsDir():
-		return rejected(disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
+		return rejected("directory", disk.DescribeType(mode), "enable `subdirectories` to send the files in these directories, match the directories with `ignore`, or move them elsewhere")
 	}
-	return rejected(disk.DescribeType(mode), remedyInvalidEntry)
+	return rejected("not-regular", disk.DescribeType(mode), remedyInvalidEntry)
 }

@@ -28,7 +28,7 @@ func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 
 func TestRemedyFitsTheReason(t *testing.T) {
 	for why, want := range map[Reason]string{
-		Unreadable(os.ErrPermission): "bucket-relay grant", Unclaimable(syscall.EMFILE): "ulimit", checkType(os.ModeDir): "`subdirectories`",
+		Unreadable(os.ErrPermission): "read access to the files", Unclaimable(syscall.EMFILE): "ulimit", checkType(os.ModeDir): "`subdirectories`",
 		Orphaned: "rsync -aH", Foreign: "out of .relay", NoRule: "add a rule",
 	} {
 		if !strings.Contains(why.Remedy, want) {

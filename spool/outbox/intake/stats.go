@@ -36,7 +36,7 @@ const maxReasons = 64
 func otherReasons(isRejected bool) Reason {
 	const text = "other reasons"
 	if isRejected {
-		return rejected(text, remedyInvalidEntry)
+		return rejected("other", text, remedyInvalidEntry)
 	}
 	return Unrouted(text)
 }

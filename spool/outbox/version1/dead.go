@@ -66,11 +66,11 @@ func IsReason(dead disk.Dir, name string) bool {
 
 // DropOrphan removes a reason file that has no dead letter. A crash leaves such a file before a
 // dead letter is created or after it is removed.
-func DropOrphan(dead disk.Dir, reason string) error {
-	if _, err := dead.Stat(strings.TrimSuffix(reason, reasonSuffix)); !errors.Is(err, fs.ErrNotExist) {
+func DropOrphan(dead disk.Dir, name string) error {
+	if _, err := dead.Stat(strings.TrimSuffix(name, reasonSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return disk.RemoveIfExists(dead, reason)
+	return disk.RemoveIfExists(dead, name)
 }
 
 // retry is the record that version 1 wrote before the first claim of a retry. Each claim is a hard

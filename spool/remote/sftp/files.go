@@ -69,15 +69,18 @@ func (d directory) stat(name string) (entry, error) {
 }
 
 // check returns a Failure if the directory is known not to exist.
-func (d directory) check() error {
+func (d directory) check() error { return d.checkWith("create it, or correct the URL") }
+
+// checkWith is like check, with another remedy.
+func (d directory) checkWith(remedy string) error {
 	st, err := d.conn.Stat(d.dir)
 	switch {
 	case err == nil && !st.IsDir():
-		return d.missing(d.dir)
+		return d.missing(remedy)
 	case errors.Is(err, fs.ErrNotExist):
 		// A server that hides everything from a write-only account also hides the home directory.
 		if _, err = d.conn.Stat("."); err == nil {
-			return d.missing(d.dir)
+			return d.missing(remedy)
 		}
 	}
 	if isResponse(err) {
@@ -86,14 +89,12 @@ func (d directory) check() error {
 	return err
 }
 
-const remedyCreate = "create it, or correct the URL"
-
-func (d directory) missing(dir string) error {
-	remedy := remedyCreate + "; a path that begins with /~/ is relative to the home directory"
+func (d directory) missing(remedy string) error {
+	remedy += "; a path that begins with /~/ is relative to the home directory"
 	if home, err := d.conn.Getwd(); err == nil {
 		remedy += ", which is " + printable(home) + "; in a chroot, the path starts at the chroot"
 	}
-	return &remote.Failure{Cause: remote.Missing, Reason: d.address + " has no directory " + dir, Remedy: remedy}
+	return &remote.Failure{Cause: remote.Missing, Reason: d.address + " has no directory " + d.dir, Remedy: remedy}
 }
 
 // create opens a file for writing, and creates its directories below the destination.

@@ -166,10 +166,8 @@ func (d directory) listFailure(err error) error {
 	if !isResponse(err) {
 		return err
 	}
-	if missing := d.check(); missing != nil {
-		if f, ok := errors.AsType[*remote.Failure](missing); ok { // a new, empty directory would hide a typo
-			f.Remedy = strings.Replace(f.Remedy, remedyCreate, "correct the URL, which must name a directory, and select files with --match", 1)
-		}
+	// The remedy does not offer to create the directory, because an empty one would hide a typo.
+	if missing := d.checkWith("correct the URL, which must name a directory, and select files with --match"); missing != nil {
 		return missing
 	}
 	return d.refusal("list "+d.dir, err)

@@ -50,10 +50,12 @@ the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
 A file that failed at several collectors has one row for each collector. These
 rows have the same id.`,
 		Example: `  bucket-relay dead ls
+  bucket-relay dead ls --site shop-3
   bucket-relay dead ls --cluster images --name '*.png'`,
 	}
-	filter, wide := deadFlags(cmd), cli.WideFlag(cmd)
+	filter, wide, node := deadFlags(cmd), cli.WideFlag(cmd), nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		c.Node = c.Node.At(*node)
 		if err := completeFilter(ctx, c, filter); err != nil {
 			return err
 		}
@@ -223,9 +225,10 @@ type deadChange struct {
 func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = cli.CompleteFromNode(deadIDs)
-	filter := deadFlags(cmd)
+	filter, node := deadFlags(cmd), nodeFlag(cmd)
 	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		c.Node = c.Node.At(*node)
 		switch {
 		case *all && len(c.Args) > 0:
 			return cli.Usage(errors.New("give ids or --all, not both"))

@@ -175,7 +175,7 @@ func withPausedCollectors(ctx context.Context, c *cli.Call, known lookup.Collect
 
 // NewResume returns the command resume.
 func NewResume() *cobra.Command {
-	return cli.NodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "resume outbox|queue|collector NAME",
 		Short: "Resume paused delivery",
 		Long: `End a pause that was started with 'bucket-relay pause'. The node immediately
@@ -183,17 +183,37 @@ resumes sending the queued files. 'bucket-relay status' lists the active pauses.
 		Example:           `  bucket-relay resume collector shop-4`,
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: cli.FirstArgOnly(cli.OneOf(httpapi.PauseOutbox, httpapi.PauseQueue, httpapi.PauseCollector)),
-	}, func(ctx context.Context, c *cli.Call) error {
-		known := withPausedCollectors(ctx, c, lookup.LoadCollectors(ctx, c.Node))
-		name, err := pauseName(ctx, c, known, pausedQueues)
+	}
+	node := nodeFlag(cmd)
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		known, name, err := resumeName(ctx, c, *node)
 		if err != nil {
 			return err
 		}
-		if err := c.Node.Resume(ctx, c.Args[0], name); err != nil {
+		if err := c.Node.At(*node).Resume(ctx, c.Args[0], name); err != nil {
 			return lookup.WithLabel(err, name, pauseLabel(known, c.Args[0], name))
 		}
 		return c.DoneWith("resumed", name, pauseLabel(known, c.Args[0], name), c.Args[0]+" %s resumed")
 	})
+}
+
+// resumeName is pauseName for the command resume. A member does not forward a request for the pauses of
+// another node, so the queues of that node resolve the name.
+func resumeName(ctx context.Context, c *cli.Call, node string) (known lookup.Collectors, name string, err error) {
+	known = lookup.LoadCollectors(ctx, c.Node)
+	if node == "" {
+		known = withPausedCollectors(ctx, c, known)
+		name, err = pauseName(ctx, c, known, pausedQueues)
+		return known, name, err
+	}
+	list, err := lookup.Queues(ctx, c.Node, node, "")
+	if err != nil {
+		return known, "", err
+	}
+	queues := lookup.NamesOfQueues(list)
+	known.CollectorNames, known.Queues = known.WithNamesOf(list.Queues), append(known.Queues, queues...)
+	name, err = pauseName(ctx, c, known, func(context.Context, *httpapi.Client) ([]string, error) { return queues, nil })
+	return known, name, err
 }
 
 // currentUser returns the current user's name, or "" if it is unknown.

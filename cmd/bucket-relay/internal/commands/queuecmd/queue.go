@@ -58,17 +58,17 @@ files that it has delivered and retains until they are processed.`,
   bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
-	wide, site := cli.WideFlag(cmd), queueSiteFlag(cmd, "list the queues of this `site`, through its tunnel")
+	wide, node := cli.WideFlag(cmd), nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		list, err := lookup.Queues(ctx, c.Node, *site, *outbox)
+		list, err := lookup.Queues(ctx, c.Node, *node, *outbox)
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.QueueList) {
 			switch {
 			case len(list.Queues) > 0:
 				printQueues(w, list, *wide)
 			case *outbox != "":
-				fmt.Fprintf(w, "there are no queues in an outbox named %s on %s\n", console.Printable(*outbox), lookup.QueueOwner(ctx, c.Node, *site))
+				fmt.Fprintf(w, "there are no queues in an outbox named %s on %s\n", console.Printable(*outbox), lookup.QueueOwner(ctx, c.Node, *node))
 			default:
-				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for a collector\n", lookup.QueueOwner(ctx, c.Node, *site))
+				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for a collector\n", lookup.QueueOwner(ctx, c.Node, *node))
 			}
 		})
 	})
@@ -80,10 +80,24 @@ func outboxFlag(cmd *cobra.Command, usage string) *string {
 	return outbox
 }
 
-func queueSiteFlag(cmd *cobra.Command, usage string) *string {
-	site := cmd.Flags().String("site", "", usage)
+// nodeFlag adds --node and --site, which make a member forward the command. The result is the value of either.
+func nodeFlag(cmd *cobra.Command) *string {
+	node := cmd.Flags().String("node", "", "run the command for this `member`")
+	cmd.Flags().StringVar(node, "site", "", "run the command for this `site`, through its tunnel")
+	cmd.MarkFlagsMutuallyExclusive("node", "site")
+	cli.NoCompletion(cmd, "node")
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
-	return site
+	return node
+}
+
+// repeatNodeFlag returns the call's --node or --site, to be appended to a command that a message suggests.
+func repeatNodeFlag(c *cli.Call) string {
+	for _, name := range []string{"node", "site"} {
+		if flag := c.Cmd.Flag(name); flag.Changed {
+			return " --" + name + " " + console.Printable(flag.Value.String())
+		}
+	}
+	return ""
 }
 
 func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {

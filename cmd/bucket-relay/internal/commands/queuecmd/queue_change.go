@@ -102,7 +102,7 @@ type queueChange struct {
 	ifDelivered string // what the action means for retained files
 	act         func(*httpapi.Client, context.Context, httpapi.QueueChange) (httpapi.QueueChanged, error)
 	to          string // the value of --to
-	site        string // the value of --site
+	node        string // the value of --node or --site
 	confirmed   bool   // no confirmation is needed
 }
 
@@ -110,11 +110,11 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.ValidArgsFunction = cli.FirstArgOnly(cli.CompleteFromNode(queueNames))
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
-	site := queueSiteFlag(cmd, "change a queue of this `site`, through its tunnel")
+	node := nodeFlag(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		q.site = *site
-		queue, err := lookup.FindQueue(ctx, c.Node, q.site, *outbox, c.Args[0])
+		q.node = *node
+		queue, err := lookup.FindQueue(ctx, c.Node, q.node, *outbox, c.Args[0])
 		if err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 			return err
 		}
 	}
-	found, err := q.act(c.Node.QueuesAt(q.site), ctx, change)
+	found, err := q.act(c.Node.QueuesAt(q.node), ctx, change)
 	if err != nil {
 		return lookup.WithLabel(err, queue.Queue, queue.Label())
 	}
@@ -160,7 +160,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 	// files that may have arrived since.
 	if q.confirmed || found.Files > 0 {
 		change.DryRun, change.Before = false, found.Time
-		if found, err = q.act(c.Node.QueuesAt(q.site), ctx, change); err != nil {
+		if found, err = q.act(c.Node.QueuesAt(q.node), ctx, change); err != nil {
 			return err
 		}
 	}
@@ -171,10 +171,10 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 func (q *queueChange) describe(ctx context.Context, c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged, to string) string {
 	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
 		console.Printable(queue.Label()), console.Printable(queue.Spool))
-	if q.site != "" {
-		what += " of site " + console.Printable(q.site)
-	} else if q.verb == "drop" { // other nodes have queues of the same name
-		what += " on " + lookup.QueueOwner(ctx, c.Node, "")
+	if c.Cmd.Flags().Changed("site") {
+		what += " of site " + console.Printable(q.node)
+	} else if q.verb == "drop" || q.node != "" { // other nodes have queues of the same name
+		what += " on " + lookup.QueueOwner(ctx, c.Node, q.node)
 	}
 	if to != "" {
 		what += " to " + console.Printable(to)

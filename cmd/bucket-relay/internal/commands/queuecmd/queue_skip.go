@@ -33,9 +33,10 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(queueNames)),
 	}
 	outbox := outboxFlag(cmd, "outbox of the queue; required if several outboxes have this queue")
+	node := nodeFlag(cmd)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show which file would be skipped, and change nothing")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		queue, err := lookup.FindQueue(ctx, c.Node, "", *outbox, c.Args[0])
+		queue, err := lookup.FindQueue(ctx, c.Node, *node, *outbox, c.Args[0])
 		if err != nil {
 			return err
 		}
@@ -46,12 +47,12 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 		if len(c.Args) > 1 {
 			skip.Name = c.Args[1]
 		}
-		skipped, err := c.Node.SkipInQueue(ctx, skip)
-		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, queue.Label()), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, *dryRun) })
+		skipped, err := c.Node.At(*node).SkipInQueue(ctx, skip)
+		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, queue.Label()), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, repeatNodeFlag(c), *dryRun) })
 	})
 }
 
-func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, dryRun bool) {
+func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, at string, dryRun bool) {
 	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(queue.Label()))
 	if s.Reason != "" {
 		file += "; its last error: " + console.Printable(s.Reason)
@@ -60,5 +61,5 @@ func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, dryR
 		fmt.Fprintf(w, "this would skip %s\n", file)
 		return
 	}
-	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see 'bucket-relay dead ls'\n", file)
+	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see 'bucket-relay dead ls%s'\n", file, at)
 }

@@ -124,7 +124,7 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 func reportDeadLetters(ctx context.Context, c *cli.Call, outbox, source string) error {
 	return fetch.DeadLetters{Outbox: outbox}.Each(ctx, func(d fetch.DeadLetter) error {
 		if d.Source == source || d.Source == "" {
-			fmt.Fprintln(c.Stderr, console.Printable(d.Name+" is a dead letter: "+d.Reason+"; "+d.Remedy))
+			fmt.Fprintln(c.Stderr, console.Printable(d.Name+" is a dead letter: "+d.Reason+"; "+d.Remedy.String()))
 		}
 		return nil
 	})

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"go/ast"
+	"go/token"
+	"go/types"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file keeps programs independent of the wording of reasons and remedies.
+
+const useStructure = "do not match the text of a reason or remedy; use the condition's code or detail"
+
+var (
+	// sentenceName matches the fields and variables that hold a reason or a remedy.
+	sentenceName = regexp.MustCompile(`^(Reason|Remedy|Why|reason|remedy)$`)
+	// matcherName matches the functions of strings and regexp that search a text for another.
+	matcherName    = regexp.MustCompile(`^(Contains|Has(Prefix|Suffix)|Cut\w*|(Last)?Index|Split\w*|Trim(Prefix|Suffix)|Replace\w*|MatchString|Find\w*String\w*)$`)
+	conditionField = regexp.MustCompile(`\.Remedy$|\b(c|i|issue|fault|[cC]ondition)\.Reason$`)
+	scriptMatch    = regexp.MustCompile(`\b(reason|remedy|why)\??\.(includes|startsWith|endsWith|indexOf|match|replace|search|split)|\.(test|exec)\([\w.?]*\b(reason|remedy|why)\)`)
+)
+
+// conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.
+var conditionAreas = []string{"node/delivery", "node/diskguard", "node/expect", "node/fleet", "node/health", "node/receiving", "node/sending", "node/site"}
+
+// readsReleasedText reports whether a file may match the sentences of released versions, whose wording is fixed.
+func readsReleasedText(file string) bool { return path.Base(file) == "released.go" }
+
+// badWording returns why a file may not have a node of the syntax tree, or "" if it may.
+func badWording(file string, n ast.Node) string {
+	if supportsTests(file) || readsReleasedText(file) {
+		return ""
+	}
+	switch n := n.(type) {
+	case *ast.CallExpr:
+		if fun, ok := n.Fun.(*ast.SelectorExpr); ok && matcherName.MatchString(fun.Sel.Name) && len(n.Args) > 0 && isSentence(n.Args[0]) {
+			return useStructure
+		}
+	case *ast.BinaryExpr:
+		if text, ok := n.Y.(*ast.BasicLit); ok && (n.Op == token.EQL || n.Op == token.NEQ) && isSentence(n.X) && text.Kind == token.STRING && text.Value != `""` {
+			return useStructure
+		}
+	case *ast.AssignStmt:
+		if slices.Contains(conditionAreas, areaOf(file)) && slices.ContainsFunc(n.Lhs, isSentenceField) {
+			return "change a condition with SetReason or SetRemedy, which keep its structure"
+		}
+	}
+	return ""
+}
+
+func isSentence(e ast.Expr) bool {
+	if sel, ok := e.(*ast.SelectorExpr); ok {
+		e = sel.Sel
+	}
+	name, ok := e.(*ast.Ident)
+	return ok && sentenceName.MatchString(name.Name)
+}
+
+// isSentenceField recognizes a condition by its usual names, because events and dead letters have a Reason too.
+func isSentenceField(e ast.Expr) bool { return conditionField.MatchString(types.ExprString(e)) }
+
+// checkScript returns the findings in a JavaScript file.
+func checkScript(file string, src []byte) (findings []string) {
+	for i, line := range strings.Split(string(src), "\n") {
+		if scriptMatch.MatchString(line) {
+			findings = append(findings, fmt.Sprintf("%s:%d: %s", file, i+1, useStructure))
+		}
+	}
+	return findings
+}

@@ -1,0 +1,168 @@
+package display
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+)
+
+// Viewer is the node at which an operator reads.
+type Viewer struct {
+	Place message.Place // without Names
+	// Names and Table return the node's current knowledge. They may be nil.
+	Names func() httpapi.CollectorNames
+	Table func() fsm.Table
+}
+
+// View renders the conditions of one node. Its methods modify their arguments. The zero value is for an unknown
+// node that knows no names.
+type View struct {
+	viewer Viewer
+	source source
+}
+
+// source is the node that has reported a condition. The zero value is this node.
+type source struct {
+	name            string
+	isSite, managed bool
+}
+
+// View returns a view of this node's conditions. The view and those derived from it look up the names at most once, and
+// only if they need them.
+func (v Viewer) View() View {
+	if v.Names != nil {
+		v.Names = sync.OnceValue(v.Names)
+		v.Place.Names = func() message.Names { return v.Names() }
+	}
+	if v.Table != nil {
+		v.Table = sync.OnceValue(v.Table)
+	}
+	return View{viewer: v}
+}
+
+// Of returns a view of the conditions that another node has reported.
+func (v View) Of(node string) View { return View{v.viewer, source{name: node}} }
+
+// OfSite is like Of for a site. The member's name for the site replaces the name that the site has reported.
+func (v View) OfSite(s httpapi.Site) View {
+	return View{v.viewer, source{s.Name, true, s.Managed == httpapi.ManagedAll || s.Managed == httpapi.ManagedToken}}
+}
+
+// Names returns the names of the collectors.
+func (v View) Names() httpapi.CollectorNames {
+	if v.viewer.Names == nil {
+		return httpapi.CollectorNames{}
+	}
+	return v.viewer.Names()
+}
+
+// Text renders a text of this node.
+func (v View) Text(t message.Text) string { return v.viewer.Place.Text(t) }
+
+// Condition renders one condition.
+func (v View) Condition(c spool.Condition) spool.Condition {
+	switch {
+	case c.Detail == nil && v.source.name != "":
+		return v.released(c)
+	case c.Detail != nil && c.Detail.Site && v.source.isSite: // otherwise a member has observed it
+		d := *c.Detail
+		d.Node, c.Detail = v.source.name, &d
+	}
+	return c.At(v.viewer.Place)
+}
+
+// Status renders the conditions in a node's status.
+func (v View) Status(st *httpapi.Status) {
+	v.render(st)
+	for i := range st.Expectations {
+		v.render(&st.Expectations[i])
+	}
+}
+
+// Spools renders the conditions in outboxes and inboxes.
+func (v View) Spools(spools []httpapi.Spool) {
+	for i := range spools {
+		s := &spools[i]
+		v.render(s)
+		renderAll(v, s.Targets)
+		renderAll(v, s.Pools)
+		renderAll(v, s.Waiting)
+		renderAll(v, s.Rejected)
+		renderAll(v, s.Fetchers)
+	}
+}
+
+// NamedSpools is like Spools. It also names the inboxes and the targets, and sorts the targets by name.
+func (v View) NamedSpools(spools []httpapi.Spool) {
+	v.Spools(spools)
+	names := v.Names()
+	for i := range spools {
+		s := &spools[i]
+		if s.Kind == httpapi.KindInbox && v.owns(s.Name) {
+			s.CollectorName = names.Name(s.Name)
+		}
+		for j := range s.Targets {
+			t := &s.Targets[j]
+			t.CollectorName = cmp.Or(names.OfQueue(httpapi.QueueName(t.Cluster, t.Collector)), t.CollectorName)
+		}
+		slices.SortStableFunc(s.Targets, func(a, b httpapi.Target) int {
+			return httpapi.CompareNames(cmp.Or(a.CollectorName, a.Collector), cmp.Or(b.CollectorName, b.Collector))
+		})
+	}
+}
+
+// Queues renders the conditions of queues, and names their collectors.
+func (v View) Queues(queues []httpapi.Queue) {
+	renderAll(v, queues)
+	for i, q := range queues {
+		queues[i].CollectorName = cmp.Or(v.Names().OfQueue(q.Queue), q.CollectorName)
+	}
+}
+
+// Site renders the conditions in a site's entry of the list.
+func (v View) Site(s *httpapi.Site) {
+	v = v.OfSite(*s)
+	v.render(s)
+	v.NamedSpools(s.Spools)
+}
+
+// Step renders the condition in a step of a trace.
+func (v View) Step(s *httpapi.Step) {
+	if c := s.Condition(); c.Detail == nil || c.Detail.Reason.IsPlain() { // it may be from the history or a dead letter
+		s.SetCondition(v.withStoredReason(c))
+	}
+	v.render(s)
+}
+
+// owns reports whether the table lists a collector for the source. It does not if another node has taken the id.
+func (v View) owns(id string) bool {
+	node := cmp.Or(v.source.name, v.viewer.Place.Node)
+	return node == "" || v.Names().Node(id) == node
+}
+
+// conditioned is a type of the API that has the fields of a condition.
+type conditioned interface {
+	Condition() spool.Condition
+	SetCondition(spool.Condition)
+}
+
+func (v View) render(item conditioned) {
+	// SetCondition would give the status ok to a node of version 0.2.0, which reports none.
+	if c := item.Condition(); !c.OK() || c.Remedy != "" || c.Detail != nil {
+		item.SetCondition(v.Condition(c))
+	}
+}
+
+func renderAll[T any, P interface {
+	*T
+	conditioned
+}](v View, items []T) {
+	for i := range items {
+		v.render(P(&items[i]))
+	}
+}

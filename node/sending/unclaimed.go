@@ -1,0 +1,110 @@
+package sending
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// Unclaimed describes the files that stay in an outbox for one reason.
+type Unclaimed struct {
+	Condition spool.Condition // has a Reason even if it is ok
+	Files     int
+	Sample    string // the name of one file
+
+	why intake.Reason
+}
+
+// unclaimedSteps has the facts that complete the commands for the files that stay in an outbox.
+type unclaimedSteps struct {
+	path  string // of the outbox
+	table fsm.Table
+}
+
+func (r *role) unclaimedSteps(table fsm.Table) unclaimedSteps { return unclaimedSteps{r.path(), table} }
+
+// describe returns one entry for each reason, sorted by reason.
+func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all []Unclaimed) {
+	for why, count := range byReason {
+		c := unclaimedCondition(why, count.Oldest)
+		if remedy := s.remedy(why, count.Sample); remedy != nil {
+			c.SetRemedy("%s", remedy)
+		}
+		all = append(all, Unclaimed{c, count.N, count.Sample, why})
+	}
+	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })
+	return all
+}
+
+// remedy returns the remedy of a reason with its command, or nil if it has none. sample names one of the files.
+func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
+	collectors := s.table.Clusters[fsm.ClusterName(why.Cluster)].Collectors
+	switch {
+	case why.Code == intake.CodeDenied:
+		return message.Format("%s, for example with %s", why.Remedy, message.Grant(spool.UserName(), s.path))
+	case why.Code == intake.CodeUnrouted:
+		return message.Format("%s; %s explains the rules", why.Remedy, routeCommand(sample))
+	case why.Code == intake.CodeUnknownCluster:
+		return message.Format("%s; %s lists the names", why.Remedy, message.Run("clusters"))
+	case why.Code == intake.CodeDraining && len(collectors) > 0:
+		undo := message.RunOnMember("drain", message.CollectorID(collectors[0].ID)).With("--undo")
+		return message.Format("stop draining one of them, for example with %s, or %s", undo, why.Remedy)
+	}
+	return nil
+}
+
+func routeCommand(name string) message.Command {
+	if strings.HasPrefix(name, "-") {
+		return message.Run("route").With("--", message.Word(name))
+	}
+	return message.Run("route", message.Word(name))
+}
+
+// unclaimedCondition returns the condition of the files that stay in an outbox for one reason. oldest
+// is the earliest time at which one of them last changed.
+func unclaimedCondition(why intake.Reason, oldest time.Time) spool.Condition {
+	c := spool.Condition{Status: spool.StatusOK, Reason: why.Text}
+	switch {
+	case why.Kind == intake.Intended, why == intake.Scheduled:
+	case why.Remedy != "":
+		c = spool.Stuck(spool.CodeUnclaimed, why.Text, why.Remedy)
+	case !oldest.IsZero() && time.Since(oldest) >= writingTime:
+		c = spool.Waiting(spool.CodeUnclaimed, why.Text, "if this persists, check the program that writes these files")
+	}
+	c.Since = oldest
+	return c
+}
+
+// explainMissingTable corrects the condition of files whose cluster is unknown only because the
+// node has no table yet. cause says why the node has no table, and is empty if the node has a
+// table.
+func explainMissingTable(all []Unclaimed, cause string) {
+	for i := range all {
+		if c := &all[i].Condition; cause != "" && all[i].why.Kind == intake.UnknownCluster {
+			c.Status = spool.StatusWaiting
+			c.SetReason("%s, so %s", cause, c.ReasonText())
+			c.SetRemedy("the files are sent once a server responds; if this lasts, check the link and network.servers")
+		}
+	}
+}
+
+// writingTime is how long an unfinished file may stay unchanged before its status changes from ok
+// to waiting.
+const writingTime = time.Minute
+
+// countIntended counts the files that the configuration leaves in the outbox on purpose.
+func countIntended(st outbox.Stats) (n int) {
+	for why, c := range st.Waiting {
+		if why.Kind == intake.Intended {
+			n += c.N
+		}
+	}
+	return n
+}

@@ -1,0 +1,27 @@
+package sending
+
+import (
+	"io/fs"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {
+	t.Parallel()
+	steps := unclaimedSteps{"/srv/my files", fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}}
+	for why, want := range map[intake.Reason]string{
+		intake.Unreadable(fs.ErrPermission): "`sudo bucket-relay grant " + spool.UserName() + " '/srv/my files'`",
+		intake.NoRule:                       "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",
+		{Code: intake.CodeDraining, Cluster: "c", Remedy: "wait"}: "`bucket-relay drain a --undo`",
+	} {
+		c := steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Sample: "-a b"}})[0].Condition
+		if got := c.At(message.Place{Node: "n1", Member: true, ConfigFile: "/etc/relay.yaml"}).Remedy; !strings.Contains(got, want) {
+			t.Errorf("got %q, want %s in it", got, want)
+		}
+	}
+}

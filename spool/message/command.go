@@ -1,0 +1,88 @@
+package message
+
+import (
+	"runtime"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// Command is one step of a remedy: a command of bucket-relay, and the node on which to run it.
+type Command struct {
+	Name string    `json:"command"` // such as `queue move`
+	Args []Subject `json:"args,omitempty"`
+	// Node is the name of the node on which to run the command. It is omitted for a command of any member, and if the
+	// name is unknown.
+	Node      string   `json:"node,omitempty"`
+	AnyMember bool     `json:"any_member,omitempty"` // any member can run the command
+	Collector *Subject `json:"collector,omitempty"`  // the command runs on the node of this collector
+	Root      bool     `json:"root,omitempty"`       // the command needs root, even on a site
+	// Forwardable is set if a member can run the command for the node, with the flag --node or --site.
+	Forwardable bool `json:"forwardable,omitempty"`
+}
+
+// Run returns a command for the node that has the problem.
+func Run(name string, args ...Subject) Command { return Command{Name: name, Args: args} }
+
+// RunOnMember returns a command for any member.
+func RunOnMember(name string, args ...Subject) Command {
+	return Command{Name: name, Args: args, AnyMember: true}
+}
+
+// RunAtCollector returns a command for the node of a collector.
+func RunAtCollector[S ~string](id S, name string, args ...Subject) Command {
+	return Command{Name: name, Args: args, Collector: new(CollectorID(id))}
+}
+
+// Grant returns the command that gives a user access to a directory.
+func Grant(user, dir string) Command {
+	return Command{Name: "grant", Args: []Subject{Word(user), Path(dir)}, Root: true}
+}
+
+// With returns the command with a further flag, and the flag's value if it has one.
+func (c Command) With(flag string, value ...Subject) Command {
+	c.Args = slices.Concat(c.Args, []Subject{Word(flag)}, value)
+	return c
+}
+
+// Queue returns the queue that is the command's first argument, or "".
+func (c Command) Queue() string {
+	if len(c.Args) == 0 || c.Args[0].Kind != KindQueue {
+		return ""
+	}
+	return c.Args[0].ID
+}
+
+// String renders the command like [Text.String].
+func (c Command) String() string { return Text{{Step: &c}}.String() }
+
+// isLocal reports whether the command runs on the node that has the problem.
+func (c Command) isLocal() bool { return !c.AnyMember && c.Collector == nil }
+
+// hasNodeFlag reports whether the command takes --node and --site.
+func (c Command) hasNodeFlag() bool {
+	switch c.Name {
+	case "dead ls", "dead retry", "dead rm", "queue ls", "queue move", "queue drop", "queue skip", "resume":
+		return true
+	}
+	return false
+}
+
+// readsConfig reports whether the command takes --config.
+func (c Command) readsConfig() bool {
+	return c.Name == "check" || c.Name == "route" || c.Name == "notify test"
+}
+
+// usesAPI reports whether the command sends requests to a running node, and so needs the token of a member.
+func (c Command) usesAPI() bool { return c.Name != "fetch" && c.Name != "queue unpack" }
+
+// ShellWord quotes a word for a POSIX shell, if that is necessary.
+func ShellWord(word string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@,~", r)
+	}
+	if word != "" && word[0] != '~' && !strings.ContainsFunc(word, isSpecial) || runtime.GOOS == "windows" {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

@@ -1,0 +1,207 @@
+package message
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Detail is the structure of a condition's reason and remedy. Version 0.5.0 and older omit it.
+type Detail struct {
+	Node  string `json:"node,omitempty"`  // name of the node that has the problem, or has observed it
+	Site  bool   `json:"site,omitempty"`  // that node is a site
+	Sudo  bool   `json:"sudo,omitempty"`  // commands on that node need sudo
+	Local bool   `json:"local,omitempty"` // the whole remedy applies to the machine of that node
+	// Reason has the parts of the reason. It is omitted if they are only words.
+	Reason Text `json:"reason,omitempty"`
+	// Remedy has the parts of the remedy. It may be omitted if they are only words.
+	Remedy Text `json:"remedy,omitempty"`
+}
+
+// Names translates the ids of collectors. See httpapi.CollectorNames.
+type Names interface {
+	Name(id string) string       // "" if it is unknown
+	Node(id string) string       // "" if it is unknown
+	OfQueue(queue string) string // "" if it is unknown
+	Argument(id string) string   // id if it has no unambiguous name
+}
+
+// Place is a node that shows conditions to an operator. The zero value is an unknown node.
+type Place struct {
+	Node   string // its name
+	Member bool   // it is not a site, so it runs the commands of members and forwards commands to other nodes
+	// Service reports that the network has a network key and the node is the installed service. Commands on
+	// members then need sudo, because only root and the service can read a member's token.
+	Service    bool
+	ConfigFile string // completes the commands that read the configuration; may be empty
+	// Names is called only for a text that names a collector. It may be nil.
+	Names func() Names
+	// Accepts reports whether a site runs a command that a member forwards to it. nil accepts none.
+	Accepts func(Command) bool
+}
+
+// Render returns a reason and a remedy as they read at p, and their structure with the names that p knows.
+// A Detail without a Node belongs to p. The structure can be rendered again at any other place.
+//
+// A command for another node gets --node or --site if p can forward it. Otherwise "on NODE" follows it.
+// Another node's local remedy without commands begins with "on NODE: ".
+func (p Place) Render(d Detail) (reason, remedy string, _ Detail) {
+	if d.Node == "" {
+		d = p.adopt(d)
+	}
+	r := renderer{reader: p, origin: d}
+	d.Reason, d.Remedy = r.resolve(d.Reason), r.resolve(d.Remedy)
+	reason, remedy = r.format(d.Reason), r.format(d.Remedy)
+	if d.Local && !r.isOwn() && remedy != "" && d.Remedy.Steps() == nil {
+		remedy = "on " + d.Node + ": " + remedy
+	}
+	return reason, remedy, d
+}
+
+// Text renders a text of p itself.
+func (p Place) Text(t Text) string {
+	_, text, _ := p.Render(Detail{Remedy: t})
+	return text
+}
+
+// adopt records what other nodes must know to render a Detail of p.
+func (p Place) adopt(d Detail) Detail {
+	d.Node, d.Site, d.Sudo = p.Node, !p.Member, p.Service && p.Member
+	d.Remedy = d.Remedy.MapSteps(func(c Command) Command {
+		if c.readsConfig() && p.ConfigFile != "" {
+			c.Args = slices.Concat([]Subject{Word("--config"), Word(p.ConfigFile)}, c.Args)
+			c.Root = p.Service // the file names secrets
+		}
+		c.Forwardable = c.isLocal() && c.hasNodeFlag() && (p.Member || p.Accepts != nil && p.Accepts(c))
+		return c
+	})
+	return d
+}
+
+// renderer renders the texts of one node for a reader.
+type renderer struct {
+	origin Detail
+	reader Place
+}
+
+func (r renderer) isOwn() bool { return r.origin.Node == r.reader.Node }
+
+// forwards reports whether the reader runs a command for the origin.
+func (r renderer) forwards(c Command) bool {
+	return !r.isOwn() && c.Forwardable && c.hasNodeFlag() && r.reader.Member
+}
+
+// needsLogin reports whether a command must be typed on the origin, which is another node.
+func (r renderer) needsLogin(c Command) bool { return c.isLocal() && !r.isOwn() && !r.forwards(c) }
+
+// resolve returns a copy of t with the names of its subjects and the nodes of its steps. An argument gets only
+// a name that is known where it is typed.
+func (r renderer) resolve(t Text) Text {
+	t = t.MapSteps(func(c Command) Command {
+		c.Args = slices.Clone(c.Args)
+		for i, arg := range c.Args {
+			if !r.needsLogin(c) {
+				c.Args[i].Name = r.argumentName(arg)
+			}
+		}
+		if c.isLocal() {
+			c.Node = r.origin.Node
+		} else if c.Collector != nil && r.reader.Names != nil {
+			c.Node = cmp.Or(r.reader.Names().Node(c.Collector.ID), c.Node)
+		}
+		return c
+	})
+	for i, part := range t {
+		if s := part.Subject; s != nil {
+			t[i].Subject = &Subject{Kind: s.Kind, ID: s.ID, Name: cmp.Or(r.name(*s), s.Name)}
+		}
+	}
+	return t
+}
+
+// name returns the name of a subject in a sentence, or "" if the reader does not know one.
+func (r renderer) name(s Subject) string {
+	switch names := r.reader.Names; {
+	case s.Kind == KindNode:
+		return r.origin.Node
+	case names == nil:
+	case s.Kind == KindQueue:
+		return names().OfQueue(s.ID)
+	case s.Kind == KindCollector, s.Kind == KindInbox && names().Node(s.ID) == r.origin.Node:
+		return names().Name(s.ID)
+	}
+	return ""
+}
+
+// argumentName returns the word that an operator types instead of the id of an argument, or "".
+func (r renderer) argumentName(s Subject) string {
+	if s.Kind == KindNode || r.name(s) == "" {
+		return s.Name
+	}
+	id := s.ID[strings.IndexByte(s.ID, '@')+1:]
+	if word := r.reader.Names().Argument(id); word != id {
+		return word
+	}
+	return ""
+}
+
+func (r renderer) format(t Text) string {
+	var b strings.Builder
+	for _, part := range t {
+		switch s := part.Subject; {
+		case part.Step != nil:
+			b.WriteString("`" + r.commandLine(*part.Step) + "`" + r.location(*part.Step))
+		case s == nil:
+			b.WriteString(part.Words)
+		case s.Kind == KindNode && r.isOwn():
+			b.WriteString("this node")
+		default:
+			b.WriteString(cmp.Or(s.Name, s.ID))
+		}
+	}
+	return b.String()
+}
+
+func (r renderer) commandLine(c Command) string {
+	if r.forwards(c) {
+		flag := "--node"
+		if r.origin.Site {
+			flag = "--site"
+		}
+		c = c.With(flag, Word(r.origin.Node))
+	}
+	words := append([]string{"bucket-relay"}, strings.Fields(c.Name)...)
+	if r.needsSudo(c) {
+		words = slices.Insert(words, 0, "sudo")
+	}
+	for _, arg := range c.Args {
+		words = append(words, cmp.Or(arg.Name, arg.ID))
+	}
+	for i, word := range words {
+		words[i] = ShellWord(word)
+	}
+	return strings.Join(words, " ")
+}
+
+func (r renderer) needsSudo(c Command) bool {
+	switch {
+	case c.Root || !c.usesAPI():
+		return c.Root
+	case c.isLocal() && !r.forwards(c):
+		return r.origin.Sudo
+	}
+	return r.reader.Service // the nodes of a network are usually installed alike
+}
+
+// location says where a command runs, unless it runs at the reader.
+func (r renderer) location(c Command) string {
+	switch {
+	case r.needsLogin(c):
+		return " on " + r.origin.Node
+	case c.Collector != nil:
+		return " on " + cmp.Or(c.Node, "the node of collector "+c.Collector.ID)
+	case c.AnyMember && !r.reader.Member:
+		return " on a member"
+	}
+	return ""
+}
