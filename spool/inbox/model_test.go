@@ -14,6 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -164,17 +165,37 @@ func (m *inboxModel) publish(seq uint64) {
 	if err != nil {
 		m.t.Fatalf("publish %d: %v", seq, err)
 	}
+	m.commitWatermark()
+	if _, taken := m.files[r.PublishedAs]; taken {
+		m.t.Fatalf("publish %d: %s is taken", seq, r.PublishedAs)
+	}
+	m.files[r.PublishedAs] = text
+	m.delivered[seq] = r
+}
+
+func (m *inboxModel) commitWatermark() {
 	m.watermark = max(m.watermark, m.pendingWatermark)
 	for k := range m.kept {
 		if k <= m.watermark {
 			delete(m.kept, k)
 		}
 	}
-	if _, taken := m.files[r.PublishedAs]; taken {
-		m.t.Fatalf("publish %d: %s is taken", seq, r.PublishedAs)
+}
+
+// flushWatermark commits the pending watermark, as Progress does in the background. It waits for the commit, because
+// the results of the next steps depend on it.
+func (m *inboxModel) flushWatermark(t *testing.T) {
+	if m.pendingWatermark <= m.watermark {
+		return
 	}
-	m.files[r.PublishedAs] = text
-	m.delivered[seq] = r
+	_, _ = m.in.Progress(testID(m.pendingWatermark)) // the item is delivered or settled
+	nodetest.Eventually(t, "the commit of the watermark", func() (bool, string) {
+		m.in.index.mu.Lock()
+		defer m.in.index.mu.Unlock()
+		committed := m.in.index.epochs[epochKey{testSpool, 7}].watermark
+		return committed == m.pendingWatermark, fmt.Sprint(committed)
+	})
+	m.commitWatermark()
 }
 
 func (m *inboxModel) keepText(seq uint64, text string) {
@@ -253,6 +274,7 @@ func TestInboxAgainstModel(t *testing.T) {
 			},
 			"progress": func(rt *rapid.T) {
 				seq := m.seq()
+				m.flushWatermark(t)
 				p, err := m.in.Progress(testID(seq))
 				_, busy := m.open[seq]
 				_, known := m.delivered[seq]
