@@ -18,7 +18,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -26,6 +25,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -94,21 +94,12 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"halfput":    halfput,
 }
 
-// scriptPort allocates the scripts' ports from 11000 to 11999. The range is below the ephemeral ports,
-// which the system could assign to another process before the script's node listens.
-var scriptPort atomic.Int64
-
-// freeport NAME… sets each variable to a free port that no other script uses.
+// freeport NAME… sets each variable to a free port that no other test uses.
 func freeport(ts *testscript.TestScript, neg bool, names []string) {
 	for _, name := range names {
-		for free := false; !free; {
-			port := strconv.FormatInt(11000+scriptPort.Add(1)%1000, 10)
-			l, err := net.Listen("tcp", "127.0.0.1:"+port)
-			if free = err == nil; free {
-				ts.Check(l.Close())
-				ts.Setenv(name, port)
-			}
-		}
+		port, err := nodetest.NextPort()
+		ts.Check(err)
+		ts.Setenv(name, strconv.Itoa(port))
 	}
 }
 

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -23,6 +24,15 @@ var ports = portBlocks{block: rand.IntN(blockCount)}
 // port is below the ephemeral range, so the kernel does not assign it to another socket in the meantime.
 func FreePort(t testing.TB) int {
 	t.Helper()
+	port, err := NextPort()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
+}
+
+// NextPort is FreePort for a caller that has no testing.TB.
+func NextPort() (int, error) {
 	for range 1000 {
 		port, ok := ports.next()
 		if !ok {
@@ -30,11 +40,10 @@ func FreePort(t testing.TB) int {
 		}
 		if ln, err := listen(port); err == nil {
 			_ = ln.Close()
-			return port
+			return port, nil
 		}
 	}
-	t.Fatal("no free port")
-	return 0
+	return 0, errors.New("no free port")
 }
 
 type portBlocks struct {
