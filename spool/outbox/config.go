@@ -20,6 +20,8 @@ type Config struct {
 	// MaxAge is the age at which the caller dead-letters files, or 0 for no limit. The outbox uses
 	// it to decide whether the time in an id is plausible, and how often AgeLoop runs.
 	MaxAge time.Duration
+	// VersionBytes limits the space for previous versions; see [Outbox.Versions]. 0 keeps none.
+	VersionBytes int64
 	// Logger receives log records. If it is nil, they are discarded.
 	Logger *slog.Logger
 

@@ -64,6 +64,9 @@ type copier struct {
 // writePlan performs C1, except for the sync of shared/.
 func (cp *copier) writePlan(f *claim) error {
 	if sp, err := cp.bodies.dir.Space(); err == nil && sp.FreeBytes < f.Stat.Size*int64(len(f.items)-1) {
+		if cp.queues.reserve.versions.Clear() {
+			return cp.writePlan(f)
+		}
 		return errNoSpaceForCopies
 	}
 	p := copyPlan{Format: 1, ID: f.id.String(), Name: f.Name}

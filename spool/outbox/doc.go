@@ -28,6 +28,7 @@
 //	    resend-<n>, resent/               copies of archived files, and their origins; see resend.go
 //	    claimed                           locks out older builds; see package version1
 //	    reserve/                          space for the first claims on a full disk
+//	    versions/                         copies of delivered files, as bases for patches; see package versions
 //	    old/                              claims of version 1 that are not yet in queues
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs

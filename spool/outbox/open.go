@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
 // The names in an outbox's .relay; see also package version1.
@@ -56,11 +57,12 @@ func Open(ctx context.Context, cfg Config) (*Outbox, error) {
 // open prepares the directories, creates the parts and recovers the state of earlier runs.
 func (o *Outbox) open(ctx context.Context) error {
 	err := runSteps(ctx,
-		o.openRelay, // contains everything else
-		o.takeLock,  // before anything is changed
-		o.openDirs,  // queues/, shared/, dead/, done/
-		o.probe,     // checks that files can be moved
-		o.loadID,    // ids contain the spool id
+		o.openRelay,    // contains everything else
+		o.takeLock,     // before anything is changed
+		o.openVersions, // frees space on a full disk
+		o.openDirs,     // queues/, shared/, dead/, done/
+		o.probe,        // checks that files can be moved
+		o.loadID,       // ids contain the spool id
 		func() error { return o.ids.init(o.id, o.dirs.relay, o.cfg.MaxAge) }, // chooses the epoch of this run
 	)
 	if err != nil {
@@ -165,6 +167,16 @@ func (o *Outbox) takeLock() error {
 	var err error
 	o.dirs.lock, err = disk.AwaitLock(o.dirs.relay.Path(), lockName) // `each --out` probes this lock
 	return err
+}
+
+// openVersions never fails, because the outbox works without previous versions.
+func (o *Outbox) openVersions() error {
+	var err error
+	if o.versions, err = versions.Open(o.dirs.relay, o.cfg.VersionBytes); err != nil {
+		o.log.Info("cannot read the previous versions, so the next versions will be sent whole", "err", err)
+	}
+	o.reserve.versions = o.versions
+	return nil
 }
 
 func (o *Outbox) openDirs() error {

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
 // Outbox is the sender's side of the spool. It puts complete files into the queues of their
@@ -34,6 +35,7 @@ type Outbox struct {
 	syncAll fileSystemSync
 	urgent  atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
+	versions  *versions.Cache
 	queues    *queueSet
 	bodies    *bodyStore
 	digests   *digestStore
@@ -88,6 +90,17 @@ func (o *Outbox) Queues() []*Queue { return o.queues.all() }
 
 // DeadLetters returns the dead letters of all queues.
 func (o *Outbox) DeadLetters() *DeadLetters { return o.dead }
+
+// Versions returns the cache of delivered versions. It must not be used after Close.
+func (o *Outbox) Versions() *versions.Cache { return o.versions }
+
+// TrimVersions shrinks the cache of delivered versions if the disk's free space has fallen.
+func (o *Outbox) TrimVersions() {
+	if o.calls.enter() == nil {
+		defer o.calls.leave()
+		o.versions.Trim()
+	}
+}
 
 // Ordered reports whether the outbox keeps the order of its files.
 func (o *Outbox) Ordered() bool { return o.cfg.Ordered }

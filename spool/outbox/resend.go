@@ -100,6 +100,9 @@ func (rs *resender) checkSpace(files []Archived) error {
 	}
 	if sp, err := rs.relay.Space(); err == nil {
 		if reason := sp.Shortage(sp.Reserve(), size); reason != "" {
+			if rs.claims.reserve.versions.Clear() {
+				return rs.checkSpace(files)
+			}
 			return fmt.Errorf("%w: the disk of outbox %s: %s", spool.ErrFull, rs.outboxPath, reason)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
 // reserveName is a directory of empty directories. On a full disk, removing one frees space for the
@@ -15,9 +16,10 @@ const (
 )
 
 type reserve struct {
-	relay   disk.Dir
-	existed bool        // the reserve existed when the outbox was opened
-	used    atomic.Bool // part of the reserve was used or could not be created
+	relay    disk.Dir
+	versions *versions.Cache // given up before the reserve
+	existed  bool            // the reserve existed when the outbox was opened
+	used     atomic.Bool     // part of the reserve was used or could not be created
 }
 
 // fill replenishes the reserve as far as free space allows, and reports whether the reserve
@@ -41,9 +43,13 @@ func (r *reserve) fill() bool {
 	return is
 }
 
-// retryIfFull calls do. If the disk is full, it frees parts of the reserve and retries.
+// retryIfFull calls do. If the disk is full, it frees the previous versions and then parts of the reserve,
+// and retries.
 func (r *reserve) retryIfFull(do func() error) error {
 	err := do()
+	if disk.IsFull(err) && r.versions.Clear() {
+		err = do()
+	}
 	if !disk.IsFull(err) {
 		return err
 	}

@@ -1,0 +1,290 @@
+package versions
+
+import (
+	"container/list"
+	"errors"
+	"io/fs"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+const (
+	dirName = "versions"
+	// maxSlots and maxVersions bound the memory and the inodes of a cache.
+	maxSlots    = 100_000
+	maxVersions = 10_000
+	// maxPatches is the most patches from one version. Several names may have had the same content.
+	maxPatches = 4
+	// spaceDivisor limits the cache to a part of the disk's free space, so it shrinks long before the disk is full.
+	spaceDivisor = 4
+)
+
+// entry is a file with content.
+type entry struct {
+	name     string
+	reserved int64         // its share of store.bytes
+	ready    chan struct{} // closed when writing has ended
+	released bool          // the file was removed
+}
+
+type version struct {
+	entry
+	Version
+	holders map[Slot]struct{}
+	patches []*patch // oldest first
+	use     *list.Element
+}
+
+type patch struct {
+	entry
+	target spool.Digest
+	err    error // why there is no patch; set before ready is closed
+}
+
+// store keeps the directory and its index in step. Cache.mu guards it, except for slots, the counters and open.
+// It opens the directory for each operation, because an operator may remove the directory at any time.
+type store struct {
+	relay    disk.Dir
+	maxBytes int64
+	maxSlots int
+
+	slots        slotTable
+	count, bytes atomic.Int64
+	byDigest     map[spool.Digest]*version
+	byUse        list.List // of *version, the least recently used first
+	lastPatch    uint64    // the number in the name of the newest patch
+	leftovers    []string  // files that could not be removed
+}
+
+// assign makes a slot hold a version. If the version is new, the caller must write it to f, and then close f
+// and ready.
+func (st *store) assign(s Slot, of Version) (v *version, f disk.File, err error) {
+	if v = st.slots.get(s); v != nil && v.Version == of {
+		st.byUse.MoveToBack(v.use)
+		return v, nil, nil
+	}
+	st.vacate(s) // first, so that the new version can use the space
+	for st.slots.len() >= st.maxSlots || len(st.byDigest) >= maxVersions {
+		st.drop(st.oldest())
+	}
+	if v = st.byDigest[of.Digest]; v == nil {
+		if v, f, err = st.createVersion(of); err != nil {
+			return nil, nil, err
+		}
+	}
+	st.byUse.MoveToBack(v.use)
+	st.hold(s, v)
+	if marker, err := st.create(slotName(s, of.Digest)); err == nil { // without it, a restart empties the slot
+		_ = marker.Close()
+	}
+	return v, f, nil
+}
+
+func (st *store) createVersion(of Version) (*version, disk.File, error) {
+	v := newVersion(of)
+	if err := st.reserve(&v.entry, of.Size); err != nil {
+		return nil, nil, err
+	}
+	f, err := st.create(v.name)
+	if err != nil {
+		st.bytes.Add(-v.reserved)
+		return nil, nil, err
+	}
+	_ = f.Reserve(of.Size) // so that capacity sees the space as used; the writes report a full disk
+	st.add(v)
+	return v, f, nil
+}
+
+func newVersion(of Version) *version {
+	return &version{entry: entry{name: versionName(of.Digest), ready: make(chan struct{})}, Version: of, holders: map[Slot]struct{}{}}
+}
+
+func (st *store) add(v *version) {
+	st.byDigest[v.Digest], v.use = v, st.byUse.PushBack(v)
+	st.count.Add(1)
+}
+
+func (st *store) hold(s Slot, v *version) {
+	v.holders[s] = struct{}{}
+	st.slots.set(s, v)
+}
+
+// patchOf returns the patch from v to target. If the patch is new, the caller must write it to f, and then close
+// f and ready.
+func (st *store) patchOf(v *version, target spool.Digest) (p *patch, f disk.File, err error) {
+	if v.released {
+		return nil, nil, ErrMissing
+	}
+	st.byUse.MoveToBack(v.use)
+	if i := slices.IndexFunc(v.patches, func(p *patch) bool { return p.target == target }); i >= 0 {
+		return v.patches[i], nil, nil
+	}
+	if len(v.patches) == maxPatches {
+		st.dropPatch(v, v.patches[0])
+	}
+	st.lastPatch++
+	p = &patch{entry: entry{name: patchPrefix + strconv.FormatUint(st.lastPatch, 10), ready: make(chan struct{})}, target: target}
+	if f, err = st.create(p.name); err != nil {
+		return nil, nil, err
+	}
+	v.patches = append(v.patches, p)
+	return p, f, nil
+}
+
+func (st *store) dropPatch(v *version, p *patch) {
+	st.release(&p.entry)
+	v.patches = slices.DeleteFunc(v.patches, func(other *patch) bool { return other == p })
+}
+
+// vacate empties a slot, and drops its version if no other slot holds it.
+func (st *store) vacate(s Slot) {
+	v := st.slots.get(s)
+	if v == nil {
+		return
+	}
+	st.slots.set(s, nil)
+	st.remove(slotName(s, v.Digest))
+	if delete(v.holders, s); len(v.holders) == 0 {
+		st.drop(v)
+	}
+}
+
+// drop removes a version with its patches, and empties its slots. It is idempotent.
+func (st *store) drop(v *version) {
+	if v.released {
+		return
+	}
+	st.release(&v.entry)
+	for _, p := range v.patches {
+		st.release(&p.entry)
+	}
+	for s := range v.holders {
+		st.vacate(s)
+	}
+	delete(st.byDigest, v.Digest)
+	st.byUse.Remove(v.use)
+	st.count.Add(-1)
+}
+
+// capacity returns how many bytes the cache may hold now.
+func (st *store) capacity() int64 {
+	sp, err := st.relay.Space()
+	switch {
+	case err != nil || sp.TotalBytes == 0:
+		return st.maxBytes
+	case sp.Shortage(2*sp.Reserve(), 0) != "" || sp.FreeInodes < min(sp.TotalInodes/20, maxSlots):
+		return 0
+	}
+	return min(st.maxBytes, (sp.FreeBytes+st.bytes.Load()-2*sp.Reserve())/spaceDivisor)
+}
+
+// reserve adds n bytes to an entry, and drops versions to make room.
+func (st *store) reserve(e *entry, n int64) error {
+	capacity := st.capacity()
+	if e.released || e.reserved+n > capacity {
+		return ErrNoSpace
+	}
+	if st.shrinkTo(capacity - n); e.released { // a patch goes with its version
+		return ErrNoSpace
+	}
+	e.reserved += n
+	st.bytes.Add(n)
+	return nil
+}
+
+// release removes the file of an entry. It is idempotent.
+func (st *store) release(e *entry) {
+	if !e.released {
+		e.released = true
+		st.remove(e.name)
+		st.bytes.Add(-e.reserved)
+	}
+}
+
+func (st *store) shrinkTo(bytes int64) {
+	for st.byUse.Len() > 0 && st.bytes.Load() > bytes {
+		st.drop(st.oldest())
+	}
+}
+
+func (st *store) oldest() *version { return st.byUse.Front().Value.(*version) }
+
+// inDir calls do with the cache's directory.
+func (st *store) inDir(create bool, do func(disk.Dir) error) error {
+	d, err := st.relay.Sub(dirName, create)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = d.Close() }()
+	return do(d)
+}
+
+func (st *store) open(name string) (f disk.File, err error) {
+	err = st.inDir(false, func(d disk.Dir) (err error) { f, err = d.Open(name); return err })
+	return f, err
+}
+
+// create creates a file that only the node can read, because the original may have been private.
+func (st *store) create(name string) (f disk.File, err error) {
+	err = st.inDir(true, func(d disk.Dir) (err error) {
+		if err = disk.RemoveIfExists(d, name); err == nil {
+			st.leftovers = slices.DeleteFunc(st.leftovers, func(left string) bool { return left == name })
+			f, err = d.Create(name, 0o600)
+		}
+		return err
+	})
+	return f, err
+}
+
+// remove removes a file now or in a later removeLeftovers. Windows cannot remove a file that is being sent.
+func (st *store) remove(name string) {
+	err := st.inDir(false, func(d disk.Dir) error { return d.Remove(name) })
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && len(st.leftovers) < maxVersions {
+		st.leftovers = append(st.leftovers, name)
+	}
+}
+
+func (st *store) removeLeftovers() {
+	names := st.leftovers
+	st.leftovers = nil
+	for _, name := range names {
+		st.remove(name)
+	}
+}
+
+// slotTable maps slots to their versions. It has a lock of its own, so that readers never wait for the disk.
+type slotTable struct {
+	mu       sync.Mutex // acquired after Cache.mu
+	versions map[Slot]*version
+}
+
+func (t *slotTable) get(s Slot) *version {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.versions[s]
+}
+
+// set fills a slot, or empties it if v is nil.
+func (t *slotTable) set(s Slot, v *version) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case v == nil:
+		delete(t.versions, s)
+	case t.versions == nil:
+		t.versions = map[Slot]*version{s: v}
+	default:
+		t.versions[s] = v
+	}
+}
+
+func (t *slotTable) len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.versions)
+}
