@@ -53,6 +53,8 @@ var (
 	// ErrAfterUnknown is returned when an inbox has no record of the file that must precede an upload.
 	// The sender should send its earlier files again.
 	ErrAfterUnknown = errors.New("the inbox has no record of the sender's previous file")
+	// ErrPatchRejected is returned when a collector cannot build a file from a patch. Send the whole file.
+	ErrPatchRejected = errors.New("the patch cannot be applied")
 	// ErrTooManyHops is returned when a file has passed through too many nodes, which indicates a
 	// routing loop. It is final.
 	ErrTooManyHops = errors.New("too many hops")

@@ -98,6 +98,7 @@ var problemKinds = []problemKind{
 	{ErrWrongCluster, 409, "wrong-cluster", "The collector belongs to another cluster", 2 * time.Second, true},
 	{ErrWrongCollector, 409, "wrong-collector", "The request is for another collector", 2 * time.Second, true},
 	{ErrAfterUnknown, 409, "after-unknown", "The inbox has no record of the previous file", 0, false},
+	{ErrPatchRejected, 412, "patch-rejected", "The patch cannot be applied; send the whole file", 0, false},
 	{ErrTooManyHops, 508, "too-many-hops", "The file has passed through too many nodes", 0, true},
 	{spool.ErrIO, 500, "io", "The file could not be stored", 0, false},
 	{ErrTooSlow, 408, "too-slow", "The body arrives too slowly", 0, false},

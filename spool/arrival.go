@@ -79,6 +79,15 @@ type Staging interface {
 	Drop() error
 }
 
+// Base is a published file that is open for reading, so that its next version can be built from a patch. Reads
+// fail once the file has been modified.
+type Base interface {
+	io.ReaderAt
+	io.Closer
+	// Size returns the size in bytes that the file had when it was opened.
+	Size() int64
+}
+
 // Result is the outcome for one file of a batch.
 type Result struct {
 	Receipt Receipt
@@ -108,6 +117,9 @@ type Receipt struct {
 	// Retain reports that the collector acknowledges processed files. The sender should keep the file until
 	// its [ProcessingState] is final. It is never set together with Settled.
 	Retain bool `json:"-"`
+	// WantsPatches reports that the next version of the file should be sent as a patch: the collector accepts
+	// patches, and the link is slow enough to gain from them. The link sets it.
+	WantsPatches bool `json:"-"`
 	// Legacy reports that the peer is the collector of bucket-relay for Node.js, which issues no
 	// receipts.
 	Legacy bool `json:"-"`

@@ -41,7 +41,7 @@ var allowedImports = map[string][]string{
 	"node/httplink":          {"node/linktest", "httpapi", "spool"},
 	"node/linktest":          {"httpapi", "spool"},
 	"node/delivery/schedule": {},
-	"node/delivery":          {"node/sendwindow", "node/history", "httpapi/link", "node/routing", "spool", "fsm"},
+	"node/delivery":          {"node/sendwindow", "node/history", "httpapi/link", "httpapi/patch", "node/routing", "spool", "fsm"},
 	"node/consensus/voters":  {"fsm"},
 	"node/consensus/wire":    {},
 	"node/consensus/store":   {},
@@ -78,6 +78,7 @@ var allowedImports = map[string][]string{
 	"spool/inbox":           {"=spool", "spool/disk"},
 	"spool/outbox":          {"=spool", "spool/disk"},
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
+	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
 	"spool/each":            {"=spool", "spool/disk", "spool/outbox/intake", "spool/sidecar", "=spool/remote", "spool/remote/remotetest"},
@@ -91,6 +92,7 @@ var allowedImports = map[string][]string{
 
 	"httpapi/proxy":    {"httpapi/dial"},
 	"httpapi/dial":     {},
+	"httpapi/patch":    {"=spool"},
 	"httpapi/link":     {"=spool", "fsm"},
 	"httpapi/transfer": {"httpapi", "=spool", "fsm"}, // see httpapi/link/DESIGN.md
 	"httpapi/wiretest": {},

@@ -59,6 +59,18 @@ func (p *Peer) Wanted() bool {
 	if p.mode == Never || now.Before(p.pausedUntil) {
 		return false
 	}
+	return p.scarceLocked(now)
+}
+
+// Scarce reports whether bytes are worth saving: the link is distant or slow, or the mode is Always. It does not
+// depend on whether compression is available.
+func (p *Peer) Scarce() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.scarceLocked(time.Now())
+}
+
+func (p *Peer) scarceLocked(now time.Time) bool {
 	return p.mode == Always || now.Before(p.slowUntil) || p.distant()
 }
 

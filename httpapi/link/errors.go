@@ -99,6 +99,10 @@ const (
 	CodeAfterUnknown = "after-unknown"
 )
 
+// CodePatchRejected means that an offer's patch cannot be used, for example because the collector lacks its base.
+// It says nothing about the file or the collector's health.
+const CodePatchRejected = "patch-rejected"
+
 // CodeBehind is the code of an offer with InOrder that was not published because an earlier offer
 // failed. It says nothing about the file or the collector.
 const CodeBehind = "behind"
@@ -228,6 +232,9 @@ func (e *Error) Unavailable() bool {
 
 // Interrupted reports whether the connection broke or stalled during the request.
 func (e *Error) Interrupted() bool { return e.Code == CodeCut || e.Code == CodeStalled }
+
+// FromProxy reports whether the response came from a server other than a collector.
+func (e *Error) FromProxy() bool { return e.Code == codeNoProblem || e.Code == CodeRedirect }
 
 // Throttled reports whether the collector, or a proxy in front of it, asked for fewer requests.
 func (e *Error) Throttled() bool {

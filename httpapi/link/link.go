@@ -138,4 +138,27 @@ type Offer struct {
 	// publishing the file, and Send returns it with [CodeSource]. Unchanged requires a file of more
 	// than 64 KiB and cannot be combined with Resume.
 	Unchanged func() error
+	// Patch, if not nil, says that Body is a patch. Size and Digest still describe the file, and Digest is
+	// required. Set it only if the receipt of the base had WantsPatches. After [CodePatchRejected], the caller
+	// sends the whole file.
+	Patch *Patch
+}
+
+// BodySize returns the number of bytes in Body.
+func (o Offer) BodySize() int64 {
+	if o.Patch != nil {
+		return o.Patch.Size
+	}
+	return o.Size
+}
+
+// Patch describes a body in the format of package patch.
+type Patch struct {
+	Base     spool.Digest // of the version that the collector should have under the offer's name
+	BaseSize int64
+	Proof    [32]byte // shows that the sender has the content of the base
+	Size     int64    // of the body
+	// Locate returns the position in the body from which it yields the file from offset on. Only the goroutine
+	// that calls Send calls it.
+	Locate func(offset int64) (position int64, err error)
 }

@@ -113,7 +113,7 @@ func (l *limitedLink) addCredit(n int64) {
 func (l *limitedLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	var total, reached int64 // reached is the end of the last request that the collector can resume
 	for _, o := range offers {
-		total += o.Size
+		total += o.BodySize()
 	}
 	offers = slices.Clone(offers)
 	for {

@@ -34,7 +34,7 @@ type standbyLink struct {
 
 // Send implements Link.
 func (l *standbyLink) Send(ctx context.Context, offers []Offer) []spool.Result {
-	if len(offers) != 1 || offers[0].Size <= standbyAbove || l.Path().Near {
+	if len(offers) != 1 || offers[0].BodySize() <= standbyAbove || l.Path().Near {
 		return l.Link.Send(ctx, offers)
 	}
 	sending, done := context.WithCancel(ctx)
@@ -42,7 +42,7 @@ func (l *standbyLink) Send(ctx context.Context, offers []Offer) []spool.Result {
 	defer prober.Wait()
 	defer done()
 	first := standbyAfter
-	if offers[0].Size >= standbySoonFrom {
+	if offers[0].BodySize() >= standbySoonFrom {
 		first = standbySoon
 	}
 	prober.Go(func() { l.probeLoop(sending, first) })

@@ -39,7 +39,7 @@ func checkOffer(o link.Offer) error {
 		return fmt.Errorf("invalid size %d", o.Size)
 	case o.Size > 0 && o.Body == nil:
 		return errors.New("the file has no body")
-	case o.Unchanged == nil && o.Digest == nil:
+	case o.Digest == nil && (o.Unchanged == nil || o.Patch != nil):
 		return errors.New("the file has no digest")
 	case o.Unchanged != nil && (o.Resume || o.Size <= expectAbove):
 		return fmt.Errorf("a file without a digest must be larger than %d bytes and cannot be resumed", expectAbove)
@@ -86,7 +86,8 @@ type Client struct {
 	pooled   *http.Transport // reuses connections
 	// oneShot opens a new connection for each request, and waits for 100 Continue until the request
 	// itself times out.
-	oneShot *http.Transport
+	oneShot       *http.Transport
+	oneShotConfig httpapi.DialConfig
 }
 
 // NewClient returns a client without connecting.
@@ -99,7 +100,7 @@ func newClient(cfg ClientConfig, t timeouts) *Client {
 	known := &peers{mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
 	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, timeouts: t, peers: known, pooled: known.transport(transport)}
 	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
-	c.oneShot = known.transport(transport)
+	c.oneShot, c.oneShotConfig = known.transport(transport), transport
 	return c
 }
 
@@ -166,6 +167,9 @@ const fromStart = -1
 // *[spool.OffsetError], which means that nothing was accepted. target is the request target for
 // the Node.js collector, and empty for other collectors.
 func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset int64, target string) (spool.Receipt, error) {
+	if o.Patch != nil {
+		return c.putPatched(ctx, to, o, offset)
+	}
 	method, via, start := http.MethodPut, c.pooled, max(0, offset)
 	if offset > 0 {
 		method = http.MethodPatch
@@ -205,8 +209,7 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	r, err := x.receipt(o, hashed)
 	if e, ok := errors.AsType[*link.Error](err); ok && offset != fromStart {
 		if e.Code == httpapi.CodeOffset || offset > 0 && e.Status == http.StatusNotFound {
-			have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it is missing or malformed
-			return r, &spool.OffsetError{Have: have}
+			return r, x.offsetError()
 		}
 	}
 	return r, err
@@ -257,7 +260,7 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 	}
 	req.Header.Set("User-Agent", "bucket-relay")
 	c.access.Authorize(req)
-	if c.name != "" && (method == http.MethodPut || method == http.MethodPatch || method == http.MethodPost) {
+	if c.name != "" && (method == http.MethodPut || method == http.MethodPatch || method == http.MethodPost || method == methodPatched) {
 		req.Header.Set(headerSender, c.name)
 	}
 	if to.Network != "" && to.Collector != "" {

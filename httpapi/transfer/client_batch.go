@@ -69,13 +69,14 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 		return allFailed(offers, err)
 	}
 	results, err := b.decodeResults(x.resp.Body)
+	wantsPatches := len(offers) > 0 && x.wantsPatches(offers[0])
 	for i, r := range results {
 		if p, ok := errors.AsType[*httpapi.Problem](r.Err); ok {
 			results[i].Err = x.withEarlierTries(errorFromProblem(p, true))
 		} else if err := checkReceipt(r.Receipt, offers[i]); err != nil {
 			results[i] = spool.Result{Err: err}
 		} else {
-			results[i].Receipt.Retain = asksToRetain(x.resp)
+			results[i].Receipt.Retain, results[i].Receipt.WantsPatches = asksToRetain(x.resp), wantsPatches
 		}
 	}
 	if len(results) == len(offers) {
@@ -100,8 +101,8 @@ func checkBatch(offers []link.Offer) error {
 		if err := checkOffer(o); err != nil {
 			return err
 		}
-		if o.Unchanged != nil || o.Size > maxBatchPartBytes {
-			return fmt.Errorf("%s has no digest or is larger than %d bytes", o.Name, maxBatchPartBytes)
+		if o.Unchanged != nil || o.Patch != nil || o.Size > maxBatchPartBytes {
+			return fmt.Errorf("%s has no digest, is a patch or is larger than %d bytes", o.Name, maxBatchPartBytes)
 		}
 		if o.After != offers[0].After {
 			return errors.New("the files of a batch must all follow the same earlier file")

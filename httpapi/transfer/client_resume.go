@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/link"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // rereadQuickly is the size in bytes of a partial upload that a collector rereads well within the
@@ -37,4 +38,10 @@ func (c *Client) firstOffset(ctx context.Context, to link.Endpoint, o link.Offer
 		return 0, nil // the PUT gets the receipt or the rejection
 	}
 	return offset, nil
+}
+
+// offsetError returns the offset at which the response asks to resume.
+func (x *exchange) offsetError() error {
+	have, _ := parseCount(x.resp.Header.Get(headerOffset)) // 0 if it is missing or malformed
+	return &spool.OffsetError{Have: have}
 }

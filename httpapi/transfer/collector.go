@@ -66,6 +66,9 @@ type CollectorConfig struct {
 	Inbox func() Inbox
 	// Subdirectories reports whether the inbox accepts names with slashes.
 	Subdirectories bool
+	// OpenBase opens the file that an arrival would replace, if its sender may use that file as the base of a
+	// patch. If it is nil, the collector accepts no patches.
+	OpenBase func(spool.Arrival) (spool.Base, error)
 	// MaxOpenFiles is the process's limit on open files, or 0 for no limit. Batches use at most a
 	// quarter of it.
 	MaxOpenFiles int
@@ -91,6 +94,7 @@ type CollectorConfig struct {
 //	HEAD  /<escaped name>   query progress    204, or 200 if the file is published
 //	PATCH /<escaped name>   resume an upload  201 or 200, or 204 if more is expected
 //	GET   /                 get a one-line description
+//	RELAY-PATCH /<name>     send a patch      201 or 200 with the receipt
 //	RELAY-ASK /             query processing  200 with a state for each file
 //
 // A body is not read until the inbox has accepted the file, so a peer that sends "Expect:
@@ -131,6 +135,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.Subdirectories {
 		w.Header().Set(headerSubdirectories, formatBool(true))
 	}
+	if c.cfg.OpenBase != nil {
+		w.Header().Set(headerPatches, formatBool(true))
+	}
 	if isInOrder(r) {
 		w.Header().Set(headerInOrder, formatBool(true))
 	}
@@ -163,6 +170,8 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // allowedMethods returns the Allow header for a path.
 func (c *Collector) allowedMethods(path string) string {
 	switch {
+	case path != "/" && c.cfg.OpenBase != nil:
+		return "HEAD, PATCH, PUT, " + methodPatched
 	case path != "/":
 		return "HEAD, PATCH, PUT"
 	case c.cfg.Inbox().AcknowledgesProcessed():
@@ -191,6 +200,8 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 		return c.put(r, body)
 	case r.Method == http.MethodPatch && !root:
 		return c.patch(r, body)
+	case r.Method == methodPatched && !root && c.cfg.OpenBase != nil:
+		return c.putPatched(r, body)
 	case r.Method == http.MethodHead && !root:
 		return c.head(r)
 	case r.Method == http.MethodPost && root:
@@ -319,7 +330,7 @@ const warningPause = time.Minute
 // routineCodes holds the codes of rejections that need no operator action.
 var routineCodes = map[string]bool{
 	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
-	httpapi.CodeOffset: true, link.CodeBehind: true,
+	httpapi.CodeOffset: true, link.CodeBehind: true, link.CodePatchRejected: true,
 }
 
 // logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per

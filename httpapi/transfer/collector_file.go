@@ -102,7 +102,11 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	}
 	d.Name = name
 	c.attribute(&d.Arrival, sender)
-	if err := d.readUpload(r.Header, r.ContentLength); err != nil {
+	length := r.ContentLength
+	if r.Method == methodPatched {
+		length = -1 // the length of a patch says nothing about the file
+	}
+	if err := d.readUpload(r.Header, length); err != nil {
 		return nil, err
 	}
 	if !d.complete && d.Key == "" {

@@ -95,8 +95,21 @@
 // A collector that does not acknowledge processed files responds 405 with a problem document. Any error
 // of the inbox results in 503.
 //
+// # Patches
+//
+// A collector with "Relay-Patches: ?1" in its responses accepts a file as a patch to the file that it replaces:
+//
+//	RELAY-PATCH /<escaped name> HTTP/1.1
+//	Relay-Base: sha-256=:<base64>:
+//	Relay-Base-Proof: sha-256=:<base64>:
+//	Upload-Length: 5242880
+//
+// Package patch defines the body and the proof. The other headers and the responses are those of a PUT, and
+// Idempotency-Key and Repr-Digest are required. Repr-Digest, Upload-Length and an Upload-Offset refer to the new
+// file, so a patch and the whole file can resume each other. 412 "patch-rejected" asks for the whole file.
+//
 // # Compression
 //
-// Bodies are never encoded. On a slow link, package compress compresses the whole connection. A
+// Bodies are never compressed. On a slow link, package compress compresses the whole connection. A
 // collector adds "Relay-Slow-Link: ?1" to a response if the request's body arrived slowly.
 package transfer

@@ -50,7 +50,7 @@ type exchange struct {
 	access  httpapi.Access
 	peer    *peer
 	maxRead int // the most bytes to read from body at a time; 0 for no limit
-	// mayResume reports that the collector may reject the body in favor of a partial upload.
+	// mayResume reports that the collector may reject the body in favor of a partial upload or the whole file.
 	mayResume bool
 	// noReplay forbids the transport to send the request twice. The Node.js collector crashes if
 	// the same name arrives again within milliseconds.
@@ -397,7 +397,7 @@ func (x *exchange) receipt(o link.Offer, hashed *hashedFile) (spool.Receipt, err
 	if err := checkReceipt(r, o); err != nil {
 		return spool.Receipt{}, err
 	}
-	r.Retain = asksToRetain(x.resp)
+	r.Retain, r.WantsPatches = asksToRetain(x.resp), x.wantsPatches(o)
 	return r, nil
 }
 

@@ -35,6 +35,9 @@ const (
 	headerAfter             = "Relay-After"          // applies to the whole request: the idempotency key of a file that the inbox must know
 	headerAcknowledge       = "Relay-Acknowledge"    // in a response with receipts: acknowledgeProcessed if the sender should retain the files
 	headerAcceptPost        = "Accept-Post"          // in every response: the formats of a batch
+	headerPatches           = "Relay-Patches"        // in every response of a collector that accepts methodPatched
+	headerBase              = "Relay-Base"           // the SHA-256 of the base of a patch
+	headerBaseProof         = "Relay-Base-Proof"     // the proof of a patch
 
 	headerOffset   = "Upload-Offset"
 	headerComplete = "Upload-Complete"
@@ -135,7 +138,8 @@ var headerFormats = map[string]string{
 	headerKey:    `1 to 128 printable characters in quotes, such as "order-4711"`,
 	headerAfter:  "an idempotency key in quotes",
 	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
-	headerMTime:  "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
+	headerBase:   "the format of " + headerDigest, headerBaseProof: "the format of " + headerDigest,
+	headerMTime: "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
 	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0",
 	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
 }

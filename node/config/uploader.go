@@ -75,6 +75,9 @@ type Uploader struct {
 	// Compress says when connections to collectors are compressed: "auto" (default), "never" or
 	// "always".
 	Compress string `setting:"compress"`
+	// PreviousVersions limits the bytes of the delivered files that are kept, so that their next versions can be
+	// sent as patches. The default is 4 GiB, and 0 keeps none.
+	PreviousVersions int64 `setting:"previous_versions"`
 	// Managed is set if the outbox comes from the site's token instead of the file. See [Managed].
 	Managed bool `setting:"-"`
 }
@@ -105,7 +108,10 @@ const (
 const minKeep = time.Hour
 
 func defaultUploader() Uploader {
-	return Uploader{CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto"}
+	return Uploader{
+		CronTime: "*/10 * * * * *", Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto",
+		PreviousVersions: 4 << 30,
+	}
 }
 
 func (f fileReader) uploaders(n ast.Node, path string) {
@@ -129,6 +135,7 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 			field{"window", f.integer(&u.Window)},
 			field{"max_age", f.duration(&u.MaxAge)},
 			field{"rate", f.rate(&u.Rate)},
+			field{"previous_versions", f.size(&u.PreviousVersions)},
 			field{"send_window", f.sendWindow(&u.SendWindow)},
 			field{"compress", f.choice(&u.Compress, "auto, never or always")},
 		)

@@ -34,6 +34,7 @@ type file struct {
 	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
 	recalled   bool      // a recall has asked for the file
 	standIn    standInState
+	patch      patchState
 
 	outcome spool.ProcessingState // the final state of a retained file; otherwise empty
 }

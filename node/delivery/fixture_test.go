@@ -38,11 +38,12 @@ type fixture struct {
 	cfg Config
 	r   Routes
 
-	ready   intake.Readiness
-	ordered bool
-	archive string
-	limits  outbox.Limits
-	openDir func(path string) (disk.Dir, error) // nil for the real disk
+	ready        intake.Readiness
+	ordered      bool
+	archive      string
+	versionBytes int64
+	limits       outbox.Limits
+	openDir      func(path string) (disk.Dir, error) // nil for the real disk
 }
 
 // ruleset implements Rules with a function.
@@ -117,7 +118,7 @@ func (b *fixture) start() {
 func (b *fixture) startWith(open link.Opener) {
 	b.t.Helper()
 	ob, err := outbox.Open(context.Background(), outbox.Config{Dir: b.dir, Config: intake.Config{Ready: b.ready, Ordered: b.ordered, Grace: 50 * time.Millisecond}, MaxAge: b.cfg.MaxAge,
-		Archive: b.archive, Limits: b.limits, OpenDir: b.openDir})
+		Archive: b.archive, VersionBytes: b.versionBytes, Limits: b.limits, OpenDir: b.openDir})
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ const recoveryTime = 10 * time.Second
 // response, because they may recur at the end of the upload.
 func (r *request) watchRecovery(o link.Offer) io.ReaderAt {
 	brokenLink := r.failure != nil && r.failure.Interrupted()
-	if !brokenLink || o.Size <= schedule.MaxBufferedSize { // a smaller file is read before the link connects
+	if !brokenLink || o.BodySize() <= schedule.MaxBufferedSize { // a smaller file is read before the link connects
 		return o.Body
 	}
 	return &watchedBody{

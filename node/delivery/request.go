@@ -25,7 +25,8 @@ type request struct {
 	to   *queue // the queue of the receiving collector; equal to from, except for a stand-in
 
 	period *sendPeriod // in which the files were chosen
-	after  string      // idempotency key of the last retained file of an ordered queue, or ""
+	turn   patchTurn
+	after  string // idempotency key of the last retained file of an ordered queue, or ""
 
 	// The receiving collector when the request started:
 	link            link.Link
@@ -60,9 +61,12 @@ func (r *request) toStandIn() bool { return r.to != r.from }
 
 func (r *request) start() {
 	r.from.u.requests.Add(1)
+	r.turn = r.from.u.patcher.enqueue(r.to.name, r.Files)
 	r.from.u.wg.Go(func() {
+		r.turn.await(r.sendContext())
 		r.syncAhead()
 		r.send()
+		r.from.u.patcher.endTurn(r.turn)
 		r.storeReceipts()
 		r.examineDiffering()
 		r.finish()
@@ -75,10 +79,10 @@ func (r *request) send() {
 	began := time.Now()
 	marks := r.watermarks()
 	r.results = make([]spool.Result, len(r.Files))
-	offers := make([]link.Offer, 0, len(r.Files))
+	t := transmission{r: r, files: make([]*file, 0, len(r.Files)), offers: make([]link.Offer, 0, len(r.Files))}
 	var releases []func()
 	for i, f := range r.Files {
-		if len(offers) < i && r.InOrder { // an earlier file could not be read
+		if len(t.offers) < i && r.InOrder { // an earlier file could not be read
 			r.results[i].Err = link.ErrBehind
 			continue
 		}
@@ -95,26 +99,24 @@ func (r *request) send() {
 		if r.toStandIn() {
 			o.Key, o.PossibleDuplicate = r.keyOf(f), true
 		}
-		f.flagged, o.Body = o.PossibleDuplicate, r.watchRecovery(o)
-		offers = append(offers, o)
+		f.flagged, f.patch.saved = o.PossibleDuplicate, 0
+		t.files, t.offers = append(t.files, f), append(t.offers, o)
 	}
-	if len(offers) > 0 {
-		sent := r.link.Send(r.sendContext(), offers)
-		for i := range r.results {
-			if r.results[i].Err == nil {
-				r.results[i], sent = sent[0], sent[1:]
-			}
+	t.run()
+	for i, sent := 0, t.results; len(sent) > 0; i++ {
+		if r.results[i].Err == nil {
+			r.results[i], sent = sent[0], sent[1:]
 		}
 	}
 	for _, release := range releases {
 		release()
 	}
-	r.took, r.windowClosed = time.Since(began), r.interrupted()
+	r.took, r.windowClosed = time.Since(began)-t.local, r.interrupted()
 }
 
 // open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
-	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f))
+	o, release, err = r.from.u.reader.open(r.from.u.ctx, r.from.dir.files, f, !r.legacy && mayStream(f) && !r.turn.hasBase(f))
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)
 	}
@@ -256,7 +258,7 @@ func (r *request) summarize() schedule.Result {
 	for i, f := range r.Files {
 		if err := r.results[i].Err; err == nil {
 			summary.Files++
-			summary.Bytes += f.item.Size
+			summary.Bytes += f.item.Size - f.patch.saved
 		} else if e := link.ErrorOf(err); !e.Local() {
 			failed, responded = true, responded || e.FileSpecific()
 		}

@@ -12,6 +12,8 @@ import (
 type Totals struct {
 	Delivered          uint64            // files that a collector has acknowledged
 	DeliveredBytes     uint64            // size of those files
+	Patched            uint64            // delivered files that were sent as patches
+	SavedBytes         uint64            // size of those files minus the size of their patches
 	PossibleDuplicates uint64            // delivered files that were flagged as possible duplicates
 	DeadLetters        uint64            // dead letters created; counted only for the uploader
 	Failures           map[string]uint64 // failed attempts by code
@@ -34,6 +36,10 @@ func (u *Uploader) Totals() Totals {
 func (t *Totals) countDelivery(f *file, now time.Time) {
 	t.Delivered++
 	t.DeliveredBytes += uint64(f.item.Size)
+	if f.patch.saved > 0 {
+		t.Patched++
+		t.SavedBytes += uint64(f.patch.saved)
+	}
 	if f.flagged {
 		t.PossibleDuplicates++
 	}
@@ -66,6 +72,8 @@ func (t *Totals) countFailure(code string, n uint64) {
 func (t *Totals) merge(other *Totals) {
 	t.Delivered += other.Delivered
 	t.DeliveredBytes += other.DeliveredBytes
+	t.Patched += other.Patched
+	t.SavedBytes += other.SavedBytes
 	t.PossibleDuplicates += other.PossibleDuplicates
 	t.Times.Join(other.Times)
 	for code, n := range other.Failures {

@@ -31,6 +31,7 @@ type Uploader struct {
 	outbox   *outbox.Outbox
 	openLink link.Opener
 	reader   *reader
+	patcher  *patcher
 	events   *recorder
 
 	ctx      context.Context // canceled by Close
@@ -60,7 +61,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 	u := &Uploader{
 		cfg: cfg, outbox: ob, openLink: open, reader: newReader(), ctx: ctx, cancel: cancel,
 		events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
-		queues: map[string]*queue{},
+		queues: map[string]*queue{}, patcher: newPatcher(ob.Versions(), cfg.Logger),
 		router: router{
 			pools: map[fsm.ClusterName]*pool{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
 		},

@@ -81,6 +81,14 @@ func (r *role) endpoint() transfer.Inbox {
 	return box
 }
 
+// baseOpener returns transfer.CollectorConfig.OpenBase. Only an inbox that replaces files accepts patches.
+func (r *role) baseOpener() func(spool.Arrival) (spool.Base, error) {
+	if inbox.Conflict(r.cfg.OnConflict) != inbox.ConflictReplace {
+		return nil
+	}
+	return func(a spool.Arrival) (spool.Base, error) { return r.inbox.Load().OpenBase(a) }
+}
+
 // stalledInbox rejects new uploads while the disk hangs. Otherwise each upload would block a
 // thread, and its sender would wait for a timeout before it tries another collector.
 type stalledInbox struct {

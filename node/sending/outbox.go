@@ -53,7 +53,7 @@ func (o *Outboxes) open(ctx context.Context, c config.Uploader) (*role, error) {
 	monitor := new(disk.Monitor)
 	ob, err := outbox.Open(ctx, outbox.Config{
 		OpenDir: monitor.Wrap(disk.Open),
-		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, Logger: log,
+		Dir:     c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, VersionBytes: c.PreviousVersions, Logger: log,
 		Config: intake.Config{
 			Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
 			Subdirectories: c.Subdirectories, Ordered: c.Ordered, Ignore: c.Ignore, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.signal,
@@ -129,6 +129,7 @@ func (r *role) responds() bool {
 		// This call only tests whether the disk responds. The caller calls CheckLocation again and
 		// handles its error.
 		_ = r.monitor.Run(func() error {
+			r.outbox.TrimVersions()
 			r.sampleSpace()
 			r.sampleFetchers()
 			return r.outbox.CheckLocation()
