@@ -40,6 +40,9 @@ func startRelay(b *testbed, relay string, tunnel bool) error {
 	if b.retains {
 		settings = ", acknowledge: processed"
 	}
+	if b.replaces {
+		settings += ", on_conflict: replace"
+	}
 	save := func(file string, args ...string) error {
 		cmd := b.command(b.link.Centre, relay, args...)
 		cmd.Env = append(cmd.Env, "BUCKET_RELAY_DATA_DIR="+b.path("centre"))

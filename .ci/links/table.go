@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// printTables prints one table for the backlogs and one for the steady workloads.
+// printTables prints one table each for the backlogs, the steady workloads and the new versions.
 func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*trial) {
-	var backlogs, steadies [][]string
+	var backlogs, steadies, versions [][]string
 	for _, load := range workloads {
 		row := []string{"`" + load.profile.Name + "`", load.title}
 		for _, tool := range tools {
@@ -23,6 +23,8 @@ func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*tr
 			row = append(row, formatCell(load, runs))
 		}
 		switch {
+		case load.replaces:
+			versions = append(versions, row)
 		case load.class == steady:
 			steadies = append(steadies, row)
 		case load.bare > 0:
@@ -37,6 +39,7 @@ func printTables(w io.Writer, workloads []*workload, tools []*tool, trials []*tr
 	}
 	printTable(w, "Time until the last file has arrived, and in brackets IP bytes per payload byte:", append(slices.Clone(head), "bare time"), backlogs)
 	printTable(w, "IP bytes in steady operation, and in brackets the median latency:", head, steadies)
+	printTable(w, "IP bytes for the second version of a file:", head, versions)
 }
 
 func printTable(w io.Writer, caption string, head []string, rows [][]string) {

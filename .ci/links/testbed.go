@@ -38,6 +38,7 @@ type testbed struct {
 
 	retains         bool // the site keeps each file until the consumer has taken it
 	consumerStopped bool
+	replaces        bool // the inbox replaces files
 
 	ctx     context.Context // ends at close, or with an error as soon as a tool fails
 	fail    context.CancelCauseFunc

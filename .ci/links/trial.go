@@ -84,6 +84,7 @@ func (t *trial) measure(ctx context.Context, o options) (r result, err error) {
 		}
 		err = errors.Join(err, b.close())
 	}()
+	b.replaces = t.workload.replaces
 	if err := t.tool.start(b); err != nil {
 		return r, fmt.Errorf("start: %w", err)
 	}

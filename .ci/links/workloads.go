@@ -21,13 +21,14 @@ const (
 
 // workload is a row of a table.
 type workload struct {
-	name    string // in --workloads
-	title   string
-	profile wan.Profile
-	class   class
-	bare    time.Duration // the link's bare time, if the payload is incompressible
-	measure func(*testbed) (result, error)
-	format  func(result) string
+	name     string // in --workloads
+	title    string
+	profile  wan.Profile
+	class    class
+	bare     time.Duration // the link's bare time, if the payload is incompressible
+	replaces bool          // the inbox replaces files
+	measure  func(*testbed) (result, error)
+	format   func(result) string
 }
 
 // backlogSizes keeps every transfer between a few seconds and about half a minute.
@@ -58,6 +59,10 @@ func selectWorkloads(o options) []*workload {
 	}
 	window := time.Duration(float64(o.window) * o.scale)
 	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window), stopped(scaled(1000), window))
+	all = append(all,
+		newVersion("1 % of a price list's rows have changed", scaled(150_000), priceLists),
+		newVersion("50 rows of an SQLite database have changed", scaled(100_000), databases),
+		newVersion("A log has grown by 2 %", scaled(100_000), growingLogs))
 	return slices.DeleteFunc(all, func(w *workload) bool { return !slices.Contains(o.workloads, w.name) })
 }
 
