@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,8 @@ import (
 type replacing struct {
 	*fixture
 	size int // of each version
+
+	slowPatch atomic.Bool // the next patch takes ten seconds
 
 	mu       sync.Mutex
 	current  map[string][]byte // by collector and name
@@ -102,7 +105,9 @@ func (l replacingLink) Send(ctx context.Context, offers []link.Offer) []spool.Re
 }
 
 func (l replacingLink) apply(o link.Offer) ([]byte, error) {
-	time.Sleep(time.Duration(1+o.Digest[0]) * time.Millisecond) // concurrent requests overtake each other
+	if l.b.slowPatch.Swap(false) {
+		time.Sleep(10 * time.Second)
+	}
 	l.b.mu.Lock()
 	defer l.b.mu.Unlock()
 	if l.b.onPatch != nil {
@@ -164,6 +169,19 @@ func TestOfflineSiteCatchesUpWithPatches(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestVersionWaitsForThePatchOfItsBase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newReplacing(t, fsm.ModeAll, "a")
+		b.start()
+		b.publish("prices", 1)
+		b.slowPatch.Store(true)
+		b.publish("prices", 2)
+		b.publish("prices", 3)
+		b.advance(time.Minute)
+		b.want("a", "WPP", 3)
+	})
 }
 
 func TestUnusableBaseCostsOnlyBytes(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/wan"
 )
 
 func TestPowerCutDuringAPatchLeavesAWholeVersion(t *testing.T) {
@@ -39,4 +40,19 @@ func TestFullDiskGivesUpPreviousVersions(t *testing.T) {
 	fillBytes(t, r.mkdir("disk/other"))
 	nodetest.Within(t, waitLimit, "an empty cache", func() (bool, string) { return len(r.cached()) == 0, fmt.Sprint(r.cached()) })
 	r.wantWhole("a file in the space of the cache", versionOf(1, 1<<20, ""))
+}
+
+// The sender has default settings, and its own sockets show nothing of the link.
+func TestSiteBehindATunnelGetsPatches(t *testing.T) {
+	waitingSlots.parallel(t)
+	w, second := newTunnelWorld(t, wan.Broadband())
+	out, in := w.connect(second, w.site, "down", nil)
+	in.options = append(in.options, "on_conflict: replace")
+	startAll(w.centre, second, w.site)
+	second.awaitCollector("down")
+	r := &versionRun{world: w.world, in: in, out: out, up: second, down: w.site}
+	const size = 100 << 10
+	r.drop(versionOf(1, size, ""))
+	r.await(versionOf(1, size, ""))
+	r.wantCost("a small change", versionOf(1, size, "a"), 1, size/5)
 }
