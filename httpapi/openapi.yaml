@@ -1631,6 +1631,9 @@ components:
         failures: { type: object, additionalProperties: { type: integer, format: int64 }, description: 'failed attempts, by code' }
         possible_duplicates: { type: integer, format: int64, description: 'Counts deliveries that were flagged as possible duplicates.' }
         held_by_rate: { type: boolean, description: 'Set while the configured rate limit slows deliveries.' }
+        previous_versions: { type: integer, description: 'The current number of delivered files that the outbox keeps as the bases of patches.' }
+        previous_version_bytes: { type: integer, format: int64, description: 'The space that the previous versions and their patches take.' }
+        saved_bytes: { type: integer, format: int64, description: 'Counts the bytes that patches have saved for all collectors, before compression.' }
         swept: { type: integer, format: int64, description: 'Counts the files that were removed from the archive because of their age.' }
     Pause:
       description: 'Holds files in their queues. New files are still added to paused queues.'
@@ -2240,6 +2243,7 @@ components:
         to_name: { type: string }
         peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
         claimed_hops: { type: array, items: { type: string } }
+        saved_bytes: { type: integer, format: int64, description: 'The size of a delivered file minus the size of its patch, before compression. It is omitted if the file was sent whole.' }
         repeated: { type: boolean, description: 'Reports that the collector had already published a delivered file.' }
         retained: { type: boolean, description: 'Reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports an earlier delivery that the collector has yet to confirm again, as after a restart of the sender.' }
         outcome: { type: string, description: 'Set for the step retained. It is pending or failed, or processed or discarded while an ordered outbox waits for an earlier file. With failed, `reason` classifies the failure.' }
@@ -2319,6 +2323,8 @@ components:
         delivered: { type: integer, format: int64, description: 'Counts the files that the collector has acknowledged to this outbox since the node started.' }
         delivered_bytes: { type: integer, format: int64, description: 'total size of those files' }
         wire_bytes: { type: integer, format: int64, description: 'Counts the bytes that the outbox has exchanged with the collector''s current address, in both directions. It is measured after compression, and includes retries, HTTP and TLS, but not TCP and IP.' }
+        patched: { type: integer, format: int64, description: 'Counts the delivered files that were sent as patches.' }
+        saved_bytes: { type: integer, format: int64, description: 'The size of the patched files minus the size of their patches, before compression.' }
         limit: { type: integer, description: 'The number of requests that may be in flight to the collector. It adapts automatically between 1 and max_conn.' }
         at_least_once: { type: boolean, description: 'Set for a Node.js collector. That collector ignores ids, so it may publish a file twice if a response is lost.' }
         ordered: { type: boolean, description: 'the files are sent in order' }

@@ -99,6 +99,10 @@ type Target struct {
 	// in both directions. It is measured after compression, and includes retries, HTTP and TLS, but
 	// not TCP and IP.
 	WireBytes uint64 `json:"wire_bytes,omitempty"`
+	// Patched counts the delivered files that were sent as patches.
+	Patched uint64 `json:"patched,omitempty"`
+	// SavedBytes is the size of the patched files minus the size of their patches, before compression.
+	SavedBytes uint64 `json:"saved_bytes,omitempty"`
 	// Limit is the number of requests that may be in flight to the collector. It adapts
 	// automatically between 1 and max_conn.
 	Limit int `json:"limit,omitempty"`
@@ -161,6 +165,12 @@ type OutboxCounts struct {
 	PossibleDuplicates uint64 `json:"possible_duplicates,omitempty"`
 	// HeldByRate is set while the configured rate limit slows deliveries.
 	HeldByRate bool `json:"held_by_rate,omitempty"`
+	// PreviousVersions is the current number of delivered files that the outbox keeps as the bases of patches.
+	PreviousVersions int `json:"previous_versions,omitempty"`
+	// PreviousVersionBytes is the space that the previous versions and their patches take.
+	PreviousVersionBytes int64 `json:"previous_version_bytes,omitempty"`
+	// SavedBytes counts the bytes that patches have saved for all collectors, before compression.
+	SavedBytes uint64 `json:"saved_bytes,omitempty"`
 	// Swept counts the files that were removed from the archive because of their age.
 	Swept uint64        `json:"swept,omitempty"`
 	Times DeliveryTimes `json:"-"`

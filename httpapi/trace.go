@@ -65,6 +65,9 @@ type Step struct {
 	// other nodes that the file has passed according to that source.
 	PeerVerified bool     `json:"peer_verified,omitempty"`
 	ClaimedHops  []string `json:"claimed_hops,omitempty"`
+	// SavedBytes is the size of a delivered file minus the size of its patch, before compression. It is omitted if
+	// the file was sent whole.
+	SavedBytes int64 `json:"saved_bytes,omitempty"`
 	// Repeated reports that the collector had already published a delivered file.
 	Repeated bool `json:"repeated,omitempty"`
 	// Retained reports that the outbox keeps a delivered file until it is processed. For a waiting file, it reports

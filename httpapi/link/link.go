@@ -117,8 +117,8 @@ func (c Capabilities) Receipts() bool { return c.Known && !c.Legacy }
 // Offer is a file to deliver.
 //
 // Key, the idempotency key, is required and has 1–128 printable ASCII characters. Body provides
-// Size bytes, and the collector verifies them against Digest. Several goroutines may read Body, one
-// at a time.
+// Size bytes, directly or as a patch, and the collector verifies them against Digest. Several
+// goroutines may read Body, one at a time.
 type Offer struct {
 	spool.Arrival
 	Cluster string            // the intended cluster; a collector of another cluster rejects the file

@@ -63,6 +63,8 @@ var (
 	metricFailures = counter("outbox_failed_attempts_total", "Failed attempts to send a file, by error code.", "outbox", "code")
 	metricHeld     = gauge("outbox_held_by_rate", "1 if the outbox's rate limit is slowing deliveries.", "outbox")
 	metricSwept    = counter("outbox_swept_files_total", "Old files that were removed from the archive of an outbox.", "outbox")
+	metricSaved    = counter("outbox_patch_saved_bytes_total", "Bytes of the files that an outbox has delivered as patches, minus the bytes of the patches, before compression.", "outbox")
+	metricVersions = gauge("outbox_previous_version_bytes", "Space that the previous versions of an outbox and their patches take.", "outbox")
 	metricTimes    = histogram("outbox_delivery_seconds", "Time from picking up a file in the outbox to getting the collector's receipt.", "outbox")
 
 	metricFetchBlocked  = gauge("outbox_fetch_blocked", "Always 1. There is a series while 'bucket-relay fetch' can fetch no file. The label cause is stopped, local, full, or a failure of the server such as credentials, untrusted, missing or unreachable. `bucket-relay spools` shows the remedy.", "outbox", "source", "cause")

@@ -142,6 +142,8 @@ func (s scrape) outbox(sp httpapi.Spool) {
 		}
 		s.emit(metricHeld, boolValue(c.HeldByRate), sp.Name)
 		s.emit(metricSwept, float64(c.Swept), sp.Name)
+		s.emit(metricSaved, float64(c.SavedBytes), sp.Name)
+		s.emit(metricVersions, float64(c.PreviousVersionBytes), sp.Name)
 		s.deliveryTimes(c.Times, sp.Name)
 	}
 	for _, f := range sp.Fetchers {

@@ -90,6 +90,7 @@ func TestPageShowsAllFiguresOfASite(t *testing.T) {
 	b.Want("the figures in the list", text("#sites", figures))
 	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'prices.csv'; document.querySelector('#search button').click()`))
 	b.Want("the answer", text("#trace-summary", `^Delivered to 3 of 5; waiting for shop-2 \(silent for 3 h\) and shop-5$`))
+	b.Want("the saved bytes", text("#steps", `delivered to prices on shop-1 \(a patch saved 5[.\d]*\sMi?B\)`))
 	b.Want("the figures in the trace", text("#trace-sites", figures))
 	b.Want("the counts of the omitted sites", text("#trace-nodes", `involves 999 more sites.*from 991 more nodes`))
 	b.Want("a short list of notes", `document.querySelectorAll('#trace-nodes li').length === 12`)
@@ -142,6 +143,7 @@ func TestPageWithAThousandSites(t *testing.T) {
 	}
 	press(b, "#sites", "Query the site")
 	b.Want("the site's pool", text("#sites .inner", `pool of tracking.*77 files queued`))
+	b.Want("the site's patches", text("#sites .inner", `patches saved 9[.\d]*\sMi?B.*5[.\d]*\sMi?B of previous versions`))
 	b.Shot("fleet-site")
 	click(b, "#view-overview")
 	b.Want("the overview", `document.querySelector('#details').checkVisibility()`)

@@ -58,7 +58,8 @@ func (s *fakeNetwork) QuerySite(_ context.Context, id string) (NodeReport, error
 		return report, nil
 	}
 	return NodeReport{
-		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77}},
+		NodeID: id, Spools: []httpapi.Spool{{Name: "positions", Kind: httpapi.KindOutbox, Path: "/srv/relay/out", Queued: 77,
+			Outbox: &httpapi.OutboxCounts{SavedBytes: 9 << 20, PreviousVersionBytes: 5 << 20}}},
 		Queues: []httpapi.Queue{{Spool: "positions", Queue: "tracking@", Cluster: "tracking", Files: 77, Status: httpapi.StatusOK}},
 	}, nil
 }
@@ -98,6 +99,7 @@ func (s *fakeNetwork) trace(name string) httpapi.Trace {
 		}}
 	}
 	if name == "prices.csv" { // a file that went to all sites
+		out.Steps = append(out.Steps, httpapi.Step{Step: httpapi.StepDelivered, Name: name, CollectorName: "prices on shop-1", SavedBytes: 5 << 20})
 		out.Sites, out.MoreSites = s.sites[:1], len(s.sites)-1
 		out.Summary = &httpapi.TraceSummary{Delivered: 3, Missing: []httpapi.Recipient{
 			{Name: "shop-2", Step: httpapi.StepWaiting, SilentSince: new(time.Now().Add(-200 * time.Minute))}, {Name: "shop-5", Step: httpapi.StepWaiting},

@@ -49,6 +49,9 @@ type SpoolRow struct {
 	OldestS  float64          `json:"oldest_s"`
 	Dead     int              `json:"dead"`
 	Retained httpapi.Retained `json:"retained,omitzero"`
+	// SavedBytes and PreviousVersionBytes are as in [httpapi.OutboxCounts].
+	SavedBytes           uint64 `json:"saved_bytes,omitempty"`
+	PreviousVersionBytes int64  `json:"previous_version_bytes,omitempty"`
 	// Acknowledge and Unprotected are as in [httpapi.InboxCounts].
 	Acknowledge string              `json:"acknowledge,omitempty"`
 	Unprotected httpapi.Unprotected `json:"unprotected,omitzero"`
@@ -125,6 +128,9 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)
 			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name })
+		}
+		if sp.Outbox != nil {
+			row.SavedBytes, row.PreviousVersionBytes = sp.Outbox.SavedBytes, sp.Outbox.PreviousVersionBytes
 		}
 		if sp.Inbox != nil {
 			row.Files, row.OldestS, row.LastFile = 0, 0, sp.Inbox.LastFile

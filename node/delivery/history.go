@@ -59,7 +59,7 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		}
 		receipt := &req.results[i].Receipt
 		e := history.Event{
-			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256,
+			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256, Saved: f.patch.saved,
 			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Since, Attempts: f.attempts, Reason: f.reason,
 			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i), MTime: history.Seconds(f.item.MTime),
 		}

@@ -68,6 +68,8 @@ type Event struct {
 	// MTime is the modification time of a delivered or received file, from [Seconds]. It distinguishes a new file
 	// from a copy of an earlier file with the same content. Version 0.5.0 omits it.
 	MTime int64 `json:"mtime,omitempty"`
+	// Saved is Size minus the size of the patch, if a delivered file was sent as one.
+	Saved int64 `json:"saved,omitempty"`
 	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
 	Until time.Time `json:"until,omitzero"`
 	// Taken is when the outbox claimed the file. It is zero for inbox events.
@@ -134,6 +136,9 @@ func (e *Event) appendTo(b []byte) []byte {
 	b = strconv.AppendInt(append(b, `,"size":`...), e.Size, 10)
 	if e.SHA != (spool.Digest{}) {
 		b = append(hex.AppendEncode(append(b, `,"sha256":"`...), e.SHA[:]), '"')
+	}
+	if e.Saved != 0 {
+		b = strconv.AppendInt(append(b, `,"saved":`...), e.Saved, 10)
 	}
 	if e.MTime != 0 {
 		b = strconv.AppendInt(append(b, `,"mtime":`...), e.MTime, 10)

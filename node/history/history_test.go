@@ -67,7 +67,7 @@ func TestFindReturnsEventsUnchanged(t *testing.T) {
 	whole := Event{
 		At: noon, Kind: Delivered, Name: "a.json", As: "a~2.json", ID: "id-1", Size: 12, SHA: spool.Digest{1}, Spool: "out",
 		Queue: "c@c1", To: "c@c2", Peer: "n2", Taken: noon.Add(-time.Second), Attempts: 3, Reason: "it was away",
-		Verified: true, Sender: "shop", Token: "0123", Hops: "x, y", Repeated: true, Until: noon.Add(time.Second),
+		Verified: true, Sender: "shop", Token: "0123", Hops: "x, y", Repeated: true, Saved: 5, Until: noon.Add(time.Second),
 	}
 	l.Add([]Event{whole, event("b.json"), event("xa.json")})
 	for _, name := range []string{whole.Name, whole.As, whole.ID} {

@@ -34,6 +34,7 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 	out.Outbox = &httpapi.OutboxCounts{
 		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
 		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times,
+		PreviousVersions: s.Stats.Versions.Versions, PreviousVersionBytes: s.Stats.Versions.Bytes, SavedBytes: s.Totals.SavedBytes,
 	}
 	if s.Throttled {
 		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")
@@ -71,6 +72,7 @@ func targetOf(view display.View, q delivery.QueueStatus, wireBytes uint64) httpa
 		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
 		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
 	}
+	t.Patched, t.SavedBytes = q.Totals.Patched, q.Totals.SavedBytes
 	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
 	t.Retained, t.Processed, t.Discarded, t.Unprotected = retainedOf(view, q), q.Retained.Processed, q.Retained.Discarded, view.Text(q.Retained.Unprotected)
 	c := q.Condition

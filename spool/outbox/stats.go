@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
 // Stats describes the unclaimed and the claimed files of an outbox.
@@ -21,6 +22,8 @@ type Stats struct {
 	Retained int
 	// Full reports that the disk has no space for the reserve, which claims need on a full disk.
 	Full bool
+	// Versions describes the cache of delivered versions.
+	Versions versions.Usage
 }
 
 // Stats returns the current state of the outbox. It never waits for the disk.
@@ -30,7 +33,7 @@ func (o *Outbox) Stats() Stats {
 	if reason := o.sealing.failure.Load(); reason != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*reason+"); check the disk and its free space")
 	}
-	s.Dead = o.dead.total()
+	s.Dead, s.Versions = o.dead.total(), o.versions.Usage()
 	for reason, c := range o.adopter.waitingClaims() {
 		s.Waiting[reason] = c
 		s.Claimed += c.N

@@ -122,6 +122,17 @@ func TestNewVersionCostsItsChanges(t *testing.T) {
 	r.writeFile(filepath.Join(r.in.dir, "prices"), "edited")
 	r.wantWhole("a change to an edited file", versionOf(2, size, "b"))
 	r.wantNoFailure()
+	_, spools, _ := r.up.runCommand("spools")
+	_, trace, _ := r.up.runCommand("trace", "prices")
+	_, metrics := r.up.httpGet("/metrics")
+	for want, got := range map[string]string{
+		"patches saved 2.0 MiB": spools, "1 kept for patches, 1.0 MiB": spools, "(a patch saved 1": trace,
+		`relay_outbox_patch_saved_bytes_total{outbox="out"} 2.09`: metrics,
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing from:\n%s", want, got)
+		}
+	}
 	r.up.kill()
 	r.up.startReady()
 	r.wantCost("a change after a restart", versionOf(2, size, "c"), 1, request)

@@ -2,7 +2,7 @@
 
 import { call, hasSession, readResponse, request } from './api.js';
 import { el, message, notify, when } from './dom.js';
-import { count, duration, localize, number, secondsSince, timestamp } from './format.js';
+import { count, duration, localize, number, secondsSince, size, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
 
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
@@ -14,7 +14,7 @@ const box = document.querySelector('#trace');
 const stepTexts = {
   fetched: (s) => `was fetched into outbox ${s.spool} from ${s.from}`,
   taken: (s) => `was picked up from outbox ${s.spool}`,
-  delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}`),
+  delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}${saved(s)}`),
   received: (s) => `was published in the inbox of ${recipient(s)}`,
   moved: (s) => `was moved from ${s.collector_name || `queue ${s.queue}`} to ${s.to_name || s.to}`,
   'set-aside': () => 'became a dead letter',
@@ -41,6 +41,8 @@ function recipient(s) {
 }
 
 const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');
+
+const saved = (s) => (s.saved_bytes ? ` (a patch saved ${size(s.saved_bytes)})` : '');
 
 let searches = 0;
 

@@ -235,7 +235,7 @@ func describeStep(s httpapi.Step, wide bool) string {
 		if s.Repeated {
 			return "was confirmed by " + recipient + peer + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 		}
-		return "was delivered to " + recipient + peer + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+		return "was delivered to " + recipient + peer + publishedAs(s) + savedText(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
 		return "was published in the inbox of " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
 	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
@@ -373,4 +373,11 @@ func nextRetryText(s httpapi.Step) string {
 		return "; retrying in " + console.Took(wait)
 	}
 	return "; retrying now"
+}
+
+func savedText(s httpapi.Step) string {
+	if s.SavedBytes == 0 {
+		return ""
+	}
+	return " (a patch saved " + console.Bytes(s.SavedBytes) + ")"
 }

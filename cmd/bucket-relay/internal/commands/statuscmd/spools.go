@@ -193,6 +193,9 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 	for _, w := range s.Rejected {
 		t.Add("  cannot be sent", strconv.Itoa(w.Files), "", "", "", withSample(w))
 	}
+	if o := s.Outbox; o != nil && o.PreviousVersions > 0 {
+		t.Add("  previous versions", "", "", "", "", fmt.Sprintf("%d kept for patches, %s", o.PreviousVersions, console.Bytes(o.PreviousVersionBytes)))
+	}
 	for _, note := range s.Notes {
 		t.Add("  note", "", "", "", "", note)
 	}
@@ -210,6 +213,9 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	}
 	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
 		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
+	}
+	if target.SavedBytes > 0 {
+		state += "; patches saved " + console.Bytes(int64(target.SavedBytes))
 	}
 	name := "  to " + view.WithID(target.CollectorName, target.Collector, wide)
 	if target.CollectorName == "" && target.Cluster != "" {
