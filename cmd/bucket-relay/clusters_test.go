@@ -20,17 +20,17 @@ func TestClustersAndCollectorsTables(t *testing.T) {
 		`logs     all         l1`)
 	f.runAt(t, "collectors").check(t, 0,
 		`COLLECTOR     CLUSTER  ADDRESS         NODE  STATE`,
-		`images on n2  images   [::1]:10100     n2    active, not in sight`,
-		`l1            logs     10.0.0.9:10101        draining, external`)
+		`images on n2  images   [::1]:10100     n2    active, unreachable`,
+		`l1            logs     10.0.0.9:10101        draining, separate program`)
 	f.runAt(t, "collectors", "--wide").check(t, 0,
 		`COLLECTOR          CLUSTER  ADDRESS         NODE  STATE`,
-		`images on n2 (i1)  images   [::1]:10100     n2    active, not in sight`,
-		`l1                 logs     10.0.0.9:10101        draining, external`)
+		`images on n2 (i1)  images   [::1]:10100     n2    active, unreachable`,
+		`l1                 logs     10.0.0.9:10101        draining, separate program`)
 	// If the node cannot list the members, the table shows node ids instead of names.
 	f.runAt(t, "collectors").check(t, 0,
 		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
-		`i1         images   [::1]:10100     id-2  active, not in sight`,
-		`l1         logs     10.0.0.9:10101        draining, external`)
+		`i1         images   [::1]:10100     id-2  active, unreachable`,
+		`l1         logs     10.0.0.9:10101        draining, separate program`)
 }
 
 func TestEmptyTablesPrintAMessage(t *testing.T) {
@@ -44,7 +44,8 @@ func TestEmptyTablesPrintAMessage(t *testing.T) {
 func TestClusterSetAndRemove(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"PUT /v1/clusters/images": {""}, "DELETE /v1/clusters/images": {"", "409 conflict"}})
 	f.runAt(t, "cluster", "set", "images", "--mode", "key", "--key", "^(.)", "--failover-after", "1m").
-		check(t, 0, "cluster images is set")
+		check(t, 0, "cluster images: files with the same routing key now go to the same inbox; the pattern ^(.) finds the routing key; "+
+			"a file without a receipt may go to another inbox after 1m")
 	if !f.received(`PUT /v1/clusters/images {"mode":"key","key":"^(.)","failover_after":"1m0s"}`) {
 		t.Errorf("received %q", f.requests)
 	}

@@ -14,7 +14,7 @@ func TestDeadLettersNameTheirCollectorOrInbox(t *testing.T) {
 		{ID: "1", Name: "a", At: time.Now(), Spool: "out", Collector: "p-1", CollectorName: "prices on shop-4", Reason: "too large"},
 		{ID: "2", Name: "b", At: time.Now(), Spool: "s-1", CollectorName: "sales on hq", Reason: "exit code 65"},
 	}})
-	if got := f.runAt(t, "dead", "ls").out; !strings.Contains(got, " out          prices on shop-4: too large\n") || !strings.Contains(got, " sales on hq  exit code 65\n") {
+	if got := f.runAt(t, "dead", "ls").out; !strings.Contains(got, " out           prices on shop-4: too large\n") || !strings.Contains(got, " sales on hq   exit code 65\n") {
 		t.Errorf("got\n%s", got)
 	}
 }

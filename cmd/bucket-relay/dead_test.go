@@ -40,12 +40,12 @@ func TestDeadListFollowsPagination(t *testing.T) {
 	url := newDeadPages(t, 5)
 	got := runLocal(t, "dead", "ls", "--addr", url)
 	got.check(t, 0,
-		`ID  NAME     SIZE  AGE  SPOOL  WHY`,
-		`1   aaaaa\n   0 B   0s  o1     <big>`,
-		`2   aaaa\n    0 B   0s  o1     <big>`,
-		`3   aaa\n     0 B   0s  o1     <big>`,
-		`4   aa\n      0 B   0s  o1     <big>`,
-		`5   a\n       0 B   0s  o1     <big>`)
+		`ID  NAME     SIZE  AGE  OUTBOX/INBOX  WHY`,
+		`1   aaaaa\n   0 B   0s  o1            <big>`,
+		`2   aaaa\n    0 B   0s  o1            <big>`,
+		`3   aaa\n     0 B   0s  o1            <big>`,
+		`4   aa\n      0 B   0s  o1            <big>`,
+		`5   a\n       0 B   0s  o1            <big>`)
 	got = runLocal(t, "dead", "ls", "--json", "--addr", url)
 	var list httpapi.DeadList
 	if err := json.Unmarshal([]byte(got.out), &list); err != nil || len(list.Dead) != 5 || list.Total != 5 || list.More {

@@ -39,6 +39,7 @@ var vocabularies = []vocabulary{
 	{dir: "node/notify", declarations: `^Status[A-Z]`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/view", declarations: `^(TokenState|tokenLeft)$`, word: `^([a-z ]+)$`, sections: stateSections},
 	{dir: "cmd/bucket-relay/internal/commands/clustercmd", declarations: `^printCollectors$`, word: `^, ([a-z ]+?)(?: for )?$`, sections: stateSections},
+	{dir: "cmd/bucket-relay/internal/view", declarations: `^Host$`, word: `^, (.+)$`, sections: stateSections},
 	{dir: "fsm", declarations: `^Mode[A-Z]`, sections: []string{"glossary.md#Modes and scopes"}},
 	{dir: "node/keyring", declarations: `^Scope[A-Z]`, word: `^([a-z]+):?$`, sections: []string{"glossary.md#Modes and scopes"}},
 	columnsIn("cmd/bucket-relay/internal/commands/*"),
@@ -55,7 +56,7 @@ var vocabularies = []vocabulary{
 
 // columnsIn returns the vocabulary of the table headings in some packages.
 func columnsIn(dir string) vocabulary {
-	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()-]+)$`, []string{"glossary.md#Columns"}}
+	return vocabulary{dir, `^([Pp]rint.*|.*Table|Add)$`, `^>?([A-Z][A-Z0-9 ()/-]+)$`, []string{"glossary.md#Columns"}}
 }
 
 // The manual must define every state, role, column and code that the source code declares.

@@ -21,5 +21,5 @@ func TestSendWithATokenAtAClientNodeSuggestsHTTP(t *testing.T) {
 	nodetest.MustWrite(t, file, keyring.NewRing(keyring.NewKey(now)).Sign(&token, keyring.KeyID{}))
 	t.Setenv(credentials.TokenVar, file)
 	runLocal(t, "send", "--addr", addr, "--to", "c", file).
-		checkStderr(t, "does not use encryption; for a client node or a network without a network key, use --addr http://"+addr)
+		checkStderr(t, "does not use encryption; for a site or a network without a network key, use --addr http://"+addr)
 }

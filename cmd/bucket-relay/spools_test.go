@@ -30,7 +30,7 @@ func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 	if code != 0 || err.Len() > 0 {
 		t.Errorf("exit code %d, standard error %q", code, err.String())
 	}
-	if n := strings.Count(out.String(), "outbox o1       3          0     0   1m15s  ok\n"); n < 2 {
+	if n := strings.Count(out.String(), "outbox o1          3          0     0   1m15s  ok\n"); n < 2 {
 		t.Errorf("shown %d times:\n%s", n, out.String())
 	}
 }
@@ -74,13 +74,13 @@ func TestSpoolsOfAllNodes(t *testing.T) {
 		`{"spools":[{"name":"o1","kind":"outbox"}]}`,
 	}})
 	f.runAt(t, "spools", "--all").check(t, 0,
-		"SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
+		"OUTBOX/INBOX  QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
 		"node n1",
-		"outbox o1       3          0     0   1m15s  ok",
-		"node n2                                     unknown: gone",
-		"node n3                                     no outbox and no inbox")
+		"outbox o1          3          0     0   1m15s  ok",
+		"node n2                                        unknown: gone",
+		"node n3                                        no outbox and no inbox")
 	got := f.runAt(t, "spools", "--all")
-	got.check(t, 0, "SPOOL      QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1       0          0     0       -  ok")
+	got.check(t, 0, "OUTBOX/INBOX  QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1          0          0     0       -  ok")
 	got.checkStderr(t, "older version")
 }
 
@@ -90,7 +90,7 @@ func TestSpoolsShowsTheAgeOfFilesInFlightAndEachRemedyOnce(t *testing.T) {
 			{"collector":"b","state":"backoff","status":"waiting","reason":"b is down","remedy":"start b"}],
 		"waiting":[{"files":1,"reason":"cluster x is unknown","sample":"f"}]}]}`}})
 	f.runAt(t, "spools").check(t, 0,
-		"SPOOL         QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
+		"OUTBOX/INBOX  QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
 		"outbox o1          0          2     0      5s  waiting: a is down",
 		"                                               remedy: start a",
 		"  to a             0          2            5s  backoff: a is down",

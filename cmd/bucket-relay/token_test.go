@@ -108,7 +108,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 			t.Errorf("no line %q in\n%s", line, got.out)
 		}
 	}
-	for _, state := range []string{"valid", "revoked", "over"} {
+	for _, state := range []string{"valid", "revoked", "expired"} {
 		if strings.Count(got.out, state) != 1 {
 			t.Errorf("%q does not appear exactly once in\n%s", state, got.out)
 		}

@@ -142,7 +142,7 @@ func TestPageWithAThousandSites(t *testing.T) {
 		t.Errorf("sites were queried without a request: %v", queried)
 	}
 	press(b, "#sites", "Query the site")
-	b.Want("the site's pool", text("#sites .inner", `pool of tracking.*77 files queued`))
+	b.Want("the site's pool", text("#sites .inner", `any inbox of tracking.*77 files queued`))
 	b.Want("the site's patches", text("#sites .inner", `patches saved 9[.\d]*\sMi?B.*5[.\d]*\sMi?B of previous versions`))
 	b.Shot("fleet-site")
 	click(b, "#view-overview")
@@ -171,7 +171,7 @@ func TestPageShowsAndChangesNetwork(t *testing.T) {
 	b.Want("no move for files that wait for a window", text(awaitsWindow, `send window.*Details`)+` && !`+text(awaitsWindow, `Move`))
 	const stuckQueue = `.problem[data-id^="queue"]`
 	b.Want("the stuck queue", text(stuckQueue, `images on n3 are stuck.*243 files queued, oldest 14 min.*set subdirectories: true`))
-	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 in the pool`))
+	b.Want("the pool and the backlog in the diagram", text(`.lane[data-id="orders"]`, `38 queued.*0 of 1 reachable.*38 for any inbox`))
 	b.Want("a rate in the diagram", text(`.lane[data-id="images"]`, `420\/min`))
 	b.Want("a local time in the reason", `document.querySelector('#problems').innerText.includes(new Date('2001-02-03T04:05:06Z').toLocaleTimeString('en-GB')) && !`+text("#problems", "06Z"))
 	press(b, stuckQueue, "Skip")

@@ -67,7 +67,7 @@ func TestDiagramGroupsAndFiltersSites(t *testing.T) {
 		"dispatch@n3×1:ok 5.0/0 > truck-*:down pool 0 > @×16:down 0.0/0, @×584:ok 4.9/0")
 	wantSketch(t, viewOf(t, s, "filter=truck-404").Flow,
 		"truck-404@×1:stuck 0.0/1212 > tracking:ok pool 0 > tracking on n1@n1×1:ok 21.0/0, tracking on n2@n2×1:ok 19.0/0",
-		"dispatch@n3×1:ok 0.0/0 > truck-404:ok pool 0 > truck-404 on truck-404@truck-404×1:ok 0.0/0")
+		"dispatch@n3×1:ok 0.0/0 > truck-404:ok pool 0 > truck-404@truck-404×1:ok 0.0/0")
 }
 
 // The outboxes of a node that is down stay in the diagram, and its samples stay in the chart.

@@ -19,7 +19,9 @@ func (s *survey) collectorNames() collectorNames {
 }
 
 // ofCollector returns the id if the collector's name is unknown.
-func (n collectorNames) ofCollector(id string) string { return cmp.Or(n.Name(id), id) }
+func (n collectorNames) ofCollector(id string) string {
+	return cmp.Or(httpapi.ShortName(n.Name(id)), id)
+}
 
 // ofQueue names the destination of a queue or pool.
 func (n collectorNames) ofQueue(cluster, collector string) string {
@@ -32,7 +34,7 @@ func (n collectorNames) ofQueue(cluster, collector string) string {
 // ofSpool names an outbox or inbox with its node.
 func (n collectorNames) ofSpool(sp httpapi.Spool, node string) string {
 	if name := n.Name(sp.Name); sp.Kind == httpapi.KindInbox && name != "" {
-		return name
+		return httpapi.ShortName(name)
 	}
 	return sp.Name + " on " + node
 }

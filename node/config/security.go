@@ -99,12 +99,12 @@ func (c Config) checkSecurity(ps *Problems) {
 		ps.add(c.at("plain_from"), "set network.key_file or remove plain_from", "plain_from has no effect without a network key or token, because all clients are accepted")
 	}
 	if at := c.at("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
-		ps.add(at, "remove https here and set it on the members", "https cannot be set on a client node, which gets its certificate from the members")
+		ps.add(at, "remove https here and set it on the members", "https cannot be set on a site, which gets its certificate from the members")
 	} else if c.Security.HTTPS != (HTTPS{}) && c.Security.KeyFile == "" {
 		ps.add(at, "create a network key with 'bucket-relay key new' and set network.key_file",
 			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
-		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from 'bucket-relay token new'", "network.key_file cannot be set on a client node")
+		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from 'bucket-relay token new'", "network.key_file cannot be set on a site")
 	}
 }

@@ -65,7 +65,7 @@ func (c *Config) loadToken() (ps Problems) {
 	}
 	if c.Kind() != KindClient {
 		if at := c.at(key); at.file != "BUCKET_RELAY_TOKEN_FILE" {
-			ps.add(at, "remove it, or set network.servers to make this a client node", "%s applies only to client nodes", key)
+			ps.add(at, "remove it, or set network.servers to make this a site", "%s applies only to sites", key)
 		}
 		c.Security.TokenFile = ""
 		return ps

@@ -44,12 +44,12 @@ func TestClientNodeTokens(t *testing.T) {
 
 	for name, m := range map[string]struct{ text, want string }{
 		"several problems": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
-			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a client node"},
+			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a site"},
 		"the admin API":      {"network: { servers: [https://n1:10088], token_file: token }\nhttp: n9:10088\n", "http listens on n9:10088"},
 		"no token":           {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
 		"no such file":       {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
 		"readable by others": {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},
-		"token on a member":  {"network: { join: [n1:10090], token_file: token }\n", "applies only to client nodes; remove it"},
+		"token on a member":  {"network: { join: [n1:10090], token_file: token }\n", "applies only to sites; remove it"},
 		"a public port":      {"network: { servers: [http://n1:10088] }\n" + publicCollector, "set network.token_file"},
 	} {
 		_, err := loadText(t, dir, m.text)

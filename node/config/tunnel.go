@@ -14,7 +14,7 @@ func (c Config) checkTunnel(k checker) {
 	n := c.Network
 	switch {
 	case n.Tunnel && c.Kind() != KindClient:
-		k.problem("tunnel", "remove it, or set network.servers to make this a client node", "network.tunnel applies only to client nodes")
+		k.problem("tunnel", "remove it, or set network.servers to make this a site", "network.tunnel applies only to sites")
 	case n.Tunnel && c.Security.TokenFile == "":
 		k.problem("tunnel", "set network.token_file to a file with a token from 'bucket-relay token new'", "network.tunnel needs a token")
 	case n.RemoteAdmin && !n.Tunnel:
@@ -23,7 +23,7 @@ func (c Config) checkTunnel(k checker) {
 	switch {
 	case n.Proxy == "":
 	case c.Kind() != KindClient:
-		k.problem("proxy", "remove it, or set network.servers to make this a client node", "network.proxy applies only to client nodes")
+		k.problem("proxy", "remove it, or set network.servers to make this a site", "network.proxy applies only to sites")
 	case n.Proxy != proxyFromEnv && !isProxyURL(string(n.Proxy)): // the message omits the value, which may have a password
 		k.problem("proxy", "use http://HOST:PORT, http://USER:PASSWORD@HOST:PORT or env; percent-encode special characters in the password",
 			"network.proxy is not the URL of an HTTP proxy")

@@ -9,12 +9,12 @@ import (
 func TestTunnelSettings(t *testing.T) {
 	servers := []string{"https://hub:10088"}
 	for want, c := range map[string]Config{
-		"network.tunnel applies only to client nodes": {Network: Network{Tunnel: true}},
-		"network.tunnel needs a token":                {Network: Network{Tunnel: true, Servers: servers}},
-		"network.remote_admin needs network.tunnel":   {Network: Network{RemoteAdmin: true, Servers: servers}},
-		"network.proxy applies only to client nodes":  {Network: Network{Proxy: "env"}},
-		"is not the URL of an HTTP proxy":             {Network: Network{Proxy: "socks5://a:hunter2@proxy", Servers: servers}},
-		"":                                            {Network: Network{Tunnel: true, RemoteAdmin: true, Proxy: "http://a:hunter2@proxy:3128", Servers: servers}, Security: Security{TokenFile: "token"}},
+		"network.tunnel applies only to sites":      {Network: Network{Tunnel: true}},
+		"network.tunnel needs a token":              {Network: Network{Tunnel: true, Servers: servers}},
+		"network.remote_admin needs network.tunnel": {Network: Network{RemoteAdmin: true, Servers: servers}},
+		"network.proxy applies only to sites":       {Network: Network{Proxy: "env"}},
+		"is not the URL of an HTTP proxy":           {Network: Network{Proxy: "socks5://a:hunter2@proxy", Servers: servers}},
+		"":                                          {Network: Network{Tunnel: true, RemoteAdmin: true, Proxy: "http://a:hunter2@proxy:3128", Servers: servers}, Security: Security{TokenFile: "token"}},
 	} {
 		var ps Problems
 		c.checkTunnel(c.checker(&ps, "network"))

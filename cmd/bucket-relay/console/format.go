@@ -40,21 +40,30 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", value, units[unit])
 }
 
-// Age formats a duration in at most two units: "4s", "3m12s", "2h5m", "3d4h".
+// Age formats a duration in at most two units: "4s", "3m12s", "2h", "3d4h". From 10 days on, it rounds to days.
 func Age(d time.Duration) string {
 	d = d.Round(time.Second)
-	day := 24 * time.Hour
+	const day = 24 * time.Hour
 	switch {
-	case d < time.Second:
-		return "0s"
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", d/time.Second)
 	case d < time.Hour:
-		return fmt.Sprintf("%dm%ds", d/time.Minute, d%time.Minute/time.Second)
+		return Duration(max(d, 0))
 	case d < day:
-		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+		return Duration(d.Truncate(time.Minute))
+	case d < 10*day && d%day >= time.Hour:
+		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 	}
-	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
+	return fmt.Sprintf("%dd", d.Round(day)/day)
+}
+
+// Duration formats a duration exactly, without trailing units of zero: "500ms", "1m", "2h30m".
+func Duration(d time.Duration) string {
+	switch {
+	case d == 0 || d%time.Minute != 0:
+		return d.String()
+	case d%time.Hour != 0:
+		return strings.TrimSuffix(d.String(), "0s")
+	}
+	return strings.TrimSuffix(d.String(), "0m0s")
 }
 
 // Took formats an elapsed time: "4ms", "1.2s", "3m12s".

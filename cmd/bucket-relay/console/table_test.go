@@ -34,6 +34,7 @@ func TestAge(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", 400 * time.Millisecond: "0s", 59 * time.Second: "59s", 192 * time.Second: "3m12s",
 		2*time.Hour + 5*time.Minute: "2h5m", 76 * time.Hour: "3d4h",
+		10 * time.Minute: "10m", 10*time.Hour + time.Second: "10h", 48 * time.Hour: "2d", 365*24*time.Hour - time.Minute: "365d",
 	} {
 		if got := Age(d); got != want {
 			t.Errorf("%s: got %q, want %q", d, got, want)

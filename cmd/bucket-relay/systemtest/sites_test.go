@@ -89,7 +89,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 		t.Errorf("the site is %+v", site)
 	}
 	nodes[1].awaitMatch("members", `(?m)^van +\S+ +\S+ +\S+ +- +1 +\S+ +0 +\S+ +\S+ +stuck: `, `(?m)^shop .* ok$`, `(?m)^van~[0-9a-f]{8} `)
-	nodes[2].awaitMatch("collectors", `(?m)^shop on shop +shop +\S+ +shop +active`)
+	nodes[2].awaitMatch("collectors", `(?m)^shop +shop +\S+ +shop +active`)
 	nodes[2].awaitMatch("spools --all", `node van +site, version .*; stuck`, `outbox bad +1 `, `node shop +site`)
 	nodes[1].awaitMatch("sites --problems", `(?m)^van~[0-9a-f]{8} `)
 	nodes[2].awaitMatch("trace route.json", `, from van\n`)
@@ -99,7 +99,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 
 	impostor.mustChange("leave")
 	shop.kill()
-	nodes[2].awaitMatch("collectors", `shop on shop .* absent for`)
+	nodes[2].awaitMatch("collectors", `(?m)^shop +shop .* absent for`)
 	for _, n := range nodes {
 		n.awaitSite("shop", "silent", isSilent)
 	}
@@ -110,7 +110,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	restarted := time.Now()
 	nodes[1].awaitSite("shop", "silent", isSilent)
 	nodes[1].awaitSite("van", "back", func(s httpapi.Site) bool { return s.LastContact.After(restarted) })
-	nodes[1].awaitMatch("collectors", `shop on shop .* absent for`)
+	nodes[1].awaitMatch("collectors", `(?m)^shop +shop .* absent for`)
 
 	if text, _ := nodes[1].mustChange("sites", "rm", "shop"); !strings.Contains(text, "token revoke") {
 		t.Errorf("the removal does not mention the token: %s", text)
@@ -143,13 +143,13 @@ func TestCommandsShowAllFiguresOfASite(t *testing.T) {
 	}
 	version := hub.awaitSite("van", "reported", func(s httpapi.Site) bool { return s.Version != "" }).Version
 
-	const age = `(\d+m)?\d+s`
+	const age = `(\d+m)?\d+[ms]`
 	row := `(?m)^NAME +` + regexp.QuoteMeta(version) + ` +` + age + ` +` + age + ` +- +3 +` + age + ` +0 +4d[34]h +\S+ +stuck: `
 	line := `site, version ` + regexp.QuoteMeta(version) + `, last contact ` + age + ` ago, backlog 3, oldest ` + age + `, token expires in 4d[34]h; stuck: `
 	for _, c := range []struct{ site, command, pattern string }{
 		{"shop", "members", row},
 		{"van", "members", row},
-		{"shop", "collectors", `(?m)^tills on shop +tills +\S+ +NAME +active, external; ` + line},
+		{"shop", "collectors", `(?m)^tills on shop +tills +\S+ +NAME +active; ` + line},
 		{"van", "collectors", row},
 		{"shop", "spools --all", `(?m)^node NAME +` + line},
 		{"van", "spools --all", `(?m)^node NAME +` + line},

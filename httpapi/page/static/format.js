@@ -7,6 +7,9 @@ export const files = (n) => count(n, 'file');
 // join joins the parts that are not empty.
 export const join = (...parts) => parts.filter(Boolean).join(' · ');
 
+// shortName is httpapi.ShortName: 'shop-1 on shop-1' becomes 'shop-1'.
+export const shortName = (name) => name?.replace(/^(\S+) on (?=\1( \(|$))/, '');
+
 // duration formats seconds in the largest unit that gives a value of at least 2.
 export function duration(seconds) {
   for (const [size, unit] of [[86400, 'd'], [3600, 'h'], [60, 'min']]) {

@@ -12,8 +12,8 @@ export function clusterList() {
     id: (c) => c.name,
     make: () => expandable(clusterBody),
     update: (e, c) => e.show(c, ...cells(c, c.mode ? `mode ${c.mode}` : 'not in the table', `${number(c.reachable)} of ${number(c.collectors)} reachable`,
-      join(backlog(c.files, c.oldest_s), c.at_sites && `${number(c.at_sites)} of them at sites`), c.pool ? `${files(c.pool)} for any collector` : '')),
-    heading: heading('Cluster', 'Mode', 'Collectors', 'Backlog', 'Pool'),
+      join(backlog(c.files, c.oldest_s), c.at_sites && `${number(c.at_sites)} of them at sites`), c.pool ? `${files(c.pool)} for any inbox` : '')),
+    heading: heading('Cluster', 'Mode', 'Collectors', 'Backlog', 'Unassigned'),
     empty: 'No clusters yet. A cluster is created when its first collector registers.',
   });
 }
@@ -46,7 +46,7 @@ const failure = (r) => (r?.failed_name ? [message('reason', `${r.failed_name} ha
 // unprotected describes the files of an inbox that no sender retains.
 const unprotected = (u) => u?.files && `${files(u.files)} unprotected${u.senders ? `, from senders such as ${u.senders.join(', ')}` : ''}`;
 
-const queueName = (q) => (q.collector ? q.name : `pool of ${q.cluster}`);
+const queueName = (q) => (q.collector ? q.name : `any inbox of ${q.cluster}`);
 
 function updateQueue(row, q) {
   const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any collector';
@@ -60,7 +60,7 @@ export function nodeList() {
     query: () => ({ list: 'nodes', filter: state.filter }),
     id: (n) => n.id,
     make: () => expandable(nodeBody),
-    update: (e, n) => e.show(n, ...cells(n, n.role, n.version, join(backlog(n.files, n.oldest_s), retained(n.retained, { brief: true })),
+    update: (e, n) => e.show(n, ...cells(n, n.role === 'client' ? 'site' : n.role, n.version, join(backlog(n.files, n.oldest_s), retained(n.retained, { brief: true })),
       n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '')),
     heading: heading('Node', 'Role', 'Version', 'Backlog', 'Disk'),
   });

@@ -4,7 +4,7 @@
 import { closeDialog, confirm, filesForSite, loadAll, openDialog } from './actions.js';
 import { call } from './api.js';
 import { el, message, notify, setChildren, syncList } from './dom.js';
-import { files } from './format.js';
+import { files, shortName } from './format.js';
 import { state } from './state.js';
 
 const p = (text, className = '') => text && el('p', {}, message(className, text));
@@ -199,7 +199,7 @@ export async function revokeSite(site) {
     return;
   }
   const fate = (inbox) => p(inbox.fails_over ? `The other collectors of ${inbox.cluster} take over its files, except those of ordered outboxes.`
-    : `Files for ${inbox.cluster} on ${site.name} wait at their senders until a new device takes over.`);
+    : `Files for ${shortName(`${inbox.cluster} on ${site.name}`)} wait at their senders until a new device takes over.`);
   confirm({
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,
     body: [p("The network rejects all of the site's tokens and closes its tunnels. This cannot be undone."), ...(planned.inboxes || []).map(fate),

@@ -2,7 +2,7 @@
 
 import { call, hasSession, readResponse, request } from './api.js';
 import { el, message, notify, when } from './dom.js';
-import { count, duration, localize, number, secondsSince, size, timestamp } from './format.js';
+import { count, duration, localize, number, secondsSince, shortName, size, timestamp } from './format.js';
 import { siteCells, siteHeading } from './sites.js';
 
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
@@ -16,7 +16,7 @@ const stepTexts = {
   taken: (s) => `was picked up from outbox ${s.spool}`,
   delivered: (s) => (s.repeated ? `was confirmed by ${recipient(s)}${onPeer(s)}, which had already published it` : `was delivered to ${recipient(s)}${onPeer(s)}${saved(s)}`),
   received: (s) => `was published in the inbox of ${recipient(s)}`,
-  moved: (s) => `was moved from ${s.collector_name || `queue ${s.queue}`} to ${s.to_name || s.to}`,
+  moved: (s) => `was moved from ${shortName(s.collector_name) || `queue ${s.queue}`} to ${shortName(s.to_name) || s.to}`,
   'set-aside': () => 'became a dead letter',
   retried: () => 'was requeued',
   removed: (s) => (s.queue ? `was removed from the queue for ${recipient(s)}` : 'was removed'),
@@ -37,7 +37,7 @@ const stepTexts = {
 
 function recipient(s) {
   const [cluster, collector] = (s.queue || `@${s.spool || ''}`).split('@');
-  return s.collector_name || collector || `any collector of ${cluster}`;
+  return shortName(s.collector_name) || collector || `any collector of ${cluster}`;
 }
 
 const onPeer = (s) => (s.peer && !s.collector_name ? ` on ${s.peer}` : '');

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 )
 
 // duration is the value of a flag that accepts Go's durations and whole days, such as 2d.
@@ -40,7 +42,7 @@ func (d *duration) String() string {
 	if *d == 0 {
 		return "0"
 	}
-	return time.Duration(*d).String()
+	return console.Duration(time.Duration(*d))
 }
 
 // Type implements pflag.Value.

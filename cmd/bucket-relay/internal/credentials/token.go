@@ -115,7 +115,7 @@ func ForToken(text string, identity *keyring.Identity, certErr error, revoked fu
 			case name == "":
 				return nil, fmt.Errorf("%s: %w; send the file through a node's outbox instead", hostPort, httpapi.ErrPlainOnly)
 			case node != "" && certErr != nil:
-				return nil, fmt.Errorf("cannot get a certificate to authenticate to client node %s: %w", node, certErr)
+				return nil, fmt.Errorf("cannot get a certificate to authenticate to site %s: %w", node, certErr)
 			}
 			conn, err := guard.DialNamed(ctx, hostPort, name, func(ctx context.Context) (net.Conn, error) { return dial(ctx, hostPort) })
 			if errors.Is(err, keyring.ErrPlain) {
@@ -131,7 +131,7 @@ type plainNodeError struct{ hostPort string }
 
 // Error returns the cause and the remedy.
 func (e plainNodeError) Error() string {
-	return "the peer does not use encryption; for a client node or a network without a network key, use --addr http://" + e.hostPort +
+	return "the peer does not use encryption; for a site or a network without a network key, use --addr http://" + e.hostPort +
 		"; otherwise give that node the network key"
 }
 

@@ -39,7 +39,7 @@ func (d Collectors) Find(arg string) (cluster, id string, err error) {
 }
 
 // Label returns the name of a collector, or else its id.
-func (d Collectors) Label(id string) string { return cmp.Or(d.Name(id), id) }
+func (d Collectors) Label(id string) string { return cmp.Or(httpapi.ShortName(d.Name(id)), id) }
 
 // Join lists collectors, sorted by name.
 func (d Collectors) Join(ids []string) string {
@@ -54,7 +54,9 @@ func (d Collectors) Join(ids []string) string {
 }
 
 // QueueLabel returns the name of a queue's collector, or else the name of the queue.
-func (d Collectors) QueueLabel(queue string) string { return cmp.Or(d.OfQueue(queue), queue) }
+func (d Collectors) QueueLabel(queue string) string {
+	return cmp.Or(httpapi.ShortName(d.OfQueue(queue)), queue)
+}
 
 // queueArgument returns one word that selects a queue.
 func (d Collectors) queueArgument(queue string) string {

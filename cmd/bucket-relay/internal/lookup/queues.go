@@ -64,7 +64,7 @@ func FindQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 			name, QueueOwner(ctx, c, site))
 	case len(found) > 1:
 		return httpapi.Queue{}, cli.Usage(fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
-			len(found), console.Printable(found[0].Label()), console.Printable(found[0].Spool)))
+			len(found), console.Printable(httpapi.ShortName(found[0].Label())), console.Printable(found[0].Spool)))
 	}
 	return found[0], nil
 }

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // WithID returns a collector's name, followed by its id in a wide view. Without a name it returns the id.
 func WithID(name, id string, wide bool) string {
+	name = httpapi.ShortName(name)
 	if wide && name != "" && !strings.HasSuffix(name, ")") {
 		return name + " (" + id + ")"
 	}
@@ -23,4 +26,20 @@ func WarnOfRemovedCollectors(w io.Writer, lost []string) {
 		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
 			"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show the next step\n", console.Printable(strings.Join(lost, ", ")))
 	}
+}
+
+// Host continues the state of a collector that no member runs. Only a site registers it with a node id.
+func Host(nodeID string) string {
+	if nodeID == "" {
+		return ", separate program"
+	}
+	return ", on a site"
+}
+
+// Failover formats a cluster's failover_after, which is a duration, "never" or empty.
+func Failover(text string) string {
+	if d, err := time.ParseDuration(text); err == nil {
+		return console.Duration(d)
+	}
+	return text
 }

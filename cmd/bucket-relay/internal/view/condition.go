@@ -1,22 +1,22 @@
 package view
 
 import (
-	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // This file formats a spool.Condition for status, spools and queue ls.
 
-// ConditionText formats a condition as "status: reason". It omits the status if the reason already
-// starts with it, as in "paused by ops".
+// ConditionText formats a condition as "status: reason". It omits the state of a paused queue, whose
+// reason describes the pause, as in "paused by ops".
 func ConditionText(c spool.Condition) string {
 	switch {
 	case c.Reason == "":
 		return string(c.Status)
-	case strings.HasPrefix(c.Reason, string(c.Status)+" "):
+	case c.Status == httpapi.TargetPaused:
 		return c.Reason
 	}
 	return string(c.Status) + ": " + c.Reason

@@ -10,7 +10,7 @@ import (
 
 // This file formats retained and unprotected files for spools, queue ls, sites and status --check.
 
-// retainedText returns a text such as "120 delivered and not processed, oldest 4m0s, 2 failed".
+// retainedText returns a text such as "120 delivered and not processed, oldest 4m, 2 failed".
 func retainedText(r httpapi.Retained) string {
 	text := fmt.Sprintf("%d delivered and not processed, oldest %s", r.Files, console.Age(console.Seconds(r.OldestS)))
 	if r.Failed > 0 {

@@ -18,7 +18,7 @@ func PrintFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) 
 		if inbox.FailsOver {
 			fate = "the cluster's other collectors take over its files, except those of ordered outboxes"
 		}
-		fmt.Fprintf(w, "  %s on %s: %s%s\n", inbox.Cluster, s.Name, waiting.describe(inbox.Collector), fate)
+		fmt.Fprintf(w, "  %s: %s%s\n", httpapi.ShortName(httpapi.CollectorName(inbox.Cluster, s.Name)), waiting.describe(inbox.Collector), fate)
 	}
 	if len(s.Inboxes) == 0 {
 		fmt.Fprintf(w, "  %s has no inbox, so no new files wait for it; 'bucket-relay queue ls' lists any files for a former inbox\n", s.Name)

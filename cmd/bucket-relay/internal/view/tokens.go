@@ -22,7 +22,7 @@ func TokenState(expires time.Time, revoked bool) string {
 	case revoked:
 		return "revoked"
 	case time.Now().After(expires):
-		return "over"
+		return "expired"
 	}
 	return "valid"
 }

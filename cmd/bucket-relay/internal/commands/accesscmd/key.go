@@ -22,7 +22,7 @@ func NewKey() *cobra.Command {
 		Short: "Secure a network with a network key",
 		Long: `A network key secures a network. Only nodes that have the network key can be
 members, and the traffic between members is encrypted. Services, operators and
-client nodes need a token instead; see 'bucket-relay token --help'.
+sites need a token instead; see 'bucket-relay token --help'.
 
 To secure a network:
 

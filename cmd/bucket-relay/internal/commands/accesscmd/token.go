@@ -30,7 +30,7 @@ func NewToken() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "token",
 		Short: "Manage access tokens",
-		Long: `In a network with a network key, services, operators and client nodes need a
+		Long: `In a network with a network key, services, operators and sites need a
 token. A token has scopes, which define what it permits, and an expiry time.
 Every node verifies tokens locally. A token can be revoked at any time.
 
@@ -70,7 +70,7 @@ created, no member can be downgraded to a version without that support.`,
 	read := flags.Bool("read", false, "allow reading the status of all nodes")
 	admin := flags.Bool("admin", false, "allow all operations")
 	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
-	site := flags.String("site", "", "`name` under which a client node with this token appears, whatever its configuration says")
+	site := flags.String("site", "", "`name` under which a site with this token appears, whatever its configuration says")
 	cli.CompleteFlag(cmd, "send", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.CompleteFlag(cmd, "collect", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.NoCompletion(cmd, "expires", "site")
@@ -111,7 +111,7 @@ func explainToken(ctx context.Context, c *cli.Call, t httpapi.Token) {
 		fmt.Fprintf(c.Stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, cacertFlag, target)
 	}
 	if collects {
-		fmt.Fprintf(c.Stderr, "to use it on a client node, store it in a file of mode 0600 and configure:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
+		fmt.Fprintf(c.Stderr, "to use it on a site, store it in a file of mode 0600 and configure:\n  network: { servers: [ %s ], token_file: /etc/bucket-relay/token }\n",
 			strings.Join(serversOf(ctx, c.Node), ", "))
 	}
 }
@@ -177,7 +177,7 @@ func newTokenList() *cobra.Command {
 		Short: "List tokens",
 		Long: `List the network's tokens with their scopes, creator, expiry time and state, and
 the collectors that are registered with each. The state is valid, revoked, or
-over (expired). Collectors stay registered after their token has expired, but
+expired. Collectors stay registered after their token has expired, but
 receive no files.
 
 SITES names the sites that used the token at their last contact. If no listed

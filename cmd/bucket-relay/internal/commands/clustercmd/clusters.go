@@ -62,7 +62,7 @@ func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorN
 			labels = append(labels, view.WithID(names.Name(m.ID), m.ID, wide))
 		}
 		slices.SortFunc(labels, httpapi.CompareNames)
-		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels, ", "), cluster.Failover()}
+		row := []string{name, string(cluster.Mode), cluster.Key, strings.Join(labels, ", "), view.Failover(cluster.Failover())}
 		out.Add(row[:len(columns)]...)
 	}
 	cli.PrintOr(w, out, "there are no clusters")
@@ -130,8 +130,30 @@ for a collector stay with that collector.`,
 		if err := c.Node.SetCluster(ctx, c.Args[0], spec); err != nil {
 			return err
 		}
-		return c.Done("cluster", c.Args[0], "cluster %s is set")
+		return c.Done("cluster", c.Args[0], "cluster %s: "+describeSpec(spec))
 	})
+}
+
+// describeSpec says what the given settings of a cluster do.
+func describeSpec(spec httpapi.ClusterSpec) string {
+	var effects []string
+	switch spec.Mode {
+	case "all":
+		effects = append(effects, "each file now goes to all of its inboxes")
+	case "one":
+		effects = append(effects, "each file now goes to one of its inboxes")
+	case "key":
+		effects = append(effects, "files with the same routing key now go to the same inbox")
+	}
+	if spec.Key != "" {
+		effects = append(effects, "the pattern "+console.Printable(spec.Key)+" finds the routing key")
+	}
+	if spec.FailoverAfter == "never" {
+		effects = append(effects, "a file without a receipt waits for its inbox")
+	} else if spec.FailoverAfter != "" {
+		effects = append(effects, "a file without a receipt may go to another inbox after "+view.Failover(spec.FailoverAfter))
+	}
+	return strings.Join(effects, "; ")
 }
 
 // parseFailover validates the value of --failover-after and returns its canonical form.

@@ -22,19 +22,19 @@ import (
 func NewCollectors() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "collectors",
-		Short: "List collectors, or remove one",
+		Short: "List the inboxes of all clusters, or remove one",
 		Long: `List the collectors in the node's table, each with the address at which
-uploaders reach it and its state. A collector is named by its cluster and its
+senders reach it and its state. A collector is named by its cluster and its
 node, as in 'prices on shop-4', or by its id if the node's name is unknown.
 --wide adds the ids. The states are:
 
-  active         The collector accepts files.
-  draining       It receives no new files; see 'bucket-relay drain'.
-  not in sight   Its node is unreachable. Its files wait or go to other
-                 collectors.
-  external       It does not run on a member, and sends heartbeats instead.
-  absent         It has missed three heartbeats; the time since the last one is
-                 shown. Its files wait until it returns or is removed.
+  active            The collector accepts files.
+  draining          It receives no new files; see 'bucket-relay drain'.
+  unreachable       The members have lost contact with its node. Its files wait
+                    or go to other collectors.
+  absent            It has missed three heartbeats, for the time that is shown.
+                    Its files wait until it returns or is removed.
+  separate program  It is not part of a node, as with bucket-relay for Node.js.
 
 For a collector on a site, the site's version, last contact, backlog, oldest
 file, token expiry and status follow. Up to 10 sites that only send are listed
@@ -131,13 +131,12 @@ func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Member
 			case !m.AbsentSince.IsZero():
 				state += ", absent for " + console.Age(time.Since(m.AbsentSince))
 			case !m.Alive:
-				state += ", not in sight"
-			}
-			if m.External {
-				state += ", external"
+				state += ", unreachable"
 			}
 			if s, isSite := sites[m.Node]; isSite {
 				state += "; " + view.DescribeSite(s)
+			} else if m.External {
+				state += view.Host(m.Node)
 			}
 			out.Add(view.WithID(collectorNames.Name(m.ID), m.ID, wide), name, m.Where(), nameOr(names, m.Node), state)
 		}
@@ -170,7 +169,7 @@ redirect them with 'queue move' or discard them with 'queue drop'.
 The same applies to the files that senders retain until they are processed.
 They are sent again, flagged as possible duplicates.
 
-If another node is waiting to register the same id, such as a client node whose
+If another node is waiting to register the same id, such as a site whose
 data directory was wiped, that node gets the collector and its queued files. The
 output reports this, and the JSON output has the field handed_over_to.
 

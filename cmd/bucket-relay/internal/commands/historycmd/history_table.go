@@ -80,7 +80,7 @@ func annotatedName(d httpapi.Delivery) string {
 	if d.PossibleDuplicate {
 		name += " (possible duplicate)"
 	}
-	if d.Sender != "" && !d.SenderVerified {
+	if d.Sender != "" && !d.SenderVerified && !isOwnFile(d.Sender, d.Receiver, d.ID) {
 		name += " (sender not verified)"
 	}
 	if len(d.ClaimedHops) > 0 {
@@ -91,7 +91,7 @@ func annotatedName(d httpapi.Delivery) string {
 
 // describeOutcome describes the outcome of a retained file. A time has a date only if that differs from the delivery's.
 func describeOutcome(d httpapi.Delivery) string {
-	at, where := "", cmp.Or(d.CollectorName, d.Cluster)
+	at, where := "", httpapi.ShortName(cmp.Or(d.CollectorName, d.Cluster))
 	if d.OutcomeTime != nil {
 		at = " " + strings.TrimPrefix(d.OutcomeTime.UTC().Format(time.DateTime), d.Time.UTC().Format(time.DateOnly)+" ")
 	}

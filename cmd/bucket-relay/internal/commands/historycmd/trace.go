@@ -164,7 +164,7 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
 			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
 		}
-		defer fmt.Fprintln(c.Stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another client node or a static node, run this command there")
+		defer fmt.Fprintln(c.Stderr, "if the file came from a site with a tunnel, name that site with --site; if it came from another site or a static node, run this command there")
 	}
 	for _, n := range found.Nodes {
 		printf := func(format string, args ...any) {
@@ -322,13 +322,19 @@ func fromSender(s httpapi.Step) (text string) {
 	if s.Peer != "" {
 		text = ", from " + s.Peer
 	}
-	if s.Peer != "" && !s.PeerVerified {
+	if s.Peer != "" && !s.PeerVerified && !isOwnFile(s.Peer, s.Node, s.ID) {
 		text += " (not verified)"
 	}
 	if len(s.ClaimedHops) > 0 {
 		text += " (unverified route: " + strings.Join(s.ClaimedHops, ", ") + ")"
 	}
 	return text
+}
+
+// isOwnFile reports whether a record describes a file that went from a node's outbox to its own inbox.
+func isOwnFile(sender, receiver, id string) bool {
+	_, err := spool.ParseID(id) // other programs use other ids
+	return sender == receiver && err == nil
 }
 
 func publishedAs(s httpapi.Step) string {

@@ -1,6 +1,7 @@
 package historycmd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -15,6 +16,23 @@ func TestTraceNamesDeadLettersAndOperators(t *testing.T) {
 	} {
 		if got := describeStep(step, false); got != want {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOnlyAFileOfTheNodesOwnOutboxLacksTheMark(t *testing.T) {
+	const ofOutbox = "f2d25147-768b-4561-8f3c-689b0845209b.b1481e3748e01748.cc70c4e9fd85e"
+	for _, c := range []struct {
+		sender, id string
+		isMarked   bool
+	}{{"n1", ofOutbox, false}, {"n2", ofOutbox, true}, {"n1", "from-curl", true}} {
+		for _, got := range []string{
+			fromSender(httpapi.Step{Node: "n1", Peer: c.sender, ID: c.id}),
+			annotatedName(httpapi.Delivery{Receiver: "n1", Sender: c.sender, ID: c.id}),
+		} {
+			if strings.Contains(got, "not verified") != c.isMarked {
+				t.Errorf("%+v: got %q", c, got)
+			}
 		}
 	}
 }

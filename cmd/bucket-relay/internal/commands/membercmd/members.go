@@ -32,7 +32,7 @@ ROLE is one of:
   nonvoter   is about to become a voter
   follower   keeps a copy of the table without voting
 
-The sites, which are the client nodes of the network, follow in a second table.
+The sites follow in a second table.
 'bucket-relay sites --help' explains its columns.
 
 If the queried node has not joined a network or is not ready, the reason appears
@@ -112,7 +112,7 @@ func NewRemove() *cobra.Command {
 		Short: "Remove a failed node from the network",
 		Long: `Remove a node that will not return, and its collectors, from the network. NODE
 is a name or a node id. To remove a running node, use
-'bucket-relay leave --addr ADDRESS' instead. To remove a client node, use
+'bucket-relay leave --addr ADDRESS' instead. To remove a site, use
 'bucket-relay sites rm'.
 
 The files that are queued for the node's collectors are not lost. They go to

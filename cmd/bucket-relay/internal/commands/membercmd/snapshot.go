@@ -110,8 +110,8 @@ func newSnapshotInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show the contents of a snapshot",
-		Long: `Verify a snapshot's checksum and show its contents: the network id, the index of
-the last change, and the clusters, collectors, nodes and tokens. If FILE is -,
+		Long: `Verify a snapshot's checksum and show its contents: the network id, the revision
+of the table, and the clusters, collectors, nodes and tokens. If FILE is -,
 the snapshot is read from standard input. No running node is required.`,
 		Example: `  bucket-relay snapshot inspect network.snap
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
@@ -136,7 +136,7 @@ func contents(s node.SnapshotInfo) string {
 	for _, c := range s.Clusters {
 		collectors += len(c.Collectors)
 	}
-	return fmt.Sprintf("network %s at index %d, %s, %s, %s, %s", console.Printable(s.NetworkID), s.Index,
+	return fmt.Sprintf("network %s at revision %d, %s, %s, %s, %s", console.Printable(s.NetworkID), s.Index,
 		console.Count(len(s.Clusters), "cluster", "clusters"), console.Count(collectors, "collector", "collectors"),
 		console.Count(len(s.Nodes), "node", "nodes"), console.Count(len(s.Tokens), "token", "tokens"))
 }
@@ -151,14 +151,14 @@ func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
 	clusters := console.NewTable("CLUSTER", "MODE", "KEY", "FAILOVER")
 	collectors := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, c := range s.Clusters {
-		clusters.Add(c.Name, c.Mode, c.Key, c.FailoverAfter)
+		clusters.Add(c.Name, c.Mode, c.Key, view.Failover(c.FailoverAfter))
 		slices.SortFunc(c.Collectors, func(a, b node.SnapshotCollector) int {
 			return httpapi.CompareNames(cmp.Or(a.Name, a.ID), cmp.Or(b.Name, b.ID))
 		})
 		for _, m := range c.Collectors {
 			state := m.State
 			if m.External {
-				state += ", external"
+				state += view.Host(m.Node)
 			}
 			if m.Tunnel {
 				m.Address = "tunnel"

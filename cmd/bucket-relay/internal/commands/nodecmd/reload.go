@@ -71,7 +71,7 @@ func nameSpools(lines []string, spools []httpapi.Spool) {
 		}
 		for _, next := range []string{":", " was added"} { // so that /out does not match /out2
 			for i, line := range lines {
-				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, cmp.Or(s.CollectorName, s.Name), next), 1)
+				lines[i] = strings.Replace(line, fmt.Sprintf("%s %s%s", s.Kind, s.Path, next), fmt.Sprintf("%s %s%s", s.Kind, httpapi.ShortName(cmp.Or(s.CollectorName, s.Name)), next), 1)
 			}
 		}
 	}

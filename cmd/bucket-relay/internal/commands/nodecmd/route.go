@@ -56,7 +56,7 @@ func outboxes(c config.Config) (names []string) {
 
 func showRoutes(c *cli.Call, cfg config.Config, facts routing.FileFacts) error {
 	if len(cfg.Uploaders) == 0 {
-		return fmt.Errorf("%s has no uploaders, so there is nothing to route", cfg.File)
+		return fmt.Errorf("%s has no outbox, so there is nothing to route", cfg.File)
 	}
 	var routes []config.Route
 	var text strings.Builder

@@ -43,7 +43,7 @@ To join an existing network, give the gossip address of at least one member:
 
 A node that has only --join never forms a new network.
 
-To run a client node, which reads the table of collectors over HTTP without
+To run a site, which reads the table of collectors over HTTP without
 becoming a member, list some members in the configuration file:
 
   network: { servers: [http://n1:10088, http://n2:10088] }
@@ -105,7 +105,7 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 	flag(&overrides.Join, "join", "comma-separated gossip addresses of members; may include this node", nothing)
 	flag(&overrides.BootstrapExpect, "bootstrap-expect", "number of nodes that form a new network; must be the same on all of them", nothing)
 	flag(&overrides.KeyFile, "key-file", "file with the network key; see 'bucket-relay key --help'", cli.AnyFiles)
-	flag(&overrides.TokenFile, "token-file", "file with the token of a client node", cli.AnyFiles)
+	flag(&overrides.TokenFile, "token-file", "file with the token of a site", cli.AnyFiles)
 	flag(&overrides.HTTPSCert, "https-cert", "file with your own TLS certificate for browsers and curl", cli.AnyFiles)
 	flag(&overrides.HTTPSKey, "https-key", "file with the private key for --https-cert", cli.AnyFiles)
 	flag(&overrides.LogFormat, "log-format", "log format: text or json; default: text", cli.OneOf("text", "json"))

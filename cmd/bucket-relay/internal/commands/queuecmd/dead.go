@@ -114,7 +114,7 @@ func printDead(w io.Writer, list deadList, filtered, wide bool) {
 	if len(list.Dead) == 0 && list.More {
 		return // there may be dead letters that the node could not list
 	}
-	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "SPOOL", "WHY")
+	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "OUTBOX/INBOX", "WHY")
 	for _, d := range list.Dead {
 		where, reason := view.WithID(d.CollectorName, d.Spool, wide), d.Reason
 		if d.Collector != "" {

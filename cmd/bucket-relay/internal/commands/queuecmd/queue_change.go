@@ -134,7 +134,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 	}
 	found, err := q.act(c.Node.QueuesAt(q.node), ctx, change)
 	if err != nil {
-		return lookup.WithLabel(err, queue.Queue, queue.Label())
+		return lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label()))
 	}
 	what := q.describe(ctx, c, queue, found, known.QueueLabel(change.To))
 	q.warn(c.Stderr, queue, found)
@@ -170,7 +170,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 // describe completes the sentence "This will". The argument "to" names the destination, if there is one.
 func (q *queueChange) describe(ctx context.Context, c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged, to string) string {
 	what := fmt.Sprintf("%s %s of queue %s in outbox %s", q.verb, console.Count(found.Files, "file", "files"),
-		console.Printable(queue.Label()), console.Printable(queue.Spool))
+		console.Printable(httpapi.ShortName(queue.Label())), console.Printable(queue.Spool))
 	if c.Cmd.Flags().Changed("site") {
 		what += " of site " + console.Printable(q.node)
 	} else if q.verb == "drop" || q.node != "" { // other nodes have queues of the same name

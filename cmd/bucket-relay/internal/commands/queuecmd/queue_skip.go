@@ -41,19 +41,19 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 			return err
 		}
 		if !queue.Ordered {
-			return fmt.Errorf("queue %s is not ordered, so no file holds back others", console.Printable(queue.Label()))
+			return fmt.Errorf("queue %s is not ordered, so no file holds back others", console.Printable(httpapi.ShortName(queue.Label())))
 		}
 		skip := httpapi.QueueSkip{Spool: queue.Spool, Queue: queue.Queue, DryRun: *dryRun}
 		if len(c.Args) > 1 {
 			skip.Name = c.Args[1]
 		}
 		skipped, err := c.Node.At(*node).SkipInQueue(ctx, skip)
-		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, queue.Label()), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, repeatNodeFlag(c), *dryRun) })
+		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label())), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, repeatNodeFlag(c), *dryRun) })
 	})
 }
 
 func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, at string, dryRun bool) {
-	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(queue.Label()))
+	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(httpapi.ShortName(queue.Label())))
 	if s.Reason != "" {
 		file += "; its last error: " + console.Printable(s.Reason)
 	}

@@ -123,7 +123,7 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 		if err != nil {
 			return r, "", err
 		}
-		recipient = cmp.Or(known.OfQueue(queue), r.To)
+		recipient = cmp.Or(httpapi.ShortName(known.OfQueue(queue)), r.To)
 		r.To = cmp.Or(queue, r.To)
 	}
 	if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {

@@ -38,7 +38,7 @@ func (s *sendSource) Clusters(ctx context.Context, index uint64, wait time.Durat
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range collectors {
-		s.names[c.ID] = cmp.Or(names.Name(c.ID), s.names[c.ID])
+		s.names[c.ID] = cmp.Or(httpapi.ShortName(names.Name(c.ID)), s.names[c.ID])
 	}
 	return table, err
 }

@@ -45,7 +45,7 @@ A collector behind a tunnel is reached through the member in --addr. With
 that member's port. On a node with network.tunnel, the command uses the node's
 servers in the same way.
 
-On a client node that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
+On a site that has a token, set BUCKET_RELAY_TOKEN_FILE to the node's
 token file, and give --addr with http://, as in the last example.`
 
 // sendFlags is the command line of send.
@@ -115,7 +115,7 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	source := newSendSource(c.Node, o.to)
 	sender, err := send.Open(ctx, send.Config{
 		Source: source, Cluster: o.to, Timeout: o.timeout, Parallel: o.parallel, Access: access, Compress: mode,
-		NoTokenRemedy: "set " + credentials.TokenVar + " to a file that contains one; on a client node, use its network.token_file and add --addr " + plainURL(c.Node.Addr()),
+		NoTokenRemedy: "set " + credentials.TokenVar + " to a file that contains one; on a site, use its network.token_file and add --addr " + plainURL(c.Node.Addr()),
 	})
 	if err != nil {
 		return err

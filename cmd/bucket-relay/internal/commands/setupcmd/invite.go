@@ -26,7 +26,7 @@ import (
 const inviteHelp = `Create an invitation and print it on standard output, as one line. On the new
 machine, 'bucket-relay join' turns it into a working configuration.
 
-By default, the invitation is for a site: a client node that needs no open port.
+By default, the invitation is for a site: a machine that needs no open port.
 It contains a new token that is tied to NAME and permits only the given
 clusters. The site gets an outbox for each --send and an inbox for each
 --collect. The cluster '*' permits all clusters and creates no directory.
@@ -161,7 +161,7 @@ func describeNetwork(ctx context.Context, c *cli.Call, inv *setup.Invitation) ([
 		return nil, err
 	}
 	if status.Role == httpapi.RoleClient || status.Role == httpapi.RoleStatic {
-		return nil, fmt.Errorf("node %s is a %s node; run the command on a member", status.Name, status.Role)
+		return nil, fmt.Errorf("node %s is not a member; run the command on a member", status.Name)
 	}
 	all, err := c.Node.Members(ctx)
 	if err != nil {

@@ -131,7 +131,7 @@ func checkSiteChange(change httpapi.SiteChange) error {
 	for _, cluster := range clusters {
 		switch {
 		case strings.Contains(cluster, "="):
-			return fmt.Errorf("%q: the centre cannot choose a site's directories; give only the cluster", cluster)
+			return fmt.Errorf("%q: only a site itself can choose its directories; give only the cluster", cluster)
 		case strings.Contains(cluster, ","):
 			return fmt.Errorf("%q: want one cluster; repeat the flag for each cluster", cluster)
 		case cluster != "*" && setup.CheckName(cluster) != nil:

@@ -22,8 +22,8 @@ import (
 func NewSites() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sites",
-		Short: "List the sites (client nodes), or change them",
-		Long: `List the sites, which are the client nodes of the network. Any member can list
+		Short: "List the sites, or change them",
+		Long: `List the sites: the machines that connect to a member. Any member can list
 them. The figures come from each site's last report, so the command causes no
 traffic on the links to the sites.
 
@@ -48,7 +48,7 @@ its own configuration wins over an option. Notes below the table say more.
 A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
 
-Every client node that has a collector is listed. If several machines use a
+Every site that has a collector is listed. If several machines use a
 token that was issued for one site, they are stuck until an operator removes
 them or gives each its own token. They still send and receive files.`,
 		Example: `  bucket-relay sites

@@ -39,14 +39,14 @@ processed yet, and names one that has failed. They do not count as queued. A
 line that starts with 'unprotected' says which files would not survive the loss
 of that collector's machine.
 
-With --all, the spools of a site (a client node) come from its last report.`,
+With --all, the spools of a site come from its last report.`,
 		Example: `  bucket-relay spools
   bucket-relay spools --all
   bucket-relay spools --watch
   bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
-	all := cmd.Flags().BoolP("all", "a", false, "show the spools of all nodes in the network")
+	all := cmd.Flags().BoolP("all", "a", false, "show the outboxes and inboxes of all members and sites")
 	every := cli.DurationFlag(cmd, "interval", time.Second, "time between refreshes with --watch")
 	wide := cli.WideFlag(cmd)
 	cli.NoCompletion(cmd, "interval")
@@ -105,7 +105,7 @@ func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 		fmt.Fprintln(w, "no outbox and no inbox: the node's configuration has neither uploaders nor collectors")
 		return
 	}
-	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, s := range view.InDisplayOrder(spools.Spools) {
 		addSpool(t, s, wide)
 	}
@@ -119,7 +119,7 @@ func printSpoolsOfAll(c *cli.Call, w io.Writer, spools httpapi.Spools, wide bool
 		fmt.Fprintln(c.Stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
 		return
 	}
-	t := console.NewTable("SPOOL", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, n := range spools.Nodes {
 		state := ""
 		switch {

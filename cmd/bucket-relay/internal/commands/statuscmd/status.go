@@ -73,11 +73,10 @@ func printStatus(w io.Writer, s httpapi.Status) {
 		{"ready", ready},
 		{"status", view.ConditionText(s.Condition())},
 		{"remedy", s.Remedy},
-		{"role", string(s.Role)},
+		{"role", roleText(s.Role)},
 		{"leader", s.Leader},
 		{"node id", s.NodeID},
 		{"network", s.NetworkID},
-		{"index", fmt.Sprint(s.Index)},
 		{"version", s.Version},
 		{"up for", console.Age(console.Seconds(s.UptimeS))},
 	}
@@ -97,11 +96,11 @@ func printStatus(w io.Writer, s httpapi.Status) {
 		fmt.Fprintf(w, "tunnel   %s\n", console.Printable(t.Server+" "+state))
 	}
 	for _, p := range s.PlainClients {
-		fmt.Fprintf(w, "in plain %s: %s, the last %s ago\n", console.Printable(p.Address),
+		fmt.Fprintf(w, "no TLS   %s: %s, the last %s ago\n", console.Printable(p.Address),
 			console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last)))
 	}
 	for _, p := range s.Pauses {
-		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+cmp.Or(p.CollectorName, p.Name)+strings.TrimPrefix(p.String(), "paused")))
+		fmt.Fprintf(w, "paused   %s\n", console.Printable(p.Kind+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused")))
 	}
 	for _, e := range s.Expectations {
 		fmt.Fprintf(w, "expect   %s\n", console.Printable(e.Name+": "+expectationText(e)))
@@ -112,6 +111,17 @@ func printStatus(w io.Writer, s httpapi.Status) {
 	for _, text := range s.Warnings {
 		fmt.Fprintf(w, "warning  %s\n", console.Printable(text))
 	}
+}
+
+// roleText names the kind of node, and a member's part in raft.
+func roleText(role httpapi.Role) string {
+	switch role {
+	case httpapi.RoleClient:
+		return "site"
+	case httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter, httpapi.RoleFollower:
+		return "member (" + string(role) + ")"
+	}
+	return string(role)
 }
 
 // expectationText describes an expectation even if another problem is the node's condition.
