@@ -56,6 +56,6 @@ func TestCollectorsRemoveAndDrain(t *testing.T) {
 	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "collector i1 is active again")
 	got := f.runAt(t, "collectors", "rm", "nobody")
 	got.check(t, 1, "")
-	got.checkStderr(t, `"nobody"`, "not found", "'bucket-relay collectors' lists")
-	f.runAt(t, "drain", "nobody").checkStderr(t, "'bucket-relay collectors' lists")
+	got.checkStderr(t, `"nobody"`, "not found", "'bucket-relay collectors --addr "+f.url+"' lists")
+	f.runAt(t, "drain", "nobody").checkStderr(t, "'bucket-relay collectors --addr "+f.url+"' lists")
 }

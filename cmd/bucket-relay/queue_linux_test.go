@@ -52,7 +52,11 @@ func TestQueueDropPromptsOnATerminal(t *testing.T) {
 			go func() {
 				code <- run(t.Context(), []string{"queue", "drop", "gone", "--addr", f.url}, streams{command, &out, command})
 			}()
-			question, err := bufio.NewReader(user).ReadString(':')
+			terminal := bufio.NewReader(user)
+			if hint, err := terminal.ReadString('\n'); !strings.Contains(hint, "'bucket-relay queue move gone --addr "+f.url+"'") {
+				t.Errorf("hint is %q, %v", hint, err)
+			}
+			question, err := terminal.ReadString(':')
 			if err != nil || !strings.Contains(question, "drop 12 files of queue x@gone") {
 				t.Errorf("prompt is %q, %v", question, err)
 			}

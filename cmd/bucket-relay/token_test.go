@@ -117,7 +117,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	f.runAt(t, "token", "revoke", "a1").check(t, 0, "token a1 is revoked")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.checkStderr(t, "receive no more files", "  bucket-relay collectors rm far\n  bucket-relay collectors rm near\n")
+	got.checkStderr(t, "receive no more files", "  bucket-relay collectors rm far --addr "+f.url+"\n  bucket-relay collectors rm near --addr "+f.url+"\n")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
 	got.checkStderr(t, "cannot list the collectors", "token ls")

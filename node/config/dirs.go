@@ -156,7 +156,7 @@ func checkExists(ps *Problems, u directory, known bool) {
 	switch {
 	case err != nil && known:
 	case errors.Is(err, fs.ErrNotExist):
-		ps.add(u.at, "create it with: mkdir -p "+ShellWord(u.path), "%s %s does not exist", u.role, u.path)
+		ps.add(u.at, "create it with: "+sudoFor(u.path)+"mkdir -p "+ShellWord(u.path), "%s %s does not exist", u.role, u.path)
 	case err != nil:
 		ps.add(u.at, "make it readable for the user that runs the node", "%s %s: %v", u.role, u.path, cause(err))
 	case !info.IsDir():

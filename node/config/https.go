@@ -112,7 +112,7 @@ func (c Config) certificateWarnings(ps *Problems) {
 	if cert == nil {
 		return
 	}
-	const renew = "renew it if you have not already, then run 'bucket-relay reload'"
+	renew := "renew it if you have not already, then run " + adminCommand("reload")
 	leaf, now, at := cert.Leaf, time.Now(), c.at("https.cert")
 	names, expiry := strings.Join(CertificateNames(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
@@ -129,7 +129,7 @@ func (c Config) certificateWarnings(ps *Problems) {
 	}
 	for _, name := range c.HTTPNames {
 		if strings.Contains(name, ".") && leaf.VerifyHostname(name) != nil { // no authority signs a name without a dot
-			ps.add(at, "get a certificate that includes this name, or give the output of 'bucket-relay key ca' to the clients that use the name",
+			ps.add(at, "get a certificate that includes this name, or give the output of "+adminCommand("key ca")+" to the clients that use the name",
 				"the certificate for %s does not cover %s from http_names, so the node presents the network's certificate for that name", names, name)
 		}
 	}

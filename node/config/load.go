@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -185,14 +184,8 @@ func isJavaScript(path string) bool { return strings.EqualFold(filepath.Ext(path
 
 // remedyImport returns a remedy with the command that imports a JavaScript configuration.
 func remedyImport(path string) string {
-	if plainPath.MatchString(path) {
-		return "convert it with: bucket-relay import " + path
-	}
-	return "convert it with: bucket-relay import '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+	return "convert it with: bucket-relay import " + ShellWord(path)
 }
-
-// plainPath matches a path that needs no quoting in a shell.
-var plainPath = regexp.MustCompile(`^[\w./:-]+$`)
 
 // loadTable reads the static file, if there is one, and completes the collectors from it.
 func (c *Config) loadTable() (ps Problems) {

@@ -358,7 +358,7 @@ func makeShared(path string) error {
 func (c Config) managedWarnings(ps *Problems) {
 	for i, col := range c.source.listed {
 		if !slices.Contains(c.Collectors, col) {
-			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), fmt.Sprintf("to open it, run 'bucket-relay sites set %s --collect %s' on a member", c.Name, col.Cluster),
+			ps.add(c.at(fmt.Sprintf("collectors[%d].cluster", i)), "to open it, run "+adminCommand("sites set "+c.Name+" --collect "+string(col.Cluster))+" on a member",
 				"the inbox %s is closed, because this site has no right to collect for cluster %s", col.Spool, col.Cluster)
 		}
 	}
@@ -370,7 +370,7 @@ func (c Config) managedWarnings(ps *Problems) {
 }
 
 // checkManagedAccess tests whether the calling thread could create the directory of a new cluster.
-func (c Config) checkManagedAccess(ps *Problems, subject string) {
+func (c Config) checkManagedAccess(ps *Problems, user, subject string) {
 	if c.Managed.BaseDir == "" {
 		return
 	}
@@ -381,7 +381,7 @@ func (c Config) checkManagedAccess(ps *Problems, subject string) {
 			tested = c.Managed.BaseDir
 		}
 		if err := checkWritable(tested); err != nil {
-			ps.add(c.at("managed.base_dir"), "give it to the node's user, as with: sudo install -d -o bucket-relay -g bucket-relay "+ShellWord(dir),
+			ps.add(c.at("managed.base_dir"), "give it to the node's user, as with: sudo install -d -o "+ShellWord(user)+" "+ShellWord(dir),
 				"%s cannot create the directories of new clusters in %s: %v", subject, dir, cause(err))
 			(*ps)[len(*ps)-1].Inaccessible = dir
 		}

@@ -5,7 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // ObstaclesFor returns what would keep a node with this configuration from working on this machine
@@ -17,9 +20,9 @@ import (
 func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func() bool) Problems {
 	ps := &Problems{}
 	if account == nil {
-		c.checkAccess(ps, "this user", "if the node runs as another user, check with --user")
+		c.checkAccess(ps, spool.UserName(), "this user", "if the node runs as another user, check with --user")
 	} else if err := account.run(func() {
-		c.checkAccess(ps, "user "+account.Name, "under systemd, add the user to a group with SupplementaryGroups")
+		c.checkAccess(ps, account.Name, "user "+account.Name, "under systemd, you can instead add the user to a group with SupplementaryGroups")
 		c.checkFiles(ps, "user "+account.Name)
 	}); err != nil {
 		ps.add(position{file: c.File}, "run the check as that user", "the permissions of user %s were not tested: %v", account.Name, err)
@@ -31,9 +34,9 @@ func (c Config) ObstaclesFor(ctx context.Context, account *Account, running func
 }
 
 // checkAccess tests the calling thread's access to every configured directory. subject names
-// the user, and hint completes the remedy.
-func (c Config) checkAccess(ps *Problems, subject, hint string) {
-	c.checkManagedAccess(ps, subject)
+// the user in a sentence, and hint completes the remedy.
+func (c Config) checkAccess(ps *Problems, user, subject, hint string) {
+	c.checkManagedAccess(ps, user, subject)
 	known := c.knownDirectories()
 	for _, u := range c.directories() {
 		if _, err := os.Stat(u.path); errors.Is(err, os.ErrNotExist) && u.role != roleDataDir {
@@ -44,12 +47,21 @@ func (c Config) checkAccess(ps *Problems, subject, hint string) {
 		}
 		for _, path := range managedPaths(u) {
 			if err := checkWritable(path); err != nil {
-				ps.add(u.at, "give the user access; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
+				ps.add(u.at, accessRemedy(user, u)+"; "+hint, "%s: %s cannot read and write %s: %v", u.role, subject, path, cause(err))
 				(*ps)[len(*ps)-1].Inaccessible = u.path
 				break // the other paths most likely have the same cause
 			}
 		}
 	}
+}
+
+// accessRemedy returns the command that lets a user work in a directory. The data directory has secrets, so
+// it is not shared.
+func accessRemedy(user string, u directory) string {
+	if u.role == roleDataDir || runtime.GOOS != "linux" {
+		return "give the user access"
+	}
+	return "give the user access with `sudo bucket-relay grant " + ShellWord(user) + " " + ShellWord(u.path) + "`"
 }
 
 // checkFiles tests whether the calling thread may read the files that Load has read.

@@ -35,8 +35,6 @@ type Security struct {
 	HTTPS HTTPS `setting:"https,reload"`
 }
 
-const remedyKeyMode = "run: chmod 600 %s"
-
 // loadKeys reads the network keys from KeyFile.
 func (c *Config) loadKeys() (ps Problems) {
 	path := c.Security.KeyFile
@@ -105,6 +103,6 @@ func (c Config) checkSecurity(ps *Problems) {
 			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
-		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from 'bucket-relay token new'", "network.key_file cannot be set on a site")
+		ps.add(c.at("network.key_file"), "set network.token_file instead, with a token from "+adminCommand("token new"), "network.key_file cannot be set on a site")
 	}
 }

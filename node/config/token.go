@@ -32,7 +32,7 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte("secret"), nil }
 func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems) {
 	info, err := os.Stat(path)
 	if err == nil && !hasPrivateMode(path, info) {
-		ps.add(c.at(key), fmt.Sprintf(remedyKeyMode, ShellWord(path)), "%s: %s is accessible to other users of this machine", key, path)
+		ps.add(c.at(key), "run: "+sudoFor(path)+"chmod 600 "+ShellWord(path), "%s: %s is accessible to other users of this machine", key, path)
 		return nil, ps
 	}
 	if err == nil {
@@ -53,8 +53,6 @@ func remedyRead(err error, fallback string) string {
 	return fallback
 }
 
-const remedyToken = "run 'bucket-relay token new' on a member and save the token in this file"
-
 // loadToken reads the token of a client node. Other kinds of node ignore BUCKET_RELAY_TOKEN_FILE,
 // because it may be set for command-line use on the same machine.
 func (c *Config) loadToken() (ps Problems) {
@@ -70,6 +68,7 @@ func (c *Config) loadToken() (ps Problems) {
 		c.Security.TokenFile = ""
 		return ps
 	}
+	remedyToken := "run " + adminCommand("token new") + " on a member and save the token in this file"
 	text, ps := c.readSecret(key, path, remedyToken)
 	if len(ps) > 0 {
 		return ps
@@ -131,8 +130,8 @@ func (c Config) remedyScope(flag string, cluster fsm.ClusterName) string {
 	if remedies := c.TokenRemedies(); remedies.Site != "" {
 		return "correct the cluster, or " + remedies.Scope(flag, cluster).String()
 	}
-	return fmt.Sprintf("correct the cluster, or run 'bucket-relay token new %s %s' on a member with the other scopes that this node needs, "+
-		"save the token in network.token_file and reload", flag, cluster)
+	return fmt.Sprintf("correct the cluster, or run %s on a member with the other scopes that this node needs, "+
+		"save the token in network.token_file and reload", adminCommand("token new "+flag+" "+string(cluster)))
 }
 
 // checkScheme requires https for a client node with a token, and http for one without.
@@ -142,7 +141,7 @@ func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 		return fmt.Sprintf("servers: %s would send the token unencrypted", quote(server)), "use " + strings.Replace(server, "http://", "https://", 1)
 	case !hasToken && scheme == "https":
 		return fmt.Sprintf("servers: %s needs a token, but network.token_file is not set", quote(server)),
-			"set it to a file with a token from 'bucket-relay token new', or use http:// if the members have no network key"
+			"set it to a file with a token from " + adminCommand("token new") + ", or use http:// if the members have no network key"
 	}
 	return "", ""
 }

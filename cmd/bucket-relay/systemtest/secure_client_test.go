@@ -239,7 +239,7 @@ func TestThreatRevokedCollectTokenReceivesNoFiles(t *testing.T) {
 		return strings.Contains(list, "far"), list
 	})
 
-	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm c@far\n") {
+	if _, errText := nodes[1].mustChange("token", "revoke", id); !strings.Contains(errText, "bucket-relay collectors rm c@far --addr "+strings.TrimPrefix(nodes[1].admin, "http://")+"\n") {
 		t.Errorf("token revoke says %q", errText)
 	}
 	nodetest.Within(t, waitLimit, "the sender to learn of the revocation", func() (bool, string) { // the sender uses its own copy of the table

@@ -10,8 +10,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// RequireEmptyOutboxes returns an error that names the outboxes that hold files.
-func RequireEmptyOutboxes(ctx context.Context, c *httpapi.Client) error {
+// RequireEmptyOutboxes returns an error that names the outboxes that hold files. watch is the command that
+// shows them.
+func RequireEmptyOutboxes(ctx context.Context, c *httpapi.Client, watch string) error {
 	all, err := c.Spools(ctx)
 	if err != nil {
 		return err
@@ -30,7 +31,7 @@ func RequireEmptyOutboxes(ctx context.Context, c *httpapi.Client) error {
 	if len(full) == 0 {
 		return nil
 	}
-	return errors.Join(append(full, errors.New("the node has not left. Wait until its outboxes are empty ('bucket-relay spools --watch'), or use --force:\n"+
+	return errors.Join(append(full, errors.New("the node has not left. Wait until its outboxes are empty ("+watch+"), or use --force:\n"+
 		"the files then stay in place until a node is started with these outboxes again"))...)
 }
 

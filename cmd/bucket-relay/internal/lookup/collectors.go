@@ -79,9 +79,9 @@ func (d Collectors) FindQueue(arg string, queues []string) (string, error) {
 }
 
 // WithCollectorHint adds a remedy to the error for an unknown collector.
-func WithCollectorHint(err error) error {
+func WithCollectorHint(c *cli.Call, err error) error {
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return fmt.Errorf("%w; 'bucket-relay collectors' lists the collectors", err)
+		return fmt.Errorf("%w; %s lists the collectors", err, c.Suggest("collectors"))
 	}
 	return err
 }

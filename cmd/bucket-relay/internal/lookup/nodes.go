@@ -55,7 +55,7 @@ func WithSiteHint(ctx context.Context, c *cli.Call, err error, subcommand string
 	list, _ := c.Node.Sites(ctx) // the error needs no hint
 	for _, s := range list.Sites {
 		if strings.EqualFold(s.Name, c.Args[0]) {
-			return fmt.Errorf("%w; for the site of that name, run 'bucket-relay sites %s %s'", err, subcommand, s.Name)
+			return fmt.Errorf("%w; for the site of that name, run %s", err, c.Suggest("sites", subcommand, s.Name))
 		}
 	}
 	return err

@@ -26,10 +26,11 @@ func QueueOwner(ctx context.Context, c *httpapi.Client, site string) string {
 func Queues(ctx context.Context, c *httpapi.Client, site, outbox string) (httpapi.QueueList, error) {
 	list, err := c.QueuesAt(site).Queues(ctx)
 	if errors.Is(err, httpapi.ErrNotFound) && site != "" {
-		return list, fmt.Errorf("the node knows no member or site %q that can list its queues; run the command on a member, where 'bucket-relay sites' lists the sites", site)
+		return list, fmt.Errorf("the node knows no member or site %q that can list its queues; run the command on a member, where %s lists the sites",
+			site, cli.Suggest("sites"))
 	}
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return list, errors.New("the node runs an older version that has no queues; use 'bucket-relay spools' to see its undelivered files")
+		return list, errors.New("the node runs an older version that has no queues; use " + cli.Suggest("spools") + " to see its undelivered files")
 	}
 	list.Queues = slices.DeleteFunc(list.Queues, func(q httpapi.Queue) bool { return outbox != "" && q.Spool != outbox })
 	return list, err
@@ -60,8 +61,8 @@ func FindQueue(ctx context.Context, c *httpapi.Client, site, outbox, name string
 	}
 	switch {
 	case len(found) == 0:
-		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; 'bucket-relay queue ls' lists the queues, and --node or --site selects another node",
-			name, QueueOwner(ctx, c, site))
+		return httpapi.Queue{}, fmt.Errorf("there is no queue %q with waiting files on %s; %s lists the queues, and --node or --site selects another node",
+			name, QueueOwner(ctx, c, site), cli.Suggest("queue", "ls"))
 	case len(found) > 1:
 		return httpapi.Queue{}, cli.Usage(fmt.Errorf("%d outboxes have a queue %s; select one, for example with --outbox %s",
 			len(found), console.Printable(httpapi.ShortName(found[0].Label())), console.Printable(found[0].Spool)))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -21,10 +22,11 @@ func WithID(name, id string, wide bool) string {
 }
 
 // WarnOfRemovedCollectors says what happens to the files for the result of CollectorsOfNode.
-func WarnOfRemovedCollectors(w io.Writer, lost []string) {
+func WarnOfRemovedCollectors(c *cli.Call, w io.Writer, lost []string) {
 	if len(lost) > 0 {
 		fmt.Fprintf(w, "warning: this removes %s; in mode all, in an ordered outbox or without another collector, the files that wait for a removed collector stay stuck at their senders\n"+
-			"to find them, run 'bucket-relay queue ls' on each member and 'bucket-relay sites --problems'; both show the next step\n", console.Printable(strings.Join(lost, ", ")))
+			"to find them, run %s on each member and %s; both show the next step\n",
+			console.Printable(strings.Join(lost, ", ")), cli.Suggest("queue", "ls"), c.Suggest("sites", "--problems"))
 	}
 }
 

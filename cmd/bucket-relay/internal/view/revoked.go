@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // PrintFateOfFiles says what happens to the files for and from a revoked device.
-func PrintFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) {
+func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) {
 	for _, inbox := range s.Inboxes {
 		fate := "new files wait at their senders until a new device takes over"
 		if inbox.FailsOver {
@@ -21,7 +22,8 @@ func PrintFateOfFiles(w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) 
 		fmt.Fprintf(w, "  %s: %s%s\n", httpapi.ShortName(httpapi.CollectorName(inbox.Cluster, s.Name)), waiting.describe(inbox.Collector), fate)
 	}
 	if len(s.Inboxes) == 0 {
-		fmt.Fprintf(w, "  %s has no inbox, so no new files wait for it; 'bucket-relay queue ls' lists any files for a former inbox\n", s.Name)
+		fmt.Fprintf(w, "  %s has no inbox, so no new files wait for it; %s lists any files for a former inbox\n",
+			s.Name, c.Suggest("queue", "ls"))
 	}
 	if s.Backlog > 0 {
 		fmt.Fprintf(w, "  the device cannot send the %s that its last report listed in its outboxes\n", console.Count(s.Backlog, "file", "files"))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -27,7 +28,7 @@ func SitesTable(sites []httpapi.Site) *console.Table {
 			backlog, oldestAge(s), dead, TokenCell(s), rights, siteStatusText(s))
 		AddRemedy(t, s.Remedy)
 		if len(s.Late) > 0 && s.Condition().OK() {
-			AddRemedy(t, "check the program that writes the file at the site; `bucket-relay status` shows the deadline")
+			AddRemedy(t, "check the program that writes the file at the site; "+cli.Suggest("status")+" shows the deadline")
 		}
 		AddRetained(t, s.Retained)
 	}
@@ -108,6 +109,6 @@ func DescribeSite(s httpapi.Site) string {
 func PrintSomeSites(w io.Writer, sites []httpapi.Site, omitted int) {
 	SitesTable(sites).Print(w)
 	if omitted > 0 {
-		fmt.Fprintf(w, "and %s; 'bucket-relay sites' lists all sites\n", console.Count(omitted, "more site", "more sites"))
+		fmt.Fprintf(w, "and %s; %s lists all sites\n", console.Count(omitted, "more site", "more sites"), cli.Suggest("sites"))
 	}
 }

@@ -100,11 +100,11 @@ created, no member can be downgraded to a version without that support.`,
 
 // explainToken prints how to use a new token. It omits the token's text, to keep it out of logs.
 func explainToken(ctx context.Context, c *cli.Call, t httpapi.Token) {
-	fmt.Fprintf(c.Stderr, "token %s, %s, until %s; to revoke it, run 'bucket-relay token revoke %s'\n",
-		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), t.ID)
+	fmt.Fprintf(c.Stderr, "token %s, %s, until %s; to revoke it, run %s\n",
+		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), c.Suggest("token", "revoke", t.ID))
 	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, keyring.ScopeCollect) })
 	if target := curlTarget(ctx, c, t.Scopes); target != "" {
-		ca, cacertFlag := "  bucket-relay key ca > ca.pem\n", "--cacert ca.pem "
+		ca, cacertFlag := "  "+c.CommandLine("key", "ca")+" > ca.pem\n", "--cacert ca.pem "
 		if showsOwnCertificate(ctx, c.Node, target) {
 			ca, cacertFlag = "", ""
 		}
@@ -278,7 +278,8 @@ rotate the network key.`,
 func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 	all, err := c.Node.Tokens(ctx)
 	if err != nil {
-		fmt.Fprintf(c.Stderr, "cannot list the collectors that are registered with this token (%v); see 'bucket-relay token ls'\n", cli.Explain(err))
+		fmt.Fprintf(c.Stderr, "cannot list the collectors that are registered with this token (%v); see %s\n",
+			cli.Explain(err), c.Suggest("token", "ls"))
 		return
 	}
 	i := slices.IndexFunc(all.Tokens, func(t httpapi.Token) bool { return t.ID == c.Args[0] })
@@ -288,7 +289,7 @@ func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 	fmt.Fprintln(c.Stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
 	known := lookup.LoadCollectors(ctx, c.Node)
 	for _, id := range all.Tokens[i].Collectors {
-		fmt.Fprintln(c.Stderr, "  bucket-relay collectors rm "+console.Printable(known.Argument(id)))
+		fmt.Fprintln(c.Stderr, "  "+c.CommandLine("collectors", "rm", known.Argument(id)))
 	}
 }
 

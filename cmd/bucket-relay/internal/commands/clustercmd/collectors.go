@@ -187,7 +187,7 @@ output reports this, and the JSON output has the field handed_over_to.
 		successor, err := removeCollector(ctx, c, id, known.Label(id))
 		switch {
 		case err != nil:
-			return lookup.WithCollectorHint(err)
+			return lookup.WithCollectorHint(c, err)
 		case successor == "":
 			return c.DoneWith("removed", id, known.Label(id), "collector %s is removed")
 		case c.JSON:
@@ -211,7 +211,8 @@ func removeCollector(ctx context.Context, c *cli.Call, id, label string) (succes
 	}
 	after, err := c.Node.ClustersConsistent(ctx)
 	if err != nil {
-		fmt.Fprintf(c.Stderr, "cannot determine whether collector %s passed to another node (%v); check 'bucket-relay collectors' before you repeat this command\n", label, err)
+		fmt.Fprintf(c.Stderr, "cannot determine whether collector %s passed to another node (%v); check %s before you repeat this command\n",
+			label, err, c.Suggest("collectors"))
 		return "", nil
 	}
 	if _, now := findCollector(after, id); now != owner {
@@ -264,7 +265,7 @@ run the command with --undo.
 			return err
 		}
 		if err := change(ctx, id); err != nil {
-			return lookup.WithCollectorHint(err)
+			return lookup.WithCollectorHint(c, err)
 		}
 		return c.DoneWith(key, id, known.Label(id), sentence)
 	})

@@ -180,7 +180,7 @@ func explainOlderNode(err error) error {
 func warnOfUnknownCluster(ctx context.Context, c *cli.Call, name string) {
 	table, err := c.Node.Clusters(ctx, 0, 0)
 	if _, known := table.Clusters[name]; err == nil && !known {
-		fmt.Fprintf(c.Stderr, "the node knows no cluster named %s; 'bucket-relay clusters' lists the names\n", console.Printable(name))
+		fmt.Fprintf(c.Stderr, "the node knows no cluster named %s; %s lists the names\n", console.Printable(name), c.Suggest("clusters"))
 	}
 }
 
@@ -188,7 +188,7 @@ func warnOfUnknownCluster(ctx context.Context, c *cli.Call, name string) {
 func warnOfUnknownReceiver(ctx context.Context, c *cli.Call, to string) {
 	known := lookup.LoadCollectors(ctx, c.Node)
 	if queue, err := known.FindQueue(to, known.Queues); queue == "" && err == nil && len(known.Queues) > 0 && !spool.HasWildcards(to) {
-		fmt.Fprintf(c.Stderr, "no registered collector has the name or node %s; 'bucket-relay collectors' lists the names\n", console.Printable(to))
+		fmt.Fprintf(c.Stderr, "no registered collector has the name or node %s; %s lists the names\n", console.Printable(to), c.Suggest("collectors"))
 	}
 }
 

@@ -51,7 +51,7 @@ collector leaves, so these files may be processed twice.`,
 		}
 		// A node of a static network rejects the request anyway, with a more useful error.
 		if !*force && status.Role != httpapi.RoleStatic {
-			if err := assess.RequireEmptyOutboxes(ctx, c.Node); err != nil {
+			if err := assess.RequireEmptyOutboxes(ctx, c.Node, c.Suggest("spools", "--watch")); err != nil {
 				return err
 			}
 		}

@@ -130,7 +130,7 @@ that has been unreachable for 72 hours is removed automatically.`,
 		if err := c.Node.RemoveMember(ctx, c.Args[0]); err != nil {
 			return lookup.WithSiteHint(ctx, c, err, "rm")
 		}
-		view.WarnOfRemovedCollectors(c.Stderr, lost)
+		view.WarnOfRemovedCollectors(c, c.Stderr, lost)
 		return c.Done("removed", c.Args[0], "node %s is removed")
 	})
 }

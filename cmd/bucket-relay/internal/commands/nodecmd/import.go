@@ -1,6 +1,7 @@
 package nodecmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/importer"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 )
 
@@ -57,7 +59,8 @@ reject the configuration until you replace the placeholder.`,
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		if result.Placeholders > 0 {
-			return fmt.Errorf("%s to be written by hand; 'bucket-relay check' shows where", console.Count(result.Placeholders, "value has", "values have"))
+			return fmt.Errorf("%s to be written by hand; %s shows where",
+				console.Count(result.Placeholders, "value has", "values have"), cli.Suggest("check", "--config", cmp.Or(*out, "FILE")))
 		}
 		return nil
 	}

@@ -90,14 +90,14 @@ func nodeFlag(cmd *cobra.Command) *string {
 	return node
 }
 
-// repeatNodeFlag returns the call's --node or --site, to be appended to a command that a message suggests.
-func repeatNodeFlag(c *cli.Call) string {
-	for _, name := range []string{"node", "site"} {
+// suggestForNode is c.Suggest for a command that must select the same node and outbox as the call.
+func suggestForNode(c *cli.Call, args ...string) string {
+	for _, name := range []string{"node", "site", "outbox"} {
 		if flag := c.Cmd.Flag(name); flag.Changed {
-			return " --" + name + " " + console.Printable(flag.Value.String())
+			args = append(args, "--"+name, flag.Value.String())
 		}
 	}
-	return ""
+	return c.Suggest(args...)
 }
 
 func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {

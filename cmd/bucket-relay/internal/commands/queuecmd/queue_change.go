@@ -137,7 +137,7 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 		return lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label()))
 	}
 	what := q.describe(ctx, c, queue, found, known.QueueLabel(change.To))
-	q.warn(c.Stderr, queue, found)
+	q.warn(c, queue, found)
 	if dryRun {
 		return cli.Show(c, found, nil, func(w io.Writer, found httpapi.QueueChanged) {
 			fmt.Fprintf(w, "this would %s\n", what)
@@ -186,7 +186,8 @@ func (q *queueChange) describe(ctx context.Context, c *cli.Call, queue httpapi.Q
 }
 
 // warn prints the consequences that the dry run has found.
-func (q *queueChange) warn(w io.Writer, queue httpapi.Queue, found httpapi.QueueChanged) {
+func (q *queueChange) warn(c *cli.Call, queue httpapi.Queue, found httpapi.QueueChanged) {
+	w := c.Stderr
 	if found.Delivered > 0 {
 		fmt.Fprintf(w, "warning: this includes %s that the collector has received and is not known to have processed; %s\n",
 			console.Count(found.Delivered, "file", "files"), q.ifDelivered)
@@ -202,7 +203,7 @@ func (q *queueChange) warn(w io.Writer, queue httpapi.Queue, found httpapi.Queue
 		}
 	}
 	if !q.confirmed && found.Files > 0 {
-		fmt.Fprintln(w, "if another collector needs these files, use 'bucket-relay queue move' with --to instead")
+		fmt.Fprintf(w, "if another collector needs these files, use %s with --to instead\n", suggestForNode(c, "queue", "move", c.Args[0]))
 	}
 }
 

@@ -48,11 +48,11 @@ collector's id or the cluster alone is enough if it matches only one queue.`,
 			skip.Name = c.Args[1]
 		}
 		skipped, err := c.Node.At(*node).SkipInQueue(ctx, skip)
-		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label())), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(w, s, queue, repeatNodeFlag(c), *dryRun) })
+		return cli.Show(c, skipped, lookup.WithLabel(err, queue.Queue, httpapi.ShortName(queue.Label())), func(w io.Writer, s httpapi.QueueSkipped) { printSkipped(c, w, s, queue, *dryRun) })
 	})
 }
 
-func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, at string, dryRun bool) {
+func printSkipped(c *cli.Call, w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, dryRun bool) {
 	file := fmt.Sprintf("%s in queue %s", console.Printable(s.Name), console.Printable(httpapi.ShortName(queue.Label())))
 	if s.Reason != "" {
 		file += "; its last error: " + console.Printable(s.Reason)
@@ -61,5 +61,5 @@ func printSkipped(w io.Writer, s httpapi.QueueSkipped, queue httpapi.Queue, at s
 		fmt.Fprintf(w, "this would skip %s\n", file)
 		return
 	}
-	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see 'bucket-relay dead ls%s'\n", file, at)
+	fmt.Fprintf(w, "skipped %s\nit is now a dead letter; see %s\n", file, suggestForNode(c, "dead", "ls"))
 }

@@ -106,8 +106,8 @@ func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
 	for _, scope := range f.scopes() {
 		verb, cluster, _ := strings.Cut(scope, ":")
 		if !slices.Contains(token.Scopes, scope) && !slices.Contains(token.Scopes, verb+":*") {
-			return cli.Usage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with 'bucket-relay invite %s --%[2]s %[4]s --replace'",
-				strings.Join(token.Scopes, " "), verb, inv.Name, shellWord(cluster)))
+			return cli.Usage(fmt.Errorf("the invitation permits only %s; correct --%s, or create another invitation with `sudo bucket-relay invite %s --%[2]s %[4]s --replace` on a member",
+				strings.Join(token.Scopes, " "), verb, inv.Name, config.ShellWord(cluster)))
 		}
 	}
 	return nil
@@ -195,16 +195,16 @@ func noteUnreadableFiles(w io.Writer, p setup.Plan) {
 			continue
 		}
 		if info, err := os.Stat(s.Path); err == nil && info.Mode()&fs.ModeSticky != 0 {
-			fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", s.Path, shellWord(s.Path))
+			fmt.Fprintf(w, "warning: the sticky bit keeps the node from taking files out of %s; run: sudo chmod -t %s\n", s.Path, config.ShellWord(s.Path))
 		}
 		what := "a private file (mode 0600)"
 		if p.Subdirectories {
 			what += ", or a directory that is copied or moved in,"
 		}
 		fmt.Fprintf(w, "note: %s waits in %s until you run: sudo bucket-relay grant %s %s\n",
-			what, s.Path, shellWord(p.Owner.Name), shellWord(s.Path))
+			what, s.Path, config.ShellWord(p.Owner.Name), config.ShellWord(s.Path))
 		if owner.UID != 0 {
-			fmt.Fprintf(w, "note: to avoid that, run the node as the directory's owner with --user %s --start\n", shellWord(owner.Name))
+			fmt.Fprintf(w, "note: to avoid that, run the node as the directory's owner with --user %s --start\n", config.ShellWord(owner.Name))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // NewGrant returns the command grant.
@@ -47,7 +48,7 @@ sends a file that was unreadable after its next scan, by default within 10 s.`,
 		grants, err := setup.Share(user, dirs...)
 		switch {
 		case errors.Is(err, fs.ErrPermission):
-			return fmt.Errorf("%w; nothing was changed\nRun the command with sudo", err)
+			return fmt.Errorf("%w; nothing was changed\nRun the command with sudo:\n  %s", err, grantCommand(user.Name, dirs...))
 		case errors.Is(err, errors.ErrUnsupported):
 			return fmt.Errorf("%w; nothing was changed\nThe file system has no POSIX ACLs. Run the node as the user who works in the directory", err)
 		}
@@ -58,6 +59,15 @@ sends a file that was unreadable after its next scan, by default within 10 s.`,
 			}
 		})
 	})
+}
+
+// grantCommand returns the command line that gives a user access to directories.
+func grantCommand(user string, dirs ...string) string {
+	command := "sudo bucket-relay grant " + config.ShellWord(user)
+	for _, dir := range dirs {
+		command += " " + config.ShellWord(dir)
+	}
+	return command
 }
 
 // granted is the JSON output of grant.

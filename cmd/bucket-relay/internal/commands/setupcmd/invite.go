@@ -171,7 +171,8 @@ func describeNetwork(ctx context.Context, c *cli.Call, inv *setup.Invitation) ([
 	alive := slices.DeleteFunc(all.Members, func(m httpapi.Member) bool { return m.State != "alive" || m.Raft == "" })
 	switch {
 	case len(alive) == 0 || inv.NetworkID == "":
-		return nil, fmt.Errorf("node %s has no network yet (%s); try again when 'bucket-relay status' reports that it is ready", status.Name, status.Reason)
+		return nil, fmt.Errorf("node %s has no network yet (%s); try again when %s reports that it is ready",
+			status.Name, status.Reason, c.Suggest("status"))
 	case slices.ContainsFunc(alive, func(m httpapi.Member) bool { return m.Name == inv.Name }):
 		return nil, fmt.Errorf("a running member is already named %s; choose another name, or stop that member to replace it", inv.Name)
 	}
@@ -201,8 +202,9 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 		return err
 	}
 	inv.Token = token.Text
-	describeInvitation(c.Stderr, inv, req, token)
-	fmt.Fprintf(c.Stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run 'bucket-relay token revoke %s'\n", token.ID)
+	describeInvitation(c, c.Stderr, inv, req, token)
+	fmt.Fprintf(c.Stderr, "keep it secret, and pass it to 'sudo bucket-relay join' at the site; to cancel it, run %s\n",
+		c.Suggest("token", "revoke", token.ID))
 	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, token.ID, token.Expires, nil}, nil, printInvited)
 }
 
@@ -215,12 +217,13 @@ func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Mem
 	}
 }
 
-func describeInvitation(w io.Writer, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
+func describeInvitation(c *cli.Call, w io.Writer, inv setup.Invitation, req httpapi.TokenRequest, token httpapi.Token) {
 	validity := "until " + token.Expires.Local().Format(view.ExpiryLayout)
 	if token.Renews {
 		validity = "with a token that renews itself"
 	} else if req.Renew {
-		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run 'bucket-relay sites set %s --renew'\n", inv.Name)
+		fmt.Fprintf(w, "note: a member is too old to renew tokens; after its upgrade, run %s\n",
+			c.Suggest("sites", "set", inv.Name, "--renew"))
 	}
 	fmt.Fprintf(w, "invitation for the site %s: %s, through %s, %s\n", inv.Name, describeScopes(token.Scopes, inv.Options), strings.Join(inv.Servers, " and "), validity)
 }
@@ -230,14 +233,15 @@ func describeInvitation(w io.Writer, inv setup.Invitation, req httpapi.TokenRequ
 func noteUsedName(ctx context.Context, c *cli.Call, name string) {
 	sites, _ := c.Node.Sites(ctx)
 	if i := slices.IndexFunc(sites.Sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
-		fmt.Fprintf(c.Stderr, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run 'bucket-relay invite %[1]s --replace' instead\n", sites.Sites[i].Name)
+		fmt.Fprintf(c.Stderr, "note: a site named %s exists, and this invitation does not revoke its token; to replace its device, run %s instead\n",
+			sites.Sites[i].Name, c.Suggest("invite", sites.Sites[i].Name, "--replace"))
 		return
 	}
 	all, _ := c.Node.Tokens(ctx)
 	for _, t := range all.Tokens {
 		if strings.EqualFold(t.Site, name) && !t.Revoked && time.Now().Before(t.Expires) {
-			fmt.Fprintf(c.Stderr, "warning: the invitation for %s of %s is still valid, and two devices with one name mix their files; to cancel it, run 'bucket-relay token revoke %s'\n",
-				t.Site, t.Made.Local().Format(view.ExpiryLayout), t.ID)
+			fmt.Fprintf(c.Stderr, "warning: the invitation for %s of %s is still valid, and two devices with one name mix their files; to cancel it, run %s\n",
+				t.Site, t.Made.Local().Format(view.ExpiryLayout), c.Suggest("token", "revoke", t.ID))
 		}
 	}
 }

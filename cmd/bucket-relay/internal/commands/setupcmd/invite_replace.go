@@ -62,7 +62,7 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	if req.DryRun {
 		return cli.Show(c, newReplacementPreview(result), nil, func(w io.Writer, p replacementPreview) {
 			p.print(w)
-			view.PrintFateOfFiles(w, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
+			view.PrintFateOfFiles(c, w, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
 		})
 	}
 	if result.Token == nil {
@@ -72,16 +72,17 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	inv.Options = result.Request.Options
 	inv.Send, inv.Collect = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend)), setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeCollect))
 	chooseSiteServers(c, &inv, members)
-	describeInvitation(c.Stderr, inv, result.Request, *result.Token)
+	describeInvitation(c, c.Stderr, inv, result.Request, *result.Token)
 	if len(result.Old.Tokens) > 0 {
 		fmt.Fprintf(c.Stderr, "the old device is locked out: the network rejects its %s, and closes its tunnels\n", view.DescribeTokens(result.Old.Tokens))
 	}
-	view.PrintFateOfFiles(c.Stderr, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
+	view.PrintFateOfFiles(c, c.Stderr, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
 	if len(inv.Collect) > 0 {
 		fmt.Fprintln(c.Stderr, "note: the network does not record a site's own directories; if the old device had any, repeat them, as in --collect CLUSTER=DIRECTORY")
 	}
 	if result.Token.Site == "" {
-		fmt.Fprintf(c.Stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run 'bucket-relay token revoke %s'\n", result.Token.ID)
+		fmt.Fprintf(c.Stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run %s\n",
+			c.Suggest("token", "revoke", result.Token.ID))
 	}
 	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
 	return cli.Show(c, invited{inv.Text(), inv.Name, inv.Servers, result.Token.ID, result.Token.Expires, &result.Old}, nil, printInvited)
@@ -95,5 +96,5 @@ func explainReplacement(ctx context.Context, c *cli.Call, name string, err error
 	if _, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: []string{name}, DryRun: true}); errors.Is(err, httpapi.ErrMethod) {
 		return fmt.Errorf("the member at %s runs an older version that cannot replace sites; upgrade the members first", c.Node.Addr())
 	}
-	return fmt.Errorf("the network has no site %q; 'bucket-relay sites' lists the sites; to invite a new site, omit --replace", name)
+	return fmt.Errorf("the network has no site %q; %s lists the sites; to invite a new site, omit --replace", name, c.Suggest("sites"))
 }

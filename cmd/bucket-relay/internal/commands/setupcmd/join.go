@@ -180,7 +180,7 @@ func readInvitation(ctx context.Context, c *cli.Call) (setup.Invitation, error) 
 	}
 	text, err := readAtMost(ctx, in, setup.MaxBytes)
 	if err == nil && strings.TrimSpace(text) == "" {
-		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with 'bucket-relay invite' on a member", source)
+		return setup.Invitation{}, fmt.Errorf("%s is empty; create an invitation with 'sudo bucket-relay invite' on a member", source)
 	}
 	var inv setup.Invitation
 	if err == nil {

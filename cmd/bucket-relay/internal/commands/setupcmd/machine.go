@@ -121,9 +121,9 @@ func explainSetup(err error, p setup.Plan) error {
 	sharing, notShared := errors.AsType[*setup.ShareError](err)
 	switch {
 	case notShared && sharing.Owner.UID != 0 && sharing.Owner.UID != p.Owner.UID:
-		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, shellWord(sharing.Owner.Name))
+		return fmt.Errorf("%w; nothing was changed\nRun the node as the directory's owner, which needs no ACL: repeat the command with --user %s", err, config.ShellWord(sharing.Owner.Name))
 	case notShared:
-		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, shellWord(p.Owner.Name), shellWord(sharing.Dir))
+		return fmt.Errorf("%w; nothing was changed\nRun 'sudo chown %s %s', and repeat the command", err, config.ShellWord(p.Owner.Name), config.ShellWord(sharing.Dir))
 	case errors.Is(err, setup.ErrExists) && p.IsMember():
 		return fmt.Errorf("%w; nothing was changed\nUse --force to replace the configuration and the network key, and keep backups", err)
 	case errors.Is(err, setup.ErrExists):
@@ -197,9 +197,9 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 
 // explainOtherUser returns the error for a node that has run as another user.
 func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
-	command, first := "sudo chown -R "+shellWord(p.Owner.Name+":"), "Stop the node, run"
+	command, first := "sudo chown -R "+config.ShellWord(p.Owner.Name+":"), "Stop the node, run"
 	for _, path := range paths {
-		command += " " + shellWord(path)
+		command += " " + config.ShellWord(path)
 	}
 	if m.useSystemd {
 		command, first = "sudo systemctl stop bucket-relay && "+command, "Run"

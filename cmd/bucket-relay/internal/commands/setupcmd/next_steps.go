@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // accessSteps returns the command that gives a user access to the directories that belong to the node or to root.
@@ -16,20 +16,18 @@ func accessSteps(p setup.Plan) []nextStep {
 	var dirs []string
 	for _, s := range slices.Concat(p.Outboxes(), p.Inboxes()) {
 		if uid := setup.OwnerOf(s.Path).UID; p.Owner != nil && (uid == 0 || uid == p.Owner.UID && p.Owner.Name == setup.ServiceUser) {
-			dirs = append(dirs, shellWord(s.Path))
+			dirs = append(dirs, s.Path)
 		}
 	}
 	if len(dirs) == 0 {
 		return nil
 	}
-	for _, dir := range p.ManagedParents() { // the directories of later clusters inherit the access
-		dirs = append(dirs, shellWord(dir))
-	}
-	user := os.Getenv("SUDO_USER")
+	dirs = append(dirs, p.ManagedParents()...) // the directories of later clusters inherit the access
+	user, purpose := os.Getenv("SUDO_USER"), "Let a user add, read and remove files"
 	if user == "" || user == "root" {
-		user = "USER"
+		user, purpose = "USER", purpose+" (replace USER with the login name)"
 	}
-	return []nextStep{{"Let a user add, read and remove files", "sudo bucket-relay grant " + shellWord(user) + " " + strings.Join(dirs, " ")}}
+	return []nextStep{{purpose, grantCommand(user, dirs...)}}
 }
 
 // nextStep is a command that the operator should run next.
@@ -41,14 +39,14 @@ type nextStep struct {
 // nextSteps returns the commands that remain. s is nil unless the node has been started.
 func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 	sudo, kill, address := "", "kill ", ""
-	if p.Owner != nil {
+	if p.Owner != nil || config.StartedBySudo() {
 		sudo, kill = "sudo ", "sudo kill "
 	}
 	if p.IsMember() && p.DataDir != "" {
-		sudo += "BUCKET_RELAY_DATA_DIR=" + shellWord(p.DataDir) + " "
+		sudo += "BUCKET_RELAY_DATA_DIR=" + config.ShellWord(p.DataDir) + " "
 	}
 	if p.HTTP = r.Config.HTTP; p.LocalAddress() != cli.DefaultAddr { // a renewal has no flag for it
-		address = " --addr " + shellWord(p.LocalAddress())
+		address = " --addr " + config.ShellWord(p.LocalAddress())
 	}
 	if p.Existing == setup.Renew {
 		return []nextStep{{"Make the running node use the new token", sudo + "bucket-relay reload" + address}}
@@ -68,7 +66,7 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) []nextStep {
 		return steps
 	}
 	if len(p.Collect) > 0 {
-		invite := sudo + "bucket-relay invite NAME --send " + shellWord(p.Collect[0])
+		invite := sudo + "bucket-relay invite NAME --send " + config.ShellWord(p.Collect[0])
 		if p.Subdirectories {
 			invite += " --subdirectories"
 		}
@@ -90,28 +88,22 @@ func startCommand(p setup.Plan, r setup.Result) string {
 
 // processCommand returns the command that runs the node without systemd.
 func processCommand(p setup.Plan, r setup.Result) string {
-	command := "bucket-relay start --config " + shellWord(p.ConfigFile)
+	command := "bucket-relay start --config " + config.ShellWord(p.ConfigFile)
+	if p.Owner == nil && config.StartedBySudo() {
+		return "sudo " + command
+	}
 	if p.Owner == nil {
 		return command
 	}
 	if p.DataDir == "" { // the default depends on the user
-		command += " --data-dir " + shellWord(p.ProcessDataDir(r))
+		command += " --data-dir " + config.ShellWord(p.ProcessDataDir(r))
 	}
-	return "sudo -u " + shellWord(p.Owner.Name) + " " + command
+	return "sudo -u " + config.ShellWord(p.Owner.Name) + " " + command
 }
 
 func configArgument(p setup.Plan) string {
 	if p.ConfigFile == setup.ServiceConfig {
 		return ""
 	}
-	return " --config " + shellWord(p.ConfigFile)
-}
-
-// shellWord quotes a word for a POSIX shell if that is necessary.
-func shellWord(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./:-"
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return " --config " + config.ShellWord(p.ConfigFile)
 }

@@ -47,7 +47,7 @@ func verifyServers(ctx context.Context, c *cli.Call, p setup.Plan) ([]string, er
 		if p.IsMember() {
 			invite = "--member"
 		}
-		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'bucket-relay invite %s %s'", list, p.Name, invite)
+		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s\nCreate a new invitation with 'sudo bucket-relay invite %s %s' on a member", list, p.Name, invite)
 	case len(failures) == len(p.Servers):
 		return nil, fmt.Errorf("no server could be verified; nothing was changed\n  %s\n%s", list, verifyHint)
 	}

@@ -235,7 +235,7 @@ func resultText(r each.Result) string {
 		}
 		return text + fmt.Sprintf("%s; retrying in %s", console.Printable(r.Why), console.Age(console.Seconds(r.NextS)))
 	case each.DeadLettered:
-		return text + console.Printable(r.Why) + "; the file is now a dead letter, see 'bucket-relay dead ls'"
+		return text + console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}

@@ -63,12 +63,12 @@ a collector misses the files that are sent before it has registered again.`,
 		}
 		if err == nil && snap != nil && result.Replaces == "" { // a restore would undo all later changes
 			return fmt.Errorf("this member already belongs to the network of %s, so nothing was changed; "+
-				"omit --snapshot to adopt further sites, or run `bucket-relay snapshot restore` to return to the snapshot's state", *file)
+				"omit --snapshot to adopt further sites, or run %s to return to the snapshot's state", *file, c.Suggest("snapshot", "restore", *file))
 		}
 		if err == nil && *yes {
 			result, err = restore.AdoptSites(ctx, c.Node, restore.WithoutRevoked(req, result, saved), snap)
 		}
-		if err := cli.Show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(w, result, saved) }); err != nil {
+		if err := cli.Show(c, result, err, func(w io.Writer, result httpapi.AdoptedSites) { printAdoption(c, w, result, saved) }); err != nil {
 			return err
 		}
 		if !*yes && (result.Replaces != "" || len(result.Sites) > 0) {
@@ -79,7 +79,7 @@ a collector misses the files that are sent before it has registered again.`,
 }
 
 // printAdoption prints the result. saved is zero without a snapshot.
-func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
+func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
 	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "SCOPES", "ACTION")
 	for _, s := range result.Sites {
 		action := "adopt"
@@ -108,6 +108,6 @@ func printAdoption(w io.Writer, result httpapi.AdoptedSites, saved node.Snapshot
 		fmt.Fprintln(w, "repeat each 'sites revoke', 'invite --replace' and 'sites set' that is newer than the snapshot")
 	default:
 		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
-		fmt.Fprintln(w, "a site's collector misses the files that are sent before 'bucket-relay collectors' lists it")
+		fmt.Fprintln(w, "a site's collector misses the files that are sent before "+c.Suggest("collectors")+" lists it")
 	}
 }

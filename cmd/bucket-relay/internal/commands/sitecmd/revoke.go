@@ -43,7 +43,8 @@ back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		result, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: c.Args, DryRun: true})
 		if errors.Is(err, httpapi.ErrMethod) { // it takes "revoke" for the name of a site
-			return fmt.Errorf("the member at %s runs an older version that cannot revoke a site by its name; run 'bucket-relay token revoke' with the id from 'bucket-relay token ls'", c.Node.Addr())
+			return fmt.Errorf("the member at %s runs an older version that cannot revoke a site by its name; run %s with the id from %s",
+				c.Node.Addr(), c.Suggest("token", "revoke"), c.Suggest("token", "ls"))
 		}
 		if err != nil {
 			return err
@@ -63,12 +64,12 @@ back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 			}
 		}
 		return cli.Show(c, result, nil, func(w io.Writer, result httpapi.RevokedSites) {
-			printRevokedSites(w, result, func() view.WaitingFiles { return view.CountWaiting(ctx, c.Node, result.Sites) })
+			printRevokedSites(c, w, result, func() view.WaitingFiles { return view.CountWaiting(ctx, c.Node, result.Sites) })
 		})
 	})
 }
 
-func printRevokedSites(w io.Writer, result httpapi.RevokedSites, count func() view.WaitingFiles) {
+func printRevokedSites(c *cli.Call, w io.Writer, result httpapi.RevokedSites, count func() view.WaitingFiles) {
 	var waiting view.WaitingFiles
 	for i, s := range result.Sites {
 		switch tokens := view.DescribeTokens(s.Tokens); {
@@ -82,13 +83,13 @@ func printRevokedSites(w io.Writer, result httpapi.RevokedSites, count func() vi
 		if i == 0 {
 			waiting = count() // after the first line, because an unreachable member delays it
 		}
-		view.PrintFateOfFiles(w, s, waiting)
+		view.PrintFateOfFiles(c, w, s, waiting)
 	}
 	name := "SITE"
 	if len(result.Sites) == 1 {
 		name = result.Sites[0].Name
 	}
 	if !result.DryRun {
-		fmt.Fprintf(w, "to put a device in its place, run 'bucket-relay invite %s --replace'\n", name)
+		fmt.Fprintf(w, "to put a device in its place, run %s\n", c.Suggest("invite", name, "--replace"))
 	}
 }

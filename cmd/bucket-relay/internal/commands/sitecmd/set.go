@@ -72,7 +72,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 				return err
 			}
 		}
-		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(w, r, sites.Sites) }); err != nil {
+		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(c, w, r, sites.Sites) }); err != nil {
 			return err
 		}
 		if skipped := countSkipped(result); skipped > 0 {
@@ -246,7 +246,7 @@ func countSkipped(r httpapi.SitesChanged) (n int) {
 }
 
 // printSitesChanged prints one line per site, and then each note once with the sites that it applies to.
-func printSitesChanged(w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site) {
+func printSitesChanged(c *cli.Call, w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site) {
 	byName := map[string]httpapi.Site{}
 	for _, s := range sites {
 		byName[s.Name] = s
@@ -262,7 +262,7 @@ func printSitesChanged(w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site
 		default:
 			changed++
 			t.Add(s.Name, describeRightsChange(s.Before, s.After))
-			for _, note := range changeNotes(s, byName[s.Name]) {
+			for _, note := range changeNotes(c, s, byName[s.Name]) {
 				notes.add(note, s.Name)
 			}
 		}
@@ -272,12 +272,12 @@ func printSitesChanged(w io.Writer, r httpapi.SitesChanged, sites []httpapi.Site
 	if count := console.Count(changed, "site", "sites"); r.DryRun {
 		fmt.Fprintf(w, "would change %s; nothing was changed\n", count)
 	} else if changed > 0 {
-		fmt.Fprintf(w, "changed %s; 'bucket-relay sites' shows which have not caught up\n", count)
+		fmt.Fprintf(w, "changed %s; %s shows which have not caught up\n", count, c.Suggest("sites"))
 	}
 }
 
 // changeNotes returns what else the operator must know about a changed site. site is zero if it has not joined yet.
-func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
+func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 	gains := len(added(s.Before.Send, s.After.Send))+len(added(s.Before.Collect, s.After.Collect)) > 0
 	switch {
 	case site.NodeID == "":
@@ -294,13 +294,13 @@ func changeNotes(s httpapi.SiteChanged, site httpapi.Site) (notes []string) {
 		notes = append(notes, "silent, and catches up at its next contact")
 	}
 	if len(added(s.Before.Collect, s.After.Collect)) > 0 {
-		notes = append(notes, "a new inbox can miss the files that are sent before 'bucket-relay collectors' lists it")
+		notes = append(notes, "a new inbox can miss the files that are sent before "+c.Suggest("collectors")+" lists it")
 	}
 	if len(added(s.After.Send, s.Before.Send)) > 0 {
 		notes = append(notes, "files that are not sent yet stay in the site's outbox")
 	}
 	if len(s.RemovedCollectors) > 0 {
-		notes = append(notes, "received files stay in the site's inbox; files that still wait for it keep their senders stuck until you add the right again or run 'bucket-relay queue drop'")
+		notes = append(notes, "received files stay in the site's inbox; files that still wait for it keep their senders stuck until you add the right again or drop them; "+cli.Suggest("queue", "ls")+" on a sender shows how")
 	}
 	return notes
 }

@@ -111,14 +111,14 @@ first. The files that are queued for the site's collectors are not lost; see
 		if err != nil {
 			return err
 		}
-		view.WarnOfRemovedCollectors(c.Stderr, lost)
-		return c.Done("removed", name, "site %s is removed"+revokeHint(before.Sites, name))
+		view.WarnOfRemovedCollectors(c, c.Stderr, lost)
+		return c.Done("removed", name, "site %s is removed"+revokeHint(c, before.Sites, name))
 	})
 }
 
 // revokeHint says how to revoke the token of a removed site, unless the token is no longer valid or another
 // site uses it.
-func revokeHint(sites []httpapi.Site, name string) string {
+func revokeHint(c *cli.Call, sites []httpapi.Site, name string) string {
 	i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return s.NodeID == name || strings.EqualFold(s.Name, name) })
 	if i < 0 || sites[i].Revoked || sites[i].TokenExpires == nil || time.Until(*sites[i].TokenExpires) <= 0 {
 		return ""
@@ -127,7 +127,7 @@ func revokeHint(sites []httpapi.Site, name string) string {
 		return "; other sites use its token, so the site could still connect"
 	}
 	if sites[i].Rights != nil && sites[i].Verified { // the network still knows the name
-		return fmt.Sprintf("; to lock it out, run 'bucket-relay sites revoke %s'", sites[i].Name)
+		return fmt.Sprintf("; to lock it out, run %s", c.Suggest("sites", "revoke", sites[i].Name))
 	}
-	return fmt.Sprintf("; unless you have done so, revoke its token with 'bucket-relay token revoke %s'", sites[i].Token)
+	return fmt.Sprintf("; unless you have done so, revoke its token with %s", c.Suggest("token", "revoke", sites[i].Token))
 }

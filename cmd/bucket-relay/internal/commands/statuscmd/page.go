@@ -17,6 +17,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // pageLink is the result of the command page.
@@ -87,22 +88,33 @@ authority, or give the node a certificate of your own with the setting https.`,
 		result.URL = to.String()
 		return cli.Show(c, result, nil, func(w io.Writer, result pageLink) {
 			fmt.Fprintln(w, result.URL)
-			explainLink(c.Stderr, to, valid)
+			explainLink(c, to, valid)
 		})
 	})
 }
 
 // explainLink says how to use a link. valid is 0 if the page needs no login.
-func explainLink(w io.Writer, link *url.URL, valid time.Duration) {
+func explainLink(c *cli.Call, link *url.URL, valid time.Duration) {
+	w := c.Stderr
 	if valid > 0 {
 		fmt.Fprintf(w, "\nOpen this link within %.0f minutes. It works once, and logs in anyone who opens it.\n", valid.Minutes())
-		fmt.Fprint(w, `The browser warns about the certificate unless it trusts the network's own
+		fmt.Fprintf(w, `The browser warns about the certificate unless it trusts the network's own
 authority. The connection is encrypted, but the browser cannot verify the node.
 Continue only on a network that you trust. To avoid the warning, import the output
-of 'bucket-relay key ca' into the browser, or set https in the node's configuration.
-`)
+of %s into the browser, or set https in the node's configuration.
+`, c.Suggest("key", "ca"))
 	}
 	if ip, err := netip.ParseAddr(link.Hostname()); err == nil && ip.IsLoopback() && link.Port() != "" {
-		fmt.Fprintf(w, "If the browser is on another machine, first run this there:\n  ssh -L %s:%[1]s THIS-MACHINE\n", link.Host)
+		fmt.Fprintf(w, "If the browser is on another machine, first run this there:\n  ssh -L %s %s\n",
+			config.ShellWord(link.Host+":"+link.Host), config.ShellWord(sshDestination()))
 	}
+}
+
+// sshDestination returns the operator's login on this machine.
+func sshDestination() string {
+	host, err := os.Hostname()
+	if err != nil {
+		return "THIS-MACHINE"
+	}
+	return strings.TrimPrefix(cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"))+"@"+host, "@")
 }
