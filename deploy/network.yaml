@@ -50,7 +50,7 @@ uploaders:
 
 # In mode one, each file goes to one collector of the cluster. The default is mode
 # all, in which every collector gets a copy. The node creates these clusters if they
-# do not exist. To change an existing cluster, use `bucket-relay cluster set`.
+# do not exist. To change an existing cluster, use `bucket-relay clusters set`.
 clusters:
   cluster1: { mode: one }
   cluster2: { mode: one }

@@ -11,16 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/accesscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/historycmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/membercmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/nodecmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/queuecmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sendcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sidecarcmd"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sitecmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/setup"
 )
@@ -30,13 +22,6 @@ type streams struct {
 	in       io.Reader
 	out, err io.Writer
 }
-
-// The groups of commands in the help of the root.
-const (
-	groupNode    = "node"
-	groupFiles   = "files"
-	groupNetwork = "network"
-)
 
 // run executes one command line, prints any error, and returns the exit code. It escapes terminal
 // control characters in everything that a command prints; see [console.Raw] for binary output.
@@ -62,46 +47,24 @@ func run(ctx context.Context, args []string, std streams) int {
 
 // newRoot builds the whole tree of commands.
 func newRoot() *cobra.Command {
+	configureHelp()
 	root := cli.ParentCommand(&cobra.Command{
-		Use:   "bucket-relay",
-		Short: "Move files reliably between services",
-		Long: `bucket-relay moves files from one service to the next without losing any.
-
-A service writes a file to an outbox directory. An uploader matches the file's
-name against routing rules, which select a cluster: a named group of collectors.
-It sends the file to that cluster over HTTP. Each collector publishes the files
-that it receives in an inbox directory, where the next service reads them.
-
-A node is one 'bucket-relay start' process, with any number of uploaders and
-collectors. The nodes of a network share a table of all clusters and collectors.
-Most other commands query a running node, by default the one on this machine.`,
-		Example: `  bucket-relay check --config relay.yaml   # validate a configuration
-  bucket-relay start --config relay.yaml   # run a node
-  bucket-relay spools                      # show its outboxes and inboxes
-  bucket-relay trace order-17.json         # find a file`,
+		Use:           "bucket-relay",
+		Short:         "Move files reliably between services and sites",
+		Long:          rootHelp,
+		Example:       rootExample,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs, // so that helpOrUnknown sees them
 	})
-	version := thisBuild().Version
-	for _, group := range []struct {
-		id, title string
-		commands  []*cobra.Command
-	}{
-		{groupNode, "Configure and run a node:", []*cobra.Command{setupcmd.NewInit(), setupcmd.NewJoin(), setupcmd.NewGrant(), nodecmd.NewStart(version), nodecmd.NewReload(), nodecmd.NewCheck(), nodecmd.NewRoute(), nodecmd.NewImport(), nodecmd.NewBench(version), nodecmd.NewNotify()}},
-		{groupFiles, "Work with files:", []*cobra.Command{statuscmd.NewSpools(), historycmd.NewTrace(), historycmd.NewHistory(), queuecmd.NewResend(), queuecmd.NewQueue(), queuecmd.NewPause(), queuecmd.NewResume(), queuecmd.NewDead(), sendcmd.NewSend(), sidecarcmd.NewBucket(), sidecarcmd.NewEach(), sidecarcmd.NewFetch()}},
-		{groupNetwork, "Manage the network:", []*cobra.Command{
-			statuscmd.NewStatus(), statuscmd.NewPage(), membercmd.NewMembers(), sitecmd.NewSites(), membercmd.NewHealth(), clustercmd.NewClusters(), clustercmd.NewCollectors(),
-			clustercmd.NewCluster(), clustercmd.NewDrain(), membercmd.NewLeader(), membercmd.NewLeave(), membercmd.NewRemove(), membercmd.NewSnapshot(), membercmd.NewRecover(), accesscmd.NewKey(), accesscmd.NewToken(), setupcmd.NewInvite(),
-		}},
-	} {
-		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
+	for _, group := range commandGroups(thisBuild().Version) {
+		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
 		for _, cmd := range group.commands {
-			cmd.GroupID = group.id
+			cmd.GroupID = group.title
 			root.AddCommand(cmd)
 		}
 	}
-	root.AddCommand(newVersion(), newMan())
+	root.AddCommand(newVersion(), newMan(), clustercmd.NewCluster())
 	checkArgs(root)
 	root.Version = thisBuild().String() // adds --version
 	root.SetVersionTemplate("{{.Version}}\n")
@@ -110,6 +73,7 @@ Most other commands query a running node, by default the one on this machine.`,
 		"{{if .Runnable}}\n  {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}\n  {{.CommandPath}} [command]{{end}}",
 		"\n  {{if .HasAvailableSubCommands}}{{if .Annotations."+cli.HasOwnAction+"}}{{.UseLine}}\n  {{end}}"+
 			"{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}",
+		".LocalFlags.FlagUsages", "flagUsages .",
 		"[command] --help", "COMMAND --help").Replace(root.UsageTemplate()))
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usage(err) })
 	return root

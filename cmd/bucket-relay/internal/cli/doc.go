@@ -13,5 +13,5 @@
 //	}
 //
 // Add the command's own flags first: force := cmd.Flags().Bool("force", false, …). A command without
-// Args takes no arguments. Register the command in newRoot or in its parent command.
+// Args takes no arguments. Register the command in commandGroups or in its parent command.
 package cli

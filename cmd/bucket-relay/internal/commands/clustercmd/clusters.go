@@ -23,9 +23,10 @@ import (
 func NewClusters() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clusters",
-		Short: "List clusters",
-		Long: `List the clusters in the node's table. The mode defines how files are
-distributed among a cluster's collectors:
+		Short: "List the clusters, or change them",
+		Long: `List the clusters. A cluster is a named destination. Its first collector creates
+it with mode all. The mode defines how files are distributed among the
+cluster's collectors:
 
   all   every collector receives every file
   one   each file goes to one collector
@@ -34,8 +35,12 @@ distributed among a cluster's collectors:
 If any cluster has failover_after: never, a FAILOVER column shows that setting
 for every cluster of mode one or key. The JSON output always includes it.`,
 		Example: `  bucket-relay clusters
-  bucket-relay clusters --json | jq '.clusters | keys'`,
+  bucket-relay clusters --json | jq '.clusters | keys'
+  bucket-relay clusters set images --mode one`,
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
+	cmd.AddCommand(newClusterSet(), newClusterRemove())
 	wide := cli.WideFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		table, err := c.Node.Clusters(ctx, 0, 0)
@@ -68,11 +73,12 @@ func printClusters(w io.Writer, table httpapi.Clusters, names httpapi.CollectorN
 	cli.PrintOr(w, out, "there are no clusters")
 }
 
-// NewCluster returns the command cluster.
+// NewCluster returns the command cluster, which is the released name for the subcommands of clusters.
 func NewCluster() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
-		Use:   "cluster",
-		Short: "Create, change or remove a cluster",
+		Use:    "cluster",
+		Hidden: true,
+		Short:  "Create, change or remove a cluster",
 		Long: `Create, change or remove a cluster. A cluster is a named group of collectors to
 which rules route files. When a collector registers for a cluster that does not
 exist, the cluster is created automatically with mode all.`,
@@ -99,8 +105,8 @@ Nodes of older versions treat never as 7 days.
 Settings that you omit keep their values. You can run the command against any
 node, and the change applies to the whole network. Files that are already queued
 for a collector stay with that collector.`,
-		Example: `  bucket-relay cluster set images --mode one --failover-after 1m
-  bucket-relay cluster set orders --mode key --key '^customer-(\d+)'`,
+		Example: `  bucket-relay clusters set images --mode one --failover-after 1m
+  bucket-relay clusters set orders --mode key --key '^customer-(\d+)'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
 	}
@@ -183,7 +189,7 @@ func newClusterRemove() *cobra.Command {
 'bucket-relay collectors' and remove them with 'bucket-relay collectors rm'.
 
 Files that rules still route to the cluster wait in their outboxes.`,
-		Example:           `  bucket-relay cluster rm images`,
+		Example:           `  bucket-relay clusters rm images`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -85,6 +85,7 @@ func NewHistory() *cobra.Command {
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteSites))
 	cli.NoCompletion(cmd, "match")
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
+	cli.GroupFlags(cmd, "Flags that select deliveries", "since", "until", "match", "cluster", "to", "outcome")
 	return cli.NodeCommand(cmd, o.run)
 }
 

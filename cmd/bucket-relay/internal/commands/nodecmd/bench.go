@@ -103,6 +103,8 @@ func NewBench(version string) *cobra.Command {
 	cli.CompleteFlag(cmd, "workload", cli.OneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog",
 		"processed", "processed-each", "retained"))
 	cli.NoCompletion(cmd, "runs", "scale", "ext4", "xfs", "seed")
+	cli.GroupFlags(cmd, "Flags that choose the workloads", "workload", "quick", "runs", "scale", "seed", "key")
+	cli.GroupFlags(cmd, "Flags that choose the disk", "dir", "ext4", "xfs")
 	return cli.LocalCommand(cmd, o.run)
 }
 

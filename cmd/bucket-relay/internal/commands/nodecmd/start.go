@@ -110,6 +110,8 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 	flag(&overrides.HTTPSKey, "https-key", "file with the private key for --https-cert", cli.AnyFiles)
 	flag(&overrides.LogFormat, "log-format", "log format: text or json; default: text", cli.OneOf("text", "json"))
 	flag(&overrides.LogLevel, "log-level", "log level: debug, info, warn or error; default: info", cli.OneOf("debug", "info", "warn", "error"))
+	cli.GroupFlags(cmd, "Flags for the network", "http", "raft", "gossip", "advertise", "join", "bootstrap-expect")
+	cli.GroupFlags(cmd, "Flags for security", "key-file", "token-file", "https-cert", "https-key")
 	return func() config.Overrides {
 		for _, f := range collect {
 			f()

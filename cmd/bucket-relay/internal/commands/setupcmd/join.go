@@ -58,6 +58,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 	flags.BoolVar(&machine.offline, "offline", false, "do not verify the servers, for a device that is not connected yet")
 	renew := flags.Bool("renew", false, "replace only the site's token, and keep its configuration")
 	unmanaged := flags.Bool("unmanaged", false, "do not let 'sites set' open outboxes and inboxes on this machine")
+	cli.GroupFlags(cmd, "Flags for a site", "proxy", "no-tunnel", "renew", "unmanaged")
 	cli.NoCompletion(cmd, "proxy")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		inv, err := readInvitation(ctx, c)

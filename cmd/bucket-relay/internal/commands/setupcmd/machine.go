@@ -56,6 +56,8 @@ func machineFlags(cmd *cobra.Command) *machine {
 	flags.StringVar(&m.choices.Raft, "raft", "", "a member's host:port for raft (default: :10089)")
 	flags.StringVar(&m.choices.Gossip, "gossip", "", "a member's host:port for gossip (default: :10090)")
 	flags.BoolVar(&m.force, "force", false, "replace existing files, and keep each as FILE.bak")
+	cli.GroupFlags(cmd, "Flags for the node's own files", "config", "data-dir", "user", "force")
+	cli.GroupFlags(cmd, "Flags for the node's addresses", "advertise", "http", "raft", "gossip")
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "data-dir", cli.Directories)
 	cli.NoCompletion(cmd, "user", "advertise", "http", "raft", "gossip")

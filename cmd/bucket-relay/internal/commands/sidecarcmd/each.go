@@ -119,6 +119,7 @@ func NewEach() *cobra.Command {
 	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
 	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
 	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
+	cli.GroupFlags(cmd, "Flags for the order of files", "ordered", "key", "by-sender")
 	to.register(cmd)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")

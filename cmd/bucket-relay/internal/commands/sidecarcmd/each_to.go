@@ -42,6 +42,7 @@ func (d *destinationFlags) register(cmd *cobra.Command) {
 	f.BoolVar(&d.overwrite, "overwrite", false, "with --to: replace a file or object of the same name")
 	f.StringVar(&d.probeName, "probe-name", "", "with --to: `NAME` of the test file, if the server allows only certain names or with --in-place")
 	cli.NoCompletion(cmd, "to", "probe-name")
+	cli.GroupFlags(cmd, "Flags for uploads", "to", "overwrite", "probe-name")
 	d.serverFlags.register(cmd, true)
 }
 

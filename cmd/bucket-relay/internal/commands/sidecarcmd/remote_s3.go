@@ -20,20 +20,20 @@ type s3Flags struct {
 // register adds the flags for the connection to the command, and with forUploads those for storing objects.
 func (s *s3Flags) register(cmd *cobra.Command, forUploads bool) {
 	f := pflag.NewFlagSet("s3", pflag.ContinueOnError)
-	f.StringVar(&s.cfg.Endpoint, "endpoint", "", "S3: `URL` of the store (default $AWS_ENDPOINT_URL, the AWS profile, or Amazon S3)")
-	f.StringVar(&s.cfg.Region, "region", "", "S3: region of the bucket (default $AWS_REGION, the AWS profile, or the one that the store names)")
-	f.BoolVar(&s.cfg.InstanceRole, "instance-role", false, "S3: get credentials from the role of the instance, container or pod")
+	f.StringVar(&s.cfg.Endpoint, "endpoint", "", "`URL` of the store (default $AWS_ENDPOINT_URL, the AWS profile, or Amazon S3)")
+	f.StringVar(&s.cfg.Region, "region", "", "region of the bucket (default $AWS_REGION, the AWS profile, or the one that the store names)")
+	f.BoolVar(&s.cfg.InstanceRole, "instance-role", false, "get credentials from the role of the instance, container or pod")
 	if forUploads {
-		f.StringVar(&s.cfg.Encryption, "sse", "", "S3: server-side encryption `TYPE`: AES256, aws:kms or aws:kms:dsse")
-		f.StringVar(&s.cfg.KMSKey, "sse-kms-key-id", "", "S3: ID, alias or ARN of the KMS `KEY`; implies --sse aws:kms")
-		f.StringVar(&s.cfg.StorageClass, "storage-class", "", "S3: storage `CLASS` of the objects, such as STANDARD_IA")
-		f.StringArrayVar(&s.cfg.Headers, "header", nil, "S3: further request `HEADER`, such as 'x-amz-acl: private'; may be repeated")
+		f.StringVar(&s.cfg.Encryption, "sse", "", "server-side encryption `TYPE`: AES256, aws:kms or aws:kms:dsse")
+		f.StringVar(&s.cfg.KMSKey, "sse-kms-key-id", "", "ID, alias or ARN of the KMS `KEY`; implies --sse aws:kms")
+		f.StringVar(&s.cfg.StorageClass, "storage-class", "", "storage `CLASS` of the objects, such as STANDARD_IA")
+		f.StringArrayVar(&s.cfg.Headers, "header", nil, "further request `HEADER`, such as 'x-amz-acl: private'; may be repeated")
 	} else {
-		f.StringArrayVar(&s.cfg.Headers, "header", nil, "S3: further request `HEADER`, such as 'x-amz-request-payer: requester'; may be repeated")
-		f.BoolVar(&s.cfg.IgnoreETag, "ignore-etag", false, "S3: do not verify content against ETags, for a store whose ETags only look like an MD5")
+		f.StringArrayVar(&s.cfg.Headers, "header", nil, "further request `HEADER`, such as 'x-amz-request-payer: requester'; may be repeated")
+		f.BoolVar(&s.cfg.IgnoreETag, "ignore-etag", false, "do not verify content against ETags, for a store whose ETags only look like an MD5")
 	}
 	s.set = f
-	cmd.Flags().AddFlagSet(f)
+	cli.AddFlagGroup(cmd, "Flags for an s3:// URL", f)
 	cli.NoCompletion(cmd, "endpoint", "region", "header")
 	if forUploads {
 		cli.NoCompletion(cmd, "sse", "sse-kms-key-id", "storage-class")

@@ -26,17 +26,17 @@ type sftpFlags struct {
 // register adds the flags for the connection to the command, and with forUploads those for storing files.
 func (s *sftpFlags) register(cmd *cobra.Command, forUploads bool) {
 	f := pflag.NewFlagSet("sftp", pflag.ContinueOnError)
-	f.StringVar(&s.cfg.Identity, "identity", "", "SFTP: `FILE` with the private key")
-	f.StringVar(&s.cfg.PassphraseFile, "passphrase-file", "", "SFTP: `FILE` with the passphrase of the private key (default --password-file)")
-	f.StringVar(&s.cfg.PasswordFile, "password-file", "", "SFTP: `FILE` with the password")
-	f.StringVar(&s.cfg.KnownHosts, "known-hosts", "", "SFTP: `FILE` with the server's host key (default ~/.ssh/known_hosts and /etc/ssh/ssh_known_hosts)")
+	f.StringVar(&s.cfg.Identity, "identity", "", "`FILE` with the private key")
+	f.StringVar(&s.cfg.PassphraseFile, "passphrase-file", "", "`FILE` with the passphrase of the private key (default --password-file)")
+	f.StringVar(&s.cfg.PasswordFile, "password-file", "", "`FILE` with the password")
+	f.StringVar(&s.cfg.KnownHosts, "known-hosts", "", "`FILE` with the server's host key (default ~/.ssh/known_hosts and /etc/ssh/ssh_known_hosts)")
 	if forUploads {
-		f.StringVar(&s.cfg.TempName, "temp-name", "", "SFTP: `PATTERN` for the name during the upload (default "+sftp.DefaultTempName+")")
-		f.BoolVar(&s.cfg.InPlace, "in-place", false, "SFTP: write under the final name; the partner may see partial or repeated files")
+		f.StringVar(&s.cfg.TempName, "temp-name", "", "`PATTERN` for the name during the upload (default "+sftp.DefaultTempName+")")
+		f.BoolVar(&s.cfg.InPlace, "in-place", false, "write under the final name; the partner may see partial or repeated files")
 	}
-	f.StringVar(&s.proxy, "proxy", "", "SFTP: `URL` of an HTTP proxy, or env for $HTTPS_PROXY")
+	f.StringVar(&s.proxy, "proxy", "", "`URL` of an HTTP proxy, or env for $HTTPS_PROXY")
 	s.set = f
-	cmd.Flags().AddFlagSet(f)
+	cli.AddFlagGroup(cmd, "Flags for an sftp:// URL", f)
 	cli.NoCompletion(cmd, "proxy")
 	if forUploads {
 		cli.NoCompletion(cmd, "temp-name")

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/accesscmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/historycmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/membercmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/nodecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/queuecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sendcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sidecarcmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/sitecmd"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
+)
+
+const rootHelp = `bucket-relay moves files from one service or site to the next without losing
+any. It is for files that you would otherwise move with rsync and cron.
+
+Files leave a directory called an outbox, and arrive in one called an inbox.
+A cluster is a named destination with one or more inboxes. Each machine runs a
+node: the first is a member, and the machines that it invites are sites.
+
+Most commands query a running node, by default the one on this machine.`
+
+const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on machine b:
+  b$ sudo bucket-relay init --collect files=/srv/B --start
+  b$ sudo bucket-relay invite a --send files > a.invite
+  a$ sudo bucket-relay join a.invite --send files=/srv/A --start
+
+  # See what is waiting and why, and find a file:
+  a$ sudo bucket-relay spools
+  b$ sudo bucket-relay trace hello.txt`
+
+// commandGroup is a section of the help.
+type commandGroup struct {
+	title    string
+	commands []*cobra.Command
+}
+
+// commandGroups returns the commands in the order of the help, which is the order in which a new user needs them.
+func commandGroups(version string) []commandGroup {
+	return []commandGroup{
+		{"Set up machines:", []*cobra.Command{
+			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewGrant(),
+		}},
+		{"See what is happening:", []*cobra.Command{
+			statuscmd.NewStatus(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewTrace(),
+			historycmd.NewHistory(), statuscmd.NewPage(),
+		}},
+		{"Work with files:", []*cobra.Command{
+			sendcmd.NewSend(), sidecarcmd.NewEach(), sidecarcmd.NewFetch(), queuecmd.NewDead(),
+			queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
+		}},
+		{"Configure and run a node:", []*cobra.Command{
+			nodecmd.NewCheck(), nodecmd.NewReload(), nodecmd.NewStart(version), nodecmd.NewRoute(),
+			nodecmd.NewNotify(),
+		}},
+		{"Manage the network:", []*cobra.Command{
+			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), membercmd.NewHealth(),
+			accesscmd.NewToken(), accesscmd.NewKey(), clustercmd.NewDrain(), membercmd.NewLeave(),
+			membercmd.NewRemove(), membercmd.NewSnapshot(),
+		}},
+		{"Rarely needed:", []*cobra.Command{
+			sidecarcmd.NewBucket(), membercmd.NewLeader(), membercmd.NewRecover(), nodecmd.NewImport(),
+			nodecmd.NewBench(version),
+		}},
+	}
+}
+
+// configureHelp changes the settings that cobra keeps for the whole process.
+var configureHelp = sync.OnceFunc(func() {
+	cobra.EnableCommandSorting = false
+	cobra.AddTemplateFunc("flagUsages", cli.FlagUsages)
+})
