@@ -1,13 +1,6 @@
 package httpapi
 
-import "strings"
+import "github.com/bucket-relay/bucket-relay/spool/message"
 
-// ShortName returns the name of a collector as commands and the page show it. If a node has a cluster of its own,
-// the name does not repeat itself: "shop-1 on shop-1" becomes "shop-1". JSON fields always have the full name.
-func ShortName(name string) string {
-	cluster, rest, _ := strings.Cut(name, " on ")
-	if node, _, _ := strings.Cut(rest, " ("); node == cluster {
-		return rest
-	}
-	return name
-}
+// ShortName returns a result of [CollectorName] as commands and the page show it. See [message.ShortName].
+func ShortName(name string) string { return message.ShortName(name) }

@@ -156,7 +156,7 @@ func (r renderer) format(t Text) string {
 		case s.Kind == KindNode && r.isOwn():
 			b.WriteString("this node")
 		default:
-			b.WriteString(cmp.Or(s.Name, s.ID))
+			b.WriteString(cmp.Or(ShortName(s.Name), s.ID))
 		}
 	}
 	return b.String()
