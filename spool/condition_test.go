@@ -4,7 +4,7 @@ import "testing"
 
 func TestWorstReturnsTheFirstOfTheMostSevere(t *testing.T) {
 	ok := Condition{Status: StatusOK}
-	down, full, gone := Waiting("down", ""), Stuck("full", "free space"), Stuck("gone", "mount it")
+	down, full, gone := Waiting("", "down", ""), Stuck("", "full", "free space"), Stuck("", "gone", "mount it")
 	tests := []struct {
 		name string
 		in   []Condition
