@@ -24,7 +24,7 @@ func (in *installer) share(s sharing) error {
 	}
 	users := []*Owner{s.user}
 	if owner := ownerOf(info); owner.UID == s.user.UID {
-		return nil
+		return in.shareWithOwner(s)
 	} else if owner.UID != 0 {
 		users = append(users, owner)
 	}
@@ -55,6 +55,22 @@ func (in *installer) share(s sharing) error {
 			return in.inherit(s.dir, name, users, s.isInbox)
 		case !isDir && s.files:
 			return in.permit(s.dir, name, users, mayRead, "may read this file")
+		}
+		return nil
+	})
+}
+
+// shareWithOwner lets the owner of a directory use the existing entries that other users have put there.
+func (in *installer) shareWithOwner(s sharing) error {
+	if !s.files || s.user.UID == 0 {
+		return nil
+	}
+	return walkVisible(s.dir, s.subdirectories, func(name string, isDir bool) error {
+		switch {
+		case !isDir:
+			return in.permit(s.dir, name, []*Owner{s.user}, mayRead, "may read this file")
+		case s.subdirectories:
+			return in.permit(s.dir, name, []*Owner{s.user}, mayAll, "may list, add and remove files")
 		}
 		return nil
 	})

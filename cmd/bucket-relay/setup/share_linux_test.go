@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
 var guest = &Owner{Name: "guest", UID: 4242, GID: 4242}
@@ -68,6 +69,27 @@ func TestShareGivesAccessToOneUser(t *testing.T) {
 	}
 	if grants, err := Share(guest, dir); err != nil || len(grants) > 0 {
 		t.Errorf("a second run changed %v, %v", grants, err)
+	}
+}
+
+func TestShareGivesTheOwnerOnlyTheFilesOfOthers(t *testing.T) {
+	dir, outside := privateTree(t)
+	if grants, err := Share(OwnerOf(dir), dir); err != nil || len(grants) > 0 {
+		t.Errorf("the owner of all files got %v, %v", grants, err)
+	}
+	if !tier.IsRoot(t) {
+		return
+	}
+	if err := errors.Join(os.Chown(dir, guest.UID, guest.GID), os.Link(outside, filepath.Join(dir, "hard"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Share(guest, dir); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]permission{"old": mayRead, "sub": mayAll, "sub/old": mayRead, ".hidden": 0, "hard": 0} {
+		if a := mustReadACL(t, filepath.Join(dir, name), accessACL); a.permissionsOf(guest, 0) != want {
+			t.Errorf("%s has the ACL %v; want %o for the owner of the directory", name, a, want)
+		}
 	}
 }
 
