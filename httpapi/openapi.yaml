@@ -1303,6 +1303,7 @@ components:
         site: { type: boolean, description: 'that node is a site' }
         sudo: { type: boolean, description: 'commands on that node need sudo' }
         local: { type: boolean, description: 'the whole remedy applies to the machine of that node' }
+        cause: { type: string, description: 'Distinguishes problems that have the same code and subjects. Its value has no other meaning.' }
         reason: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the reason. It is omitted if they are only words.' }
         remedy: { type: array, items: { $ref: '#/components/schemas/MessagePart' }, description: 'Has the parts of the remedy. It may be omitted if they are only words.' }
     DeadChanged:

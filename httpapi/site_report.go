@@ -123,7 +123,7 @@ func boundedDetail(d *message.Detail) *message.Detail {
 	if d == nil {
 		return nil
 	}
-	out := message.Detail{Node: boundedText(d.Node, maxSiteName), Site: true, Local: d.Local, Reason: d.Reason, Remedy: d.Remedy}
+	out := message.Detail{Node: boundedText(d.Node, maxSiteName), Cause: boundedText(d.Cause, maxSiteName), Site: true, Local: d.Local, Reason: d.Reason, Remedy: d.Remedy}
 	all := slices.Concat(d.Reason, d.Remedy)
 	parts := len(all)
 	for _, step := range all.Steps() {

@@ -37,7 +37,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
 		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, Reject: legacy.Reject,
-		Page: page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
+		Page: page.New(page.Config{Place: n.cfg.Place(), Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
 		Logger: n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...), n.log)
 	n.admin.Start(guard.ListenAll(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -114,7 +115,11 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	case n.reloaded <- struct{}{}:
 	default:
 	}
-	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...), Failed: slices.Concat(roles.Failed, roles.Retried)}
+	done := httpapi.Reloaded{Changed: append(config.Differences(was, n.inForce), roles.Left...)}
+	for _, f := range roles.Failed {
+		done.Failed = append(done.Failed, f.Reason)
+	}
+	done.Failed = append(done.Failed, roles.Retried...)
 	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
 	done.Restart = config.Differences(n.inForce, next)
 	for _, w := range n.state.Config().Warnings {
@@ -133,14 +138,15 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	n.state.SetConfig(next)
 	stay, orphans, unclosed := n.inboxes.CloseRemoved(n.life, was.Collectors, next.Collectors)
-	var before, unopened []string
+	var before []string
+	var unopened []health.Failure
 	for _, c := range was.Collectors {
 		before = append(before, c.Spool)
 	}
 	moves, moveErr := n.followMoves(before, slices.Concat(stay, next.Collectors))
 	done := n.outboxes.Reload(next.Uploaders, func() {
 		if moveErr != nil {
-			n.inForce.Collectors, unopened = stay, []string{fmt.Sprintf("new and changed inboxes cannot be opened: %v", moveErr)}
+			n.inForce.Collectors, unopened = stay, []health.Failure{{Cause: "moves", Reason: fmt.Sprintf("new and changed inboxes cannot be opened: %v", moveErr)}}
 			return
 		}
 		n.inForce.Collectors, unopened = n.inboxes.OpenAdded(n.life, stay, next.Collectors)

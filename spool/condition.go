@@ -71,6 +71,13 @@ func (c Condition) WithCode(code Code) Condition {
 	return c
 }
 
+// WithCause returns c with a word that distinguishes it from other problems with the same code and subjects.
+func (c Condition) WithCause(cause string) Condition {
+	d := c.detail()
+	d.Cause, c.Detail = cause, &d
+	return c
+}
+
 // ReasonText returns the reason with its structure.
 func (c Condition) ReasonText() message.Text {
 	return message.First(c.detail().Reason, message.Of(c.Reason))
@@ -112,7 +119,7 @@ func (c Condition) At(p message.Place) Condition {
 // Cause identifies the problem by its code and the subjects of its remedy. Conditions that one action ends have the
 // same cause. The result depends neither on the wording nor on the names of nodes.
 func (c Condition) Cause() string {
-	return strings.Join(append([]string{string(c.Code)}, c.detail().Remedy.SubjectIDs()...), " ")
+	return strings.Join(append([]string{string(c.Code), c.detail().Cause}, c.detail().Remedy.SubjectIDs()...), " ")
 }
 
 // OK reports whether c is healthy.
@@ -137,8 +144,9 @@ func (c Condition) detail() message.Detail {
 }
 
 func (c *Condition) setTexts(reason, remedy message.Text) {
+	cause := c.detail().Cause
 	c.Reason, c.Remedy, c.Detail = reason.String(), remedy.String(), nil
-	if !reason.IsPlain() || !remedy.IsPlain() {
-		c.Detail = &message.Detail{Reason: reason, Remedy: remedy}
+	if !reason.IsPlain() || !remedy.IsPlain() || cause != "" {
+		c.Detail = &message.Detail{Cause: cause, Reason: reason, Remedy: remedy}
 	}
 }

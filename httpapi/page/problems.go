@@ -111,7 +111,7 @@ func (s *survey) webhookProblems() (all []Problem) {
 		}
 		all = append(all, Problem{
 			ID: "webhook " + n.id(), Title: "Node " + n.Name + " has a failing webhook", Node: n.Name, subject: n.Name, similar: "nodes have a failing webhook",
-			Condition: spool.Condition{Status: spool.StatusWaiting, Remedy: "see the node's details for the cause, and test the webhook with `bucket-relay notify test` on that node"},
+			Condition: spool.Waiting(spool.CodeWebhook, "", "see the node's details for the cause, and for the command that tests the webhook on that node"),
 		})
 	}
 	return all

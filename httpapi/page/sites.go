@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -256,7 +257,8 @@ func (s *survey) siteProblems() (all []Problem) {
 			p.Title, p.similar = "The token of site "+site.Name+" expires soon", "sites have a token that expires soon"
 			p.Condition = spool.Condition{Status: spool.StatusWaiting, Remedy: "give the site a new token before the current one expires"}
 			if site.Verified {
-				p.Remedy = fmt.Sprintf("run `bucket-relay sites set %s --renew`", site.Name)
+				renew := message.RunOnMember("sites set", message.Site(site.Name)).With("--renew")
+				p.Condition = spool.Waiting(spool.CodeToken, "", message.Format("run %s", renew)).At(s.place)
 			}
 		default:
 			continue

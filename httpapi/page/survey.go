@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Network is the interface that the page needs from its node. Its methods must be safe for
@@ -70,6 +71,7 @@ func (n NodeReport) isDown() bool { return n.Error != "" && !n.NotQueryable }
 // survey is the state of the network at one moment, with the rows that are derived from it. It does
 // not change after takeSurvey has returned.
 type survey struct {
+	place    message.Place
 	at       time.Time
 	nodes    []NodeReport
 	clusters httpapi.Clusters
@@ -103,7 +105,7 @@ func takeSurvey(ctx context.Context, network Network, previous *survey) (*survey
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
+	s := &survey{place: previous.place, nodes: nodes, clusters: table, lastSeen: map[string]seenReport{}}
 	if ctx.Err() != nil {
 		return nil, httpapi.ErrUnavailable // the request was canceled, so the survey may be incomplete
 	}

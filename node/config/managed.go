@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // The subdirectories of [Managed.BaseDir]. Each has one directory per cluster.
@@ -185,9 +186,9 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 
 // unsupported returns why a managed inbox cannot have its options, or "". Such an inbox stays closed, so that
 // files wait at their senders instead of arriving without an option that the operator relies on.
-func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (message, remedy string) {
+func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (reason, remedy string) {
 	turnOff := func(option string) string {
-		return fmt.Sprintf("run `bucket-relay sites set %s --collect %s,no-%s` on a member", c.token.Holder, cluster, option)
+		return c.Place().Text(message.Format("run %s", message.RunOnMember("sites set", message.Site(c.token.Holder)).With("--collect", message.Word(string(cluster)+",no-"+option))))
 	}
 	if name, found := UnknownOption(options); found {
 		return "this version does not know the option " + quote(name), "upgrade bucket-relay at the site, or " + turnOff(name)

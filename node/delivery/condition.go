@@ -178,7 +178,7 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
 	case link.CodeNoExtendedNames:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
-			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector()))
+			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector())).WithCause(f.code)
 	case link.CodeLegacyName:
 		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
 		if !q.u.outbox.Ordered() { // unpacking and renaming would change the order

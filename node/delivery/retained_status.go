@@ -99,7 +99,7 @@ func (h *holder) condition() spool.Condition {
 	switch e := h.failure; {
 	case h.failures >= reportedFailures:
 		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
-			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name()))
+			message.Format("if this persists, check %s and the network path to it; the files are kept, and are not sent again while it is registered", h.name())).WithCause("queries")
 		if c.Since = h.failingSince; e.Code == link.CodeQueryBlocked || e.Code == link.CodeNoToken || e.Code == link.CodeForbidden || e.Untrusted() {
 			c.Status = spool.StatusStuck
 			c.SetRemedy("remove that cause; the files are kept until %s responds", h.name())
@@ -127,6 +127,7 @@ func (d diagnosis) full() spool.Condition {
 		message.Format("start or repair the consumer of the inbox of %s; if that inbox is never emptied, remove `acknowledge: processed` from the collector and reload its node", h.name()))
 	if h.failed > 0 && (h.failed+h.behind > len(h.files)/2 || d.q.u.outbox.Ordered() && h.files[0].state().State == spool.ProcessingFailed) {
 		c.SetRemedy("the consumer of %s has failed to process files; %s", h.name(), FailedRemedy(h.to.id))
+		c = c.WithCause("failed")
 	}
 	if time.Since(rt.lastFinished) >= fullStuckAfter {
 		c.Status = spool.StatusStuck

@@ -119,7 +119,7 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 	}
 	differs := func(setting string, names []string) spool.Condition {
 		return spool.Waiting(spool.CodeConfiguration, fmt.Sprintf("the setting %s of %s differs from that of %s", setting, self, list(names)),
-			message.Format("give all members the same %s and run %s on each, because only the leader reports sites and missing files", setting, message.RunOnMember("reload")))
+			message.Format("give all members the same %s and reload each, because only the leader reports sites and missing files", setting))
 	}
 	inExpect := differs("expect", expect)
 	if now.Sub(c.differSince) >= rolloutGrace {

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -66,7 +68,12 @@ func (i Issue) ForSpool() spool.Condition {
 // ForNode returns the issue as the condition of the node. The reason names the subject unless that
 // is the node.
 func (i Issue) ForNode() spool.Condition {
-	if i.Kind == KindNode || i.OK() {
+	if i.OK() {
+		return i.Condition
+	}
+	// A site reports only its worst issue, and members must notice when that becomes another.
+	i.Condition = i.WithCause(fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(i.Cause))))
+	if i.Kind == KindNode {
 		return i.Condition
 	}
 	reason := i.ReasonText()
@@ -75,6 +82,12 @@ func (i Issue) ForNode() spool.Condition {
 	}
 	i.SetReason("%s %s: %s", i.Kind, message.Subject{Kind: message.Kind(i.Kind), ID: i.Name}, reason)
 	return i.Condition
+}
+
+// Failure is a change that a reload could not make.
+type Failure struct {
+	Cause  string // names the change, and does not depend on the wording
+	Reason string
 }
 
 // Worst returns the first of the most severe issues. If there are none, the result has status ok.

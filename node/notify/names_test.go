@@ -92,3 +92,27 @@ func TestUpgradeKeepsTheProblemOfUnclaimedFiles(t *testing.T) {
 		f.expect(time.Hour)
 	})
 }
+
+func TestUpgradeKeepsTheProblemOfAQueueWhoseReasonHasChanged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, before := newFixture(t), stuckQueue("start it")
+		before.Condition = spool.Stuck("", "file a cannot be read", "start it")
+		f.set(before)
+		f.expect(time.Minute, "stuck prices@p-1")
+		f.stop()
+		f.set(stuckQueue("move the files"))
+		f.start()
+		f.expect(time.Hour)
+	})
+}
+
+func TestProblemsOfASiteWithOneCodeHaveDistinctCauses(t *testing.T) {
+	cause := func(id, wording string) string {
+		c := health.Subject{Kind: health.KindOutbox, Name: "out"}.Issue(id, spool.Stuck(spool.CodeDisk, wording, wording)).ForNode().At(message.Place{Node: "shop"})
+		report := httpapi.SiteReport{SiteState: httpapi.SiteState{Code: c.Code, Detail: c.Detail}}.Bounded()
+		return Event{Code: report.Code, Detail: report.Detail}.siteCause()
+	}
+	if stall := cause("stall", "a"); stall == cause("claim", "a") || stall != cause("stall", "b") {
+		t.Errorf("got %q, %q for another issue and %q for another wording", stall, cause("claim", "a"), cause("stall", "b"))
+	}
+}

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"fmt"
 	"regexp"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -41,6 +40,9 @@ func (o observation) continues(stored Event) bool {
 	if !hadWordedID || o.Kind != stored.Kind || o.Name != stored.Name {
 		return false
 	}
+	if o.Kind == string(health.KindQueue) && stored.Code == "" && o.Code != "" {
+		return true // the reason may name another file or error by now
+	}
 	return stored.Reason == o.Reason || variableText.ReplaceAllString(stored.Reason, "$1") == variableText.ReplaceAllString(o.idReason, "$1")
 }
 
@@ -49,6 +51,5 @@ func (e Event) siteCause() string {
 	if e.Code == "" {
 		return e.Remedy
 	}
-	c := spool.Condition{Code: e.Code, Detail: e.Detail}
-	return fmt.Sprint(c.Cause(), c.ReasonText().SubjectIDs())
+	return spool.Condition{Code: e.Code, Detail: e.Detail}.Cause()
 }

@@ -124,5 +124,5 @@ func (o *Overview) At(ctx context.Context, node string, change bool) (*httpapi.C
 	if i >= 0 {
 		return nil, fmt.Errorf("%w: node %s: %s", httpapi.ErrUnavailable, node, others[i].Why)
 	}
-	return nil, fmt.Errorf("%w: this node knows no member or site %.120q; `bucket-relay members` and `bucket-relay sites` list them", httpapi.ErrNotFound, node)
+	return nil, fmt.Errorf("%w: this node knows no member or site %.120q; run the command on a member, where `members` and `sites` list the names", httpapi.ErrNotFound, node)
 }

@@ -48,7 +48,7 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 			unrelated[s.NodeID] = true
 			continue
 		case s.Token != "": // it may have a tunnel
-			why = "the site was not queried; if it sent the file, run `bucket-relay trace` with `--site " + s.Name + "`"
+			why = "the site was not queried; if it sent the file, repeat the trace with `--site " + s.Name + "`"
 			unrelated[s.NodeID], listed[s.NodeID] = true, false // replaces the entry that its collectors have caused
 		}
 		if !listed[s.NodeID] {

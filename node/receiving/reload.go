@@ -10,13 +10,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // CloseRemoved closes the inboxes that were removed or changed. was and next are the old and the
 // new configuration. It returns the inboxes that stay open, the ids of the collectors that no
 // longer have an inbox, and descriptions of the failures.
-func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []string) {
+func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []health.Failure) {
 	in.SaveLedgers() // a moved inbox needs the records of its former directory
 	for _, c := range was {
 		if slices.Contains(next, c) {
@@ -36,7 +37,7 @@ func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collecto
 
 // OpenAdded opens the new and changed inboxes. Those are the entries of next that are missing from
 // current. It returns current with the opened inboxes appended, and descriptions of the failures.
-func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collector) (_ []config.Collector, failed []string) {
+func (in *Inboxes) OpenAdded(ctx context.Context, current, next []config.Collector) (_ []config.Collector, failed []health.Failure) {
 	for _, c := range next {
 		if hasPath(current, c.Spool) {
 			continue
@@ -130,7 +131,7 @@ func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 	return id, nil
 }
 
-func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) string {
+func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) health.Failure {
 	in.log.Error("cannot apply the configuration to an inbox", "path", c.Spool, "wanted", wanted, "err", err)
-	return fmt.Sprintf("inbox %s cannot be %s: %v", c.Spool, wanted, err)
+	return health.Failure{Cause: "inbox " + c.Spool, Reason: fmt.Sprintf("inbox %s cannot be %s: %v", c.Spool, wanted, err)}
 }

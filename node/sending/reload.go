@@ -8,14 +8,15 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Reloaded describes what a reload could not do.
 type Reloaded struct {
-	Left    []string // files that stay in removed outboxes
-	Failed  []string // failures that need an operator
-	Retried []string // outboxes that are not open, which Check retries
+	Left    []string         // files that stay in removed outboxes
+	Failed  []health.Failure // failures that need an operator
+	Retried []string         // outboxes that are not open, which Check retries
 }
 
 // Reload applies a new list of outboxes. New rules and filters apply in place. An outbox with other
@@ -30,7 +31,7 @@ func (o *Outboxes) Reload(next []config.Uploader, between func()) (done Reloaded
 	isOld := func(c config.Uploader) bool { return indexOf(was, c.Spool) >= 0 }
 	o.routing.Lock() // route must not see the new names without their pauses
 	if err := o.pauses.rename(newNames(was, next)); err != nil {
-		done.Failed = append(done.Failed, fmt.Sprintf("cannot keep the pauses of renamed outboxes (%v); pause them again", err))
+		done.Failed = append(done.Failed, health.Failure{Cause: "pauses", Reason: fmt.Sprintf("cannot keep the pauses of renamed outboxes (%v); pause them again", err)})
 	}
 	o.locked(func() {
 		o.cfg = slices.DeleteFunc(slices.Clone(next), func(c config.Uploader) bool { return !isOld(c) })

@@ -3,6 +3,7 @@ package sending
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -49,6 +50,8 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	switch {
 	case why.Code == intake.CodeDenied:
 		return message.Format("%s, for example with %s", why.Remedy, message.Grant(spool.UserName(), s.path))
+	case why.Code == intake.CodeNameEncoding:
+		return message.Format("%s; for example, run `convmv -r -f latin1 -t utf8 --notest %s/*` on %s", why.Remedy, message.ShellWord(s.path), message.ThisNode())
 	case why.Code == intake.CodeUnrouted:
 		return message.Format("%s; %s explains the rules", why.Remedy, routeCommand(sample))
 	case why.Code == intake.CodeUnknownCluster:
@@ -60,7 +63,12 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	return nil
 }
 
+// routeCommand returns the command that explains the rules for a file. Any producer can choose the name. A log or a chat
+// message may escape or replace quotes, which would let such a name leave its quotes, so the command omits it.
 func routeCommand(name string) message.Command {
+	if name == "" || strings.Contains(name, "'") || strings.Contains(name, "`") || strconv.Quote(name) != `"`+name+`"` {
+		return message.Run("route", message.Choice("NAME"))
+	}
 	if strings.HasPrefix(name, "-") {
 		return message.Run("route").With("--", message.Word(name))
 	}

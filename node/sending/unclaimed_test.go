@@ -15,13 +15,23 @@ func TestCommandsForUnclaimedFilesAreComplete(t *testing.T) {
 	t.Parallel()
 	steps := unclaimedSteps{"/srv/my files", fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"c": {Collectors: []fsm.Collector{{ID: "a"}}}}}}
 	for why, want := range map[intake.Reason]string{
-		intake.Unreadable(fs.ErrPermission): "`sudo bucket-relay grant " + spool.UserName() + " '/srv/my files'`",
-		intake.NoRule:                       "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",
+		intake.Unreadable(fs.ErrPermission):                "`sudo bucket-relay grant " + spool.UserName() + " '/srv/my files'`",
+		{Code: intake.CodeNameEncoding, Remedy: "convert"}: "`convmv -r -f latin1 -t utf8 --notest '/srv/my files'/*`",
+		intake.NoRule: "`bucket-relay route --config /etc/relay.yaml -- '-a b'`",
 		{Code: intake.CodeDraining, Cluster: "c", Remedy: "wait"}: "`bucket-relay drain a --undo`",
 	} {
 		c := steps.describe(map[intake.Reason]intake.Count{why: {N: 1, Sample: "-a b"}})[0].Condition
 		if got := c.At(message.Place{Node: "n1", Member: true, ConfigFile: "/etc/relay.yaml"}).Remedy; !strings.Contains(got, want) {
 			t.Errorf("got %q, want %s in it", got, want)
+		}
+	}
+}
+
+func TestCommandOmitsAFileNameThatCouldLeaveItsQuotes(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"a`$(b)`", "a'$(b)'", `a\b`, "a\tb", "caf\xe9"} {
+		if got := routeCommand(name).String(); got != "`bucket-relay route NAME`" {
+			t.Errorf("%q: got %s", name, got)
 		}
 	}
 }

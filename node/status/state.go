@@ -38,13 +38,13 @@ type State struct {
 
 	mu       sync.Mutex // guards the fields below
 	phase    Phase
-	space    diskguard.Space // of the data directory
-	unsaved  error           // why a state file in the data directory is not written yet
-	cfg      config.Config   // the last applied configuration, with its logged warnings
-	loaded   time.Time       // when a configuration was last applied
-	loadErr  string          // why the last reload failed; empty if it succeeded
-	restart  []string        // changes that need a restart
-	failures []string        // outboxes and inboxes that the last reload could not open or close
+	space    diskguard.Space  // of the data directory
+	unsaved  error            // why a state file in the data directory is not written yet
+	cfg      config.Config    // the last applied configuration, with its logged warnings
+	loaded   time.Time        // when a configuration was last applied
+	loadErr  string           // why the last reload failed; empty if it succeeded
+	restart  []string         // changes that need a restart
+	failures []health.Failure // outboxes and inboxes that the last reload could not open or close
 }
 
 // NewState returns the state of a node that is starting now.
@@ -82,14 +82,14 @@ func (s *State) SetUnsaved(err error) {
 }
 
 // Reloaded records a successful reload, with the changes that need a restart and the failures.
-func (s *State) Reloaded(restart, failures []string) {
+func (s *State) Reloaded(restart []string, failures []health.Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.loaded, s.loadErr, s.restart, s.failures = time.Now(), "", restart, failures
 }
 
 // SetFailures records the failures of a change of outboxes and inboxes that was no reload.
-func (s *State) SetFailures(failures []string) {
+func (s *State) SetFailures(failures []health.Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failures = failures
@@ -195,8 +195,8 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 			all = append(all, node.Issue("managed: "+u.Scope, spool.Stuck(spool.CodeConfiguration, u.Problem.Message, u.Problem.Remedy)))
 		}
 	}
-	for i, reason := range s.failures {
-		all = append(all, node.Issue(fmt.Sprint("reload ", i), spool.Stuck(spool.CodeConfiguration, reason,
+	for _, f := range s.failures {
+		all = append(all, node.Issue("reload: "+f.Cause, spool.Stuck(spool.CodeConfiguration, f.Reason,
 			message.Format("fix this error, then run %s; no restart is needed", message.Run("reload")))))
 	}
 	return all

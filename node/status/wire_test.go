@@ -53,3 +53,14 @@ func TestOutboxListsThePoolsThatHoldFiles(t *testing.T) {
 		t.Errorf("got %+v, want only b@", got)
 	}
 }
+
+func TestFailureOfAReloadKeepsItsCauseWhenAnotherEnds(t *testing.T) {
+	var s State
+	failures := []health.Failure{{Cause: "inbox a"}, {Cause: "inbox b"}}
+	s.SetFailures(failures)
+	before := s.issues(health.Subject{}, "")
+	s.SetFailures(failures[1:])
+	if after := s.issues(health.Subject{}, ""); after[0].Cause != before[1].Cause || after[0].Cause == before[0].Cause {
+		t.Errorf("got %+v and then %+v", before, after)
+	}
+}

@@ -12,6 +12,8 @@ type Detail struct {
 	Site  bool   `json:"site,omitempty"`  // that node is a site
 	Sudo  bool   `json:"sudo,omitempty"`  // commands on that node need sudo
 	Local bool   `json:"local,omitempty"` // the whole remedy applies to the machine of that node
+	// Cause distinguishes problems that have the same code and subjects. Its value has no other meaning.
+	Cause string `json:"cause,omitempty"`
 	// Reason has the parts of the reason. It is omitted if they are only words.
 	Reason Text `json:"reason,omitempty"`
 	// Remedy has the parts of the remedy. It may be omitted if they are only words.
@@ -187,8 +189,10 @@ func (r renderer) needsSudo(c Command) bool {
 	switch {
 	case c.Root || !c.usesAPI():
 		return c.Root
-	case c.isLocal() && !r.forwards(c):
+	case r.needsLogin(c):
 		return r.origin.Sudo
+	case c.isLocal():
+		return r.reader.Service && r.reader.Member
 	}
 	return r.reader.Service // the nodes of a network are usually installed alike
 }

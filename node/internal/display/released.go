@@ -22,6 +22,10 @@ var (
 	collectorMention = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`(^|[ (])(?:(` + identText + `)@|([Cc]ollector |inbox |collectors rm |bucket-relay drain ))(` + identText + `)( on [\w.:~-]*[\w-]|[/:])?`)
 	})
+	// localCommand matches a command that acts on the node that runs it.
+	localCommand = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile("bucket-relay (check|dead|each|fetch|grant|notify|queue|reload|resume|route)[ `]")
+	})
 	// queueCommand matches a command that moves or drops a queue. The groups are its name, the queue and the other
 	// arguments. It does not match a command with a quoted argument.
 	queueCommand = sync.OnceValue(func() *regexp.Regexp {
@@ -40,10 +44,24 @@ func (v View) withStoredReason(c spool.Condition) spool.Condition {
 	return c
 }
 
+// ForMembers returns the view for a response to another member. It omits sudo, because a released member says where a
+// command runs only if the command begins with bucket-relay. Later versions render the structure themselves.
+func (v Viewer) ForMembers() View {
+	v.Place.Service = false
+	return v.View()
+}
+
+// nameRetained names the collectors in the description of retained files.
+func (v View) nameRetained(r *httpapi.Retained) {
+	if v.source.name != "" {
+		r.Remedy, r.StandIns = v.withNames(r.Remedy), v.withNames(r.StandIns)
+	}
+}
+
 // released renders a condition that has no structure.
 func (v View) released(c spool.Condition) spool.Condition {
 	c.Reason, c.Remedy = v.withNames(c.Reason), v.withNames(c.Remedy)
-	for _, place := range []string{" commands on ", " --site ", "` on a member"} {
+	for _, place := range []string{" commands on ", " --site ", "on a member", "collector's node", "node of collector", "of its inbox"} {
 		if strings.Contains(c.Remedy, place) { // the remedy says where it runs
 			return c
 		}
@@ -51,7 +69,7 @@ func (v View) released(c spool.Condition) spool.Condition {
 	if v.source.isSite && !v.viewer.Place.Member { // the remedy may be the server's or the site's
 		return c
 	}
-	c.Detail = &message.Detail{Node: v.source.name, Site: v.source.isSite, Local: strings.Contains(c.Remedy, "`bucket-relay "), Remedy: v.withQueueStep(c.Remedy)}
+	c.Detail = &message.Detail{Node: v.source.name, Site: v.source.isSite, Local: localCommand().MatchString(c.Remedy), Remedy: v.withQueueStep(c.Remedy)}
 	return c.At(v.viewer.Place)
 }
 
@@ -65,7 +83,7 @@ func (v View) withQueueStep(remedy string) message.Text {
 	for word := range strings.FieldsSeq(m[3]) {
 		step.Args = append(step.Args, message.Word(word))
 	}
-	step.Forwardable = v.source.managed && httpapi.IsStranded(v.table(), v.Names(), m[2])
+	step.Forwardable = v.source.managed && !v.source.revoked && httpapi.IsStranded(v.table(), v.Names(), m[2])
 	before, after, _ := strings.Cut(remedy, m[0])
 	return message.Format("%s%s%s", before, step, after)
 }

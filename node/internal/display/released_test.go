@@ -73,6 +73,8 @@ func TestRemediesOfReleasedNodesSayWhereTheyRun(t *testing.T) {
 		{unmanaged, drop, drop + " on shop-1"},
 		{managed, "run `bucket-relay queue move prices@prices-e87b`", "run `bucket-relay queue move prices@shop-4` on shop-1"},
 		{managed, "`bucket-relay dead ls` shows the reasons", "on shop-1: `bucket-relay dead ls` shows the reasons"},
+		{managed, "run `bucket-relay drain COLLECTOR --undo`", "run `bucket-relay drain COLLECTOR --undo`"},
+		{managed, "on the collector's node, `bucket-relay dead ls`", "on the collector's node, `bucket-relay dead ls`"},
 		{managed, "run `bucket-relay invite shop-1 --replace` on a member", "run `bucket-relay invite shop-1 --replace` on a member"},
 	} {
 		got := c.view.Condition(spool.Stuck("", "collector p1 is not registered", c.remedy))

@@ -28,8 +28,8 @@ type View struct {
 
 // source is the node that has reported a condition. The zero value is this node.
 type source struct {
-	name            string
-	isSite, managed bool
+	name                     string
+	isSite, managed, revoked bool
 }
 
 // View returns a view of this node's conditions. The view and those derived from it look up the names at most once, and
@@ -50,7 +50,7 @@ func (v View) Of(node string) View { return View{v.viewer, source{name: node}} }
 
 // OfSite is like Of for a site. The member's name for the site replaces the name that the site has reported.
 func (v View) OfSite(s httpapi.Site) View {
-	return View{v.viewer, source{s.Name, true, s.Managed == httpapi.ManagedAll || s.Managed == httpapi.ManagedToken}}
+	return View{v.viewer, source{s.Name, true, s.Managed == httpapi.ManagedAll || s.Managed == httpapi.ManagedToken, s.Revoked}}
 }
 
 // Names returns the names of the collectors.
@@ -72,6 +72,10 @@ func (v View) Condition(c spool.Condition) spool.Condition {
 	case c.Detail != nil && c.Detail.Site && v.source.isSite: // otherwise a member has observed it
 		d := *c.Detail
 		d.Node, c.Detail = v.source.name, &d
+		d.Remedy = d.Remedy.MapSteps(func(step message.Command) message.Command {
+			step.Forwardable = step.Forwardable && !v.source.revoked // a revoked site has no tunnel
+			return step
+		})
 	}
 	return c.At(v.viewer.Place)
 }
@@ -108,6 +112,7 @@ func (v View) NamedSpools(spools []httpapi.Spool) {
 		}
 		for j := range s.Targets {
 			t := &s.Targets[j]
+			v.nameRetained(&t.Retained)
 			t.CollectorName = cmp.Or(names.OfQueue(httpapi.QueueName(t.Cluster, t.Collector)), t.CollectorName)
 		}
 		slices.SortStableFunc(s.Targets, func(a, b httpapi.Target) int {
@@ -120,6 +125,7 @@ func (v View) NamedSpools(spools []httpapi.Spool) {
 func (v View) Queues(queues []httpapi.Queue) {
 	renderAll(v, queues)
 	for i, q := range queues {
+		v.nameRetained(&queues[i].Retained)
 		queues[i].CollectorName = cmp.Or(v.Names().OfQueue(q.Queue), q.CollectorName)
 	}
 }

@@ -34,6 +34,7 @@ type Code string
 const (
 	CodeUnrouted       Code = "unrouted"
 	CodeUnknownCluster Code = "unknown-cluster"
+	CodeNameEncoding   Code = "name-encoding"
 	CodeDraining       Code = "draining"
 	CodeDenied         Code = "denied" // the node's user may lack access
 )
@@ -125,7 +126,7 @@ func diskRemedy(err error, usual string) string {
 // invalidName returns the reason of an entry whose name has failed a check of package spool.
 func invalidName(err error) Reason {
 	if errors.Is(err, spool.ErrNameEncoding) {
-		return rejected("name-encoding", err.Error(), "convert the names to UTF-8, for example with `convmv -r -f latin1 -t utf8 --notest`, and set the writer's character set to UTF-8")
+		return rejected(CodeNameEncoding, err.Error(), "convert the names to UTF-8, and set the writer's character set to UTF-8")
 	}
 	return rejected("invalid-name", err.Error(), remedyInvalidEntry)
 }

@@ -20,7 +20,7 @@ func TestNameThatIsNotUTF8GetsItsRemedy(t *testing.T) {
 		write(t, dir, name)
 		find(t, f)
 		why, _ := f.WaitReason(name)
-		if why.Text != spool.ErrNameEncoding.Error() || !why.Rejected || !strings.Contains(why.Remedy, "convmv -r") {
+		if why.Text != spool.ErrNameEncoding.Error() || !why.Rejected || why.Code != CodeNameEncoding {
 			t.Errorf("%q: reason %+v", name, why)
 		}
 	}

@@ -84,7 +84,12 @@ func outboxFlag(cmd *cobra.Command, usage string) *string {
 func nodeFlag(cmd *cobra.Command) *string {
 	node := cmd.Flags().String("node", "", "run the command for this `member`")
 	cmd.Flags().StringVar(node, "site", "", "run the command for this `site`, through its tunnel")
-	cmd.MarkFlagsMutuallyExclusive("node", "site")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if cmd.Flags().Changed("node") && cmd.Flags().Changed("site") {
+			return cli.Usage(errors.New("give --node or --site, not both"))
+		}
+		return nil
+	}
 	cli.NoCompletion(cmd, "node")
 	cli.CompleteFlag(cmd, "site", cli.CompleteFromNode(lookup.CompleteSites))
 	return node
