@@ -28,7 +28,7 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Body of an admin request":       fmt.Sprintf("%d MiB", admin.MaxBodyBytes>>20),
 		"Snapshot":                       fmt.Sprintf("%d MiB", httpapi.MaxSnapshotBytes>>20),
 		"Dead letters in one response":   fmt.Sprint(httpapi.MaxDeadPage),
-		"Pattern of `cluster set --key`": fmt.Sprintf("%d bytes", httpapi.MaxKeyPatternBytes),
+		"Pattern of `clusters set --key`": fmt.Sprintf("%d bytes", httpapi.MaxKeyPatternBytes),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {
 			t.Errorf("the manual lacks %s", row)
