@@ -183,6 +183,9 @@ func (c Config) checkUploader(ps *Problems, i int) {
 	if u.Rate != 0 && u.Rate < minRate {
 		k.problem("rate", "use at least 1KB/s, or remove the setting for no limit", "rate is too low (%d bytes per second)", u.Rate)
 	}
+	if u.PreviousVersions != 0 && u.PreviousVersions < 16<<10 { // smaller files are not kept
+		k.problem("previous_versions", "use a size such as 500MiB, or 0 to keep no copies", "previous_versions is a size, and %d bytes hold no version", u.PreviousVersions)
+	}
 	if u.Keep != 0 && u.Keep < minKeep {
 		k.problem("after.keep", "use at least 1h, such as 30d, or remove the setting to keep all files", "keep %s is too short", u.Keep)
 	}

@@ -171,6 +171,17 @@ func TestOfflineSiteCatchesUpWithPatches(t *testing.T) {
 	}
 }
 
+func TestSmallFileIsSentWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newReplacing(t, fsm.ModeAll, "a")
+		b.size = minPatchedSize / 2
+		b.start()
+		b.publish("prices", 1)
+		b.publish("prices", 2)
+		b.want("a", "WW", 2)
+	})
+}
+
 func TestVersionWaitsForThePatchOfItsBase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newReplacing(t, fsm.ModeAll, "a")

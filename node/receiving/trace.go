@@ -37,11 +37,15 @@ func (r *role) locate(ctx context.Context, search *trace.Search) error {
 	}
 	queue := outbox.QueueName(string(r.cfg.Cluster), string(r.cfg.ID))
 	front := r.frontFinder(ctx)
+	remedy := "if this persists, check the program that reads " + r.cfg.Spool
+	if r.cfg.OnConflict == "replace" { // its readers leave the files in place
+		remedy = ""
+	}
 	for name, e := range last {
 		if trace.FileExists(r.cfg.Spool, name) {
 			search.Add(explainUnread(httpapi.Step{
 				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
-				Queue: queue, Remedy: "if this persists, check the program that reads " + r.cfg.Spool,
+				Queue: queue, Remedy: remedy,
 			}, front(name), r.each.status.Load().Blocker))
 		}
 		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {

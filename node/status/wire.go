@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -35,6 +36,10 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates,
 		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times,
 		PreviousVersions: s.Stats.Versions.Versions, PreviousVersionBytes: s.Stats.Versions.Bytes, SavedBytes: s.Totals.SavedBytes,
+	}
+	if fault := s.Stats.Versions.Fault; fault != "" {
+		out.Notes = append(slices.Clone(out.Notes), fmt.Sprintf("cannot keep or remove previous versions (%s), so new versions may be sent whole; remove %s",
+			fault, filepath.Join(s.Path, ".relay", "versions")))
 	}
 	if s.Throttled {
 		out.Notes = append(slices.Clone(out.Notes), "limited by rate: "+rateText(int64(s.Config.Rate))+" for the whole outbox")

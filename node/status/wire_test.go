@@ -1,6 +1,7 @@
 package status
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -62,5 +63,13 @@ func TestFailureOfAReloadKeepsItsCauseWhenAnotherEnds(t *testing.T) {
 	s.SetFailures(failures[1:])
 	if after := s.issues(health.Subject{}, ""); after[0].Cause != before[1].Cause || after[0].Cause == before[0].Cause {
 		t.Errorf("got %+v and then %+v", before, after)
+	}
+}
+
+func TestUnusableCacheOfVersionsIsANote(t *testing.T) {
+	var s sending.Status
+	s.Stats.Versions.Fault = "permission denied"
+	if notes := outboxSpool(display.View{}, s, health.Issue{}).Notes; len(notes) != 1 || !strings.Contains(notes[0], "previous versions (permission denied)") {
+		t.Errorf("got %q", notes)
 	}
 }

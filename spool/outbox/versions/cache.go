@@ -43,7 +43,8 @@ type Version struct {
 // Usage is the content of a cache.
 type Usage struct {
 	Versions int
-	Bytes    int64 // including patches
+	Bytes    int64  // including patches
+	Fault    string // why files cannot be added or removed; usually empty
 }
 
 // Cache holds the previous versions of one outbox. It is safe for concurrent use, and needs no Close.
@@ -63,7 +64,11 @@ func Open(relay disk.Dir, maxBytes int64) (*Cache, error) {
 
 // Usage returns what the cache holds. It never waits for the disk.
 func (c *Cache) Usage() Usage {
-	return Usage{Versions: int(c.store.count.Load()), Bytes: c.store.bytes.Load()}
+	u := Usage{Versions: int(c.store.count.Load()), Bytes: c.store.bytes.Load()}
+	if fault := c.store.fault.Load(); fault != nil {
+		u.Fault = *fault
+	}
+	return u
 }
 
 // Has reports whether a slot holds a version. It never waits for the disk.

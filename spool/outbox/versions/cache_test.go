@@ -160,3 +160,15 @@ func TestEveryDiskErrorLeavesAUsableCache(t *testing.T) {
 		f.want("a", 6)
 	}
 }
+
+func TestFaultIsReportedUntilTheDirectoryWorks(t *testing.T) {
+	f := newFixture(t, 100)
+	f.must(os.WriteFile(f.path(""), nil, 0o600))
+	if err := f.keep("a", "one"); err == nil || f.Usage().Fault == "" {
+		t.Errorf("with a file in place of the directory: got %v and %+v", err, f.Usage())
+	}
+	f.must(os.Remove(f.path("")))
+	if f.must(f.keep("a", "one")); f.Usage().Fault != "" {
+		t.Errorf("after the repair: got %+v", f.Usage())
+	}
+}

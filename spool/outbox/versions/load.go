@@ -56,6 +56,7 @@ func (st *store) load() error {
 			return nil
 		})
 	})
+	st.record(err)
 	slices.SortFunc(found, func(a, b *version) int { return written[a].Compare(written[b]) })
 	for _, v := range found {
 		close(v.ready)

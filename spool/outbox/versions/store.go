@@ -46,7 +46,7 @@ type patch struct {
 	err    error // why there is no patch; set before ready is closed
 }
 
-// store keeps the directory and its index in step. Cache.mu guards it, except for slots, the counters and open.
+// store keeps the directory and its index in step. Cache.mu guards it, except for slots, the atomics and open.
 // It opens the directory for each operation, because an operator may remove the directory at any time.
 type store struct {
 	relay    disk.Dir
@@ -55,6 +55,7 @@ type store struct {
 
 	slots        slotTable
 	count, bytes atomic.Int64
+	fault        atomic.Pointer[string] // see Usage.Fault
 	byDigest     map[spool.Digest]*version
 	byUse        list.List // of *version, the least recently used first
 	lastPatch    uint64    // the number in the name of the newest patch
@@ -238,14 +239,25 @@ func (st *store) create(name string) (f disk.File, err error) {
 		}
 		return err
 	})
+	st.record(err)
 	return f, err
 }
 
 // remove removes a file now or in a later removeLeftovers. Windows cannot remove a file that is being sent.
 func (st *store) remove(name string) {
 	err := st.inDir(false, func(d disk.Dir) error { return d.Remove(name) })
+	st.record(err)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && len(st.leftovers) < maxVersions {
 		st.leftovers = append(st.leftovers, name)
+	}
+}
+
+// record keeps the result of the last operation on the directory. A full disk is not a fault of the cache.
+func (st *store) record(err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !disk.IsFull(err) {
+		st.fault.Store(new(disk.RootCauseText(err)))
+	} else if len(st.leftovers) == 0 {
+		st.fault.Store(nil)
 	}
 }
 
