@@ -73,6 +73,7 @@ var allowedImports = map[string][]string{
 	},
 
 	"spool/retry":           {},
+	"spool/safepath":        {},
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
@@ -130,6 +131,9 @@ func areaOf(file string) string {
 func badImport(area, imported string) string {
 	if ours, ok := strings.CutPrefix(imported, module+"/"); ok {
 		if ours == "spool/retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
+			return ""
+		}
+		if ours == "spool/safepath" && area != "fsm" { // the one owner of root's rule for symbolic links
 			return ""
 		}
 		if ours == "spool/message" && area != ours { // a part of spool.Condition

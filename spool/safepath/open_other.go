@@ -1,0 +1,22 @@
+//go:build !linux
+
+package safepath
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// These flags of open(2) are used only on Linux.
+const onlyDirectory, onlyPath = 0, 0
+
+// OpenIn is [OpenFile] for a path relative to an open directory. A nil dir is the working directory.
+func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, error) {
+	if dir != nil && !filepath.IsAbs(path) {
+		path = filepath.Join(dir.Name(), path)
+	}
+	return os.OpenFile(path, flag, perm)
+}
+
+func rename(path, newPath string) error { return os.Rename(path, newPath) }

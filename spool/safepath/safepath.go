@@ -1,0 +1,199 @@
+package safepath
+
+import (
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+)
+
+// applies reports whether this process is subject to the rule.
+func applies() bool { return runtime.GOOS == "linux" && os.Geteuid() == 0 }
+
+// OpenFile is os.OpenFile under the rule. It neither creates nor truncates a rejected link's target.
+func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
+	if !applies() {
+		return os.OpenFile(path, flag, perm)
+	}
+	return OpenIn(nil, path, flag, perm)
+}
+
+// Open is os.Open under the rule.
+func Open(path string) (*os.File, error) { return OpenFile(path, os.O_RDONLY, 0) }
+
+// OpenDir opens a directory for reading. On Linux it fails for any other kind of file.
+func OpenDir(path string) (*os.File, error) { return OpenFile(path, os.O_RDONLY|onlyDirectory, 0) }
+
+// ReadFile is os.ReadFile under the rule.
+func ReadFile(path string) ([]byte, error) {
+	f, err := Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // only read
+	return io.ReadAll(f)
+}
+
+// Stat is os.Stat under the rule.
+func Stat(path string) (fs.FileInfo, error) {
+	if !applies() {
+		return os.Stat(path)
+	}
+	f, err := OpenFile(path, onlyPath, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // only read
+	return f.Stat()
+}
+
+// EvalSymlinks is filepath.EvalSymlinks under the rule. Open the result with this package too.
+func EvalSymlinks(path string) (string, error) {
+	resolved, err := filepath.EvalSymlinks(path)
+	if !applies() {
+		return resolved, err
+	}
+	permitted, statErr := Stat(path)
+	if statErr != nil {
+		return "", statErr
+	} else if err != nil {
+		return "", err
+	}
+	if found, err := Stat(resolved); err != nil || !os.SameFile(permitted, found) {
+		return "", &fs.PathError{Op: "resolve", Path: path, Err: ErrReplaced}
+	}
+	return resolved, nil
+}
+
+// OpenRoot is os.OpenRoot under the rule. The methods of the result follow any link that stays inside
+// the directory. Use [OpenIn] where that matters.
+func OpenRoot(path string) (*os.Root, error) {
+	if !applies() {
+		return os.OpenRoot(path)
+	}
+	dir, err := OpenDir(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }() // only read
+	permitted, err := dir.Stat()
+	if err != nil {
+		return nil, err
+	}
+	// An os.Root cannot be made from a descriptor. The slash keeps a FIFO or device from being opened.
+	root, err := os.OpenRoot(path + "/")
+	if err != nil {
+		return nil, err
+	}
+	if found, err := root.Stat("."); err != nil || !os.SameFile(permitted, found) {
+		return nil, errors.Join(&fs.PathError{Op: "open", Path: path, Err: ErrReplaced}, root.Close())
+	}
+	return root, nil
+}
+
+// Mkdir is os.Mkdir under the rule. perm has only permission bits.
+func Mkdir(path string, perm fs.FileMode) error {
+	if !applies() {
+		return os.Mkdir(path, perm)
+	}
+	return inParent(path, func(dir *os.Root, name string) error { return dir.Mkdir(name, perm) })
+}
+
+// MkdirAll is os.MkdirAll under the rule. perm has only permission bits.
+func MkdirAll(path string, perm fs.FileMode) error {
+	if !applies() {
+		return os.MkdirAll(path, perm)
+	}
+	dir, err := OpenDir(path)
+	if parent := filepath.Dir(filepath.Clean(path)); errors.Is(err, fs.ErrNotExist) && parent != path {
+		if err := MkdirAll(parent, perm); err != nil {
+			return err
+		}
+		if err := Mkdir(path, perm); !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		dir, err = OpenDir(path)
+	}
+	if err != nil {
+		return err
+	}
+	return dir.Close()
+}
+
+// Remove is os.Remove under the rule.
+func Remove(path string) error {
+	if !applies() {
+		return os.Remove(path)
+	}
+	return inParent(path, (*os.Root).Remove)
+}
+
+// RemoveAll is os.RemoveAll under the rule.
+func RemoveAll(path string) error {
+	if !applies() {
+		return os.RemoveAll(path)
+	}
+	if err := inParent(path, (*os.Root).RemoveAll); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Rename is os.Rename under the rule.
+func Rename(path, newPath string) error {
+	if !applies() {
+		return os.Rename(path, newPath)
+	}
+	return rename(filepath.Clean(path), filepath.Clean(newPath))
+}
+
+// ReplaceFile atomically and durably replaces or creates a file. The file has its mode, regardless of the
+// umask, and its owner before it gets its name. An id of -1 keeps the default. A link at path is replaced.
+func ReplaceFile(path string, data []byte, mode fs.FileMode, uid, gid int) error {
+	return inParent(path, func(dir *os.Root, name string) error {
+		partial := "." + rand.Text() + ".tmp"
+		f, err := dir.OpenFile(partial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		if _, err = f.Write(data); err == nil && (uid != -1 || gid != -1) {
+			err = f.Chown(uid, gid)
+		}
+		if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
+			err = dir.Rename(partial, name)
+		}
+		if err != nil {
+			return errors.Join(err, dir.Remove(partial))
+		}
+		return syncDir(dir)
+	})
+}
+
+func syncDir(dir *os.Root) error {
+	if runtime.GOOS == "windows" { // it cannot sync a directory
+		return nil
+	}
+	f, err := dir.Open(".")
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// inParent calls use with the open parent and the last component of a path.
+func inParent(path string, use func(dir *os.Root, name string) error) error {
+	path = filepath.Clean(path)
+	dir, err := OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }() // a directory has no buffered content
+	err = use(dir, filepath.Base(path))
+	if failure, ok := errors.AsType[*fs.PathError](err); ok {
+		failure.Path = path // os.Root reports only the last component
+	}
+	return err
+}

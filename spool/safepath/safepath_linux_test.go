@@ -1,0 +1,54 @@
+package safepath
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestWalkResolvesPermittedPathsLikeTheKernel(t *testing.T) {
+	top := t.TempDir()
+	t.Chdir(top)
+	r, w, err := os.Pipe()
+	must(t, err, os.MkdirAll("a/b", 0o755), os.WriteFile("a/file", nil, 0o600), os.Symlink("a/b", "relative"), os.Symlink(top+"/a/", "absolute"),
+		os.Symlink("relative/../file", "chain"), os.Symlink("loop", "loop"), os.Symlink("missing", "dangling"))
+	defer func() { must(t, r.Close(), w.Close()) }()
+	describe := func(fd int, err error) string {
+		if err != nil {
+			return err.Error()
+		}
+		var st unix.Stat_t
+		must(t, unix.Fstat(fd, &st), unix.Close(fd))
+		return fmt.Sprint(st.Dev, st.Ino)
+	}
+	for _, path := range []string{"", ".", "/", "//", top, "a//b/", "a/file/", "a/file/x", "relative", "relative/", "relative/..", "absolute/file", "chain",
+		"loop", "dangling", "missing/x", fmt.Sprint("/proc/self/fd/", r.Fd())} {
+		for _, flag := range []int{unix.O_RDONLY, onlyPath, onlyDirectory, unix.O_NOFOLLOW} {
+			if got, want := describe(new(walk).openPath(directory{fd: unix.AT_FDCWD}, path, flag)), describe(unix.Open(path, flag, 0)); got != want {
+				t.Errorf("%q with flag %#o: got %s, want %s", path, flag, got, want)
+			}
+		}
+	}
+}
+
+func TestReplaceFileReplacesALinkAndKeepsItsTarget(t *testing.T) {
+	t.Chdir(t.TempDir())
+	must(t, os.WriteFile("target", []byte("old"), 0o600), os.Symlink("target", "file"), ReplaceFile("file", []byte("new"), 0o666, -1, -1))
+	info, err := os.Lstat("file")
+	must(t, err)
+	target, _ := ReadFile("target")
+	file, _ := ReadFile("file")
+	if entries, _ := os.ReadDir("."); string(target) != "old" || string(file) != "new" || info.Mode() != 0o666 || len(entries) != 2 {
+		t.Errorf("target %q, file %q with mode %v, entries %v", target, file, info.Mode(), entries)
+	}
+}
