@@ -28,7 +28,7 @@ type vocabulary struct {
 
 var (
 	stateSections = []string{"glossary.md#States"}
-	codeSections  = []string{"glossary.md#Codes", "operating.md#Dead letters", "destinations.md#Failures"}
+	codeSections  = []string{"glossary.md#Codes", "operating.md#Dead letters", "partners.md#Failures"}
 )
 
 var vocabularies = []vocabulary{
