@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	codeBlock = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
+	codeBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```")
 	codeSpan  = regexp.MustCompile("`([^`]+)`")
 	// programCall matches the program where a shell or a unit runs it. The group has its arguments.
 	programCall    = regexp.MustCompile(`(?m)(?:^ *|[$|;&] |[('=]|sudo |bin/| /|-u \S+ |=\S+ )bucket-relay +([a-z-].*)`)
