@@ -113,24 +113,20 @@ func (f *spoolFlags) checkPermitted(inv setup.Invitation) error {
 	return nil
 }
 
-// resolveInvited resolves the directories that came from an invitation and not from the flags. It
-// returns the inboxes among them.
-func resolveInvited(inv *setup.Invitation, f *spoolFlags) (inboxes []setup.Spool, err error) {
+// resolveInvited resolves the directories of an invitation.
+func resolveInvited(inv *setup.Invitation) (err error) {
 	for _, dirs := range [][]setup.Spool{inv.SendDirs, inv.CollectDirs} {
 		for i, s := range dirs {
 			if dirs[i].Path, err = setup.LocalDir(s.Path); err != nil {
-				return nil, fmt.Errorf("the invitation's directory for the cluster %s: %w", s.Cluster, err)
+				return fmt.Errorf("the invitation's directory for the cluster %s: %w", s.Cluster, err)
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(inv.CollectDirs), func(s setup.Spool) bool {
-		return slices.ContainsFunc(f.collect, func(value string) bool { return strings.HasPrefix(value, s.Cluster+"=") })
-	}), nil
+	return nil
 }
 
-// confirmDirectories asks before the node gets directories that are in use: outboxes with files, and
-// inboxes with any content that the invitation chose.
-func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.Plan, invitedInboxes []setup.Spool) error {
+// confirmDirectories asks before the node gets outboxes with files, or if an invitation has risks.
+func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.Plan, risks []string) error {
 	if p.Existing == setup.Renew || p.IsConfigured() {
 		return nil
 	}
@@ -148,11 +144,7 @@ func (m *machine) confirmDirectories(ctx context.Context, c *cli.Call, p setup.P
 			consequences = append(consequences, describeMove(s, content.Files, p.Archive))
 		}
 	}
-	for _, s := range invitedInboxes {
-		if entries, _ := os.ReadDir(s.Path); len(entries) > 0 { // Apply reports an unreadable directory
-			consequences = append(consequences, fmt.Sprintf("The invitation lets other machines add files to %s, which is not empty; to choose another directory, add --collect %s=DIRECTORY.", s.Path, s.Cluster))
-		}
-	}
+	consequences = append(consequences, risks...)
 	if len(consequences) == 0 {
 		return nil
 	}

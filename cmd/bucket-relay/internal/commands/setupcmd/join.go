@@ -28,7 +28,8 @@ The invitation may be wrapped, in quotes or a code fence, or saved as UTF-16.
 
 It first verifies that the servers belong to the network and accept the
 invitation. It then writes the configuration and the token or network key,
-and sets up an outbox or inbox for each cluster of the invitation.
+and sets up an outbox or inbox for each cluster of the invitation. It asks before
+it uses a directory outside --dir that only the invitation names.
 
 ` + directoriesHelp + `
 
@@ -68,8 +69,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 		if err := checkJoinFlags(cmd, inv, *renew); err != nil {
 			return cli.Usage(err)
 		}
-		invitedInboxes, err := chooseDirectories(&inv, spools, *renew)
-		if err != nil {
+		if err := chooseDirectories(&inv, spools, *renew); err != nil {
 			return err
 		}
 		plan, err := machine.plan(ctx, inv, !inv.IsMember() && !*noTunnel)
@@ -85,7 +85,7 @@ from 'bucket-relay invite NAME --replace', and --renew.`,
 		if err := machine.verify(ctx, c, &plan); err != nil {
 			return err
 		}
-		if err := machine.confirmDirectories(ctx, c, plan, invitedInboxes); err != nil {
+		if err := machine.confirmDirectories(ctx, c, plan, invitedRisks(plan, spools)); err != nil {
 			return err
 		}
 		return machine.apply(ctx, c, plan)
@@ -120,19 +120,18 @@ func (m *machine) verify(ctx context.Context, c *cli.Call, p *setup.Plan) (err e
 	return checkMachine(*p)
 }
 
-// chooseDirectories combines an invitation's directories with the flags. It returns the inboxes that
-// the invitation chose.
-func chooseDirectories(inv *setup.Invitation, spools *spoolFlags, renew bool) ([]setup.Spool, error) {
+// chooseDirectories combines an invitation's directories with the flags.
+func chooseDirectories(inv *setup.Invitation, spools *spoolFlags, renew bool) error {
 	if renew {
-		return nil, nil
+		return nil
 	}
 	if err := spools.addTo(inv, setup.LocalDir); err != nil {
-		return nil, err
+		return err
 	}
 	if err := spools.checkPermitted(*inv); err != nil {
-		return nil, err
+		return err
 	}
-	return resolveInvited(inv, spools)
+	return resolveInvited(inv)
 }
 
 // checkJoinFlags rejects flags that would have no effect.

@@ -46,7 +46,7 @@ func machineFlags(cmd *cobra.Command) *machine {
 	m.config = cli.ConfigPathFlag(cmd, "configuration file to write; the token or network key is stored beside it", true)
 	flags.StringVar(&m.choices.Dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: "+setup.ServiceDir+", or ~/relay without root)")
 	flags.StringVar(&m.choices.Archive, "archive", "", "move delivered files from the outboxes to this `directory` instead of deleting them")
-	flags.BoolVar(&m.yes, "yes", false, "do not ask about the files that a directory already contains")
+	flags.BoolVar(&m.yes, "yes", false, "do not ask about a directory's existing files or an invitation's directories")
 	flags.BoolVar(&m.start, "start", false, "start the node and wait until it is ready")
 	cli.CompleteFlag(cmd, "archive", cli.Directories)
 	flags.StringVar(&m.choices.DataDir, "data-dir", "", "directory for the node's identity and state")
