@@ -74,6 +74,7 @@ var allowedImports = map[string][]string{
 
 	"spool/retry":           {},
 	"spool/safepath":        {},
+	"spool/userdb":          {},
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
@@ -133,7 +134,7 @@ func badImport(area, imported string) string {
 		if ours == "spool/retry" && area != "fsm" { // the one owner of retry delays; fsm has no randomness
 			return ""
 		}
-		if ours == "spool/safepath" && area != "fsm" { // the one owner of root's rule for symbolic links
+		if (ours == "spool/safepath" || ours == "spool/userdb") && area != "fsm" { // the owners of root's rule for links, and of user lookups
 			return ""
 		}
 		if ours == "spool/message" && area != ours { // a part of spool.Condition

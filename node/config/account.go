@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"runtime"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Account is a user whose permissions [Config.ObstaclesFor] tests.
@@ -54,25 +55,16 @@ func (c Config) ServiceAccount(ctx context.Context, name string) (*Account, erro
 // lookupAccount finds a user by name or id. An id without an entry in the user database, as in a
 // container, gets the group gid, or the group with the same id if gid is negative.
 func lookupAccount(name string, gid int) (*Account, error) {
-	uid, atoiErr := strconv.Atoi(name)
-	u, err := user.Lookup(name)
-	if atoiErr == nil {
-		u, err = user.LookupId(name)
+	u, err := userdb.Lookup(name)
+	if errors.Is(err, userdb.ErrUnknown) {
+		return nil, fmt.Errorf("user %s %w", quote(name), userdb.ErrUnknown)
+	} else if err != nil {
+		return nil, err
 	}
-	switch {
-	case err != nil && (atoiErr != nil || uid < 0):
-		return nil, fmt.Errorf("user %s does not exist on this machine", quote(name))
-	case err != nil && gid < 0:
-		return &Account{Name: name, UID: uid, GID: uid}, nil
-	case err != nil:
-		return &Account{Name: name, UID: uid, GID: gid}, nil
+	if u.IsUnlisted && gid >= 0 {
+		u.GID = gid
 	}
-	a := &Account{Name: u.Username}
-	a.UID, _ = strconv.Atoi(u.Uid) // ids are numeric except on Windows, where the account is not used
-	a.GID, _ = strconv.Atoi(u.Gid)
-	groups, _ := u.GroupIds() // without a group database the user has no supplementary groups
-	a.Groups = groupIDs(groups)
-	return a, nil
+	return &Account{Name: u.Name, UID: u.UID, GID: u.GID, Groups: u.Groups}, nil
 }
 
 // applyUnit adds the groups from the output of systemctl show, if the unit runs as this account.
@@ -94,10 +86,7 @@ func (a *Account) applyUnit(properties string) {
 // groupIDs resolves group names and ids, and skips unknown names.
 func groupIDs(groups []string) (ids []int) {
 	for _, name := range groups {
-		if g, err := user.LookupGroup(name); err == nil {
-			name = g.Gid
-		}
-		if id, err := strconv.Atoi(name); err == nil {
+		if id, err := userdb.LookupGroup(name); err == nil {
 			ids = append(ids, id)
 		}
 	}

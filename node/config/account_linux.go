@@ -27,14 +27,11 @@ func (a *Account) assume() error {
 		return os.NewSyscallError("setgroups", err)
 	}
 	uid, gid := uintptr(a.UID), uintptr(a.GID)
-	if _, _, errno := unix.RawSyscall(unix.SYS_SETRESGID, gid, gid, gid); errno != 0 {
+	if _, _, errno := unix.RawSyscall(sysSetresgid, gid, gid, gid); errno != 0 {
 		return os.NewSyscallError("setresgid", errno)
 	}
-	if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, uid, uid, uid); errno != 0 {
+	if _, _, errno := unix.RawSyscall(sysSetresuid, uid, uid, uid); errno != 0 {
 		return os.NewSyscallError("setresuid", errno)
-	}
-	if os.Geteuid() != a.UID || os.Getegid() != a.GID { // on 32-bit systems these calls take 16-bit ids
-		return os.NewSyscallError("setresuid", unix.EOVERFLOW)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os/user"
 	"runtime"
 	"strconv"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Collector configures one inbox and the address on which it receives files.
@@ -241,6 +241,6 @@ func groupExists(name string) bool {
 	if _, err := strconv.ParseUint(name, 10, 31); err == nil || name == "" || runtime.GOOS == "windows" {
 		return true
 	}
-	_, err := user.LookupGroup(name)
+	_, err := userdb.LookupGroup(name)
 	return err == nil
 }

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // Inbox publishes files in a directory. Each item is published once and never partially, and its
@@ -277,12 +276,5 @@ func lookupGroup(group string) (int, error) {
 	if group == "" {
 		return -1, nil
 	}
-	if gid, err := strconv.Atoi(group); err == nil && gid >= 0 {
-		return gid, nil
-	}
-	g, err := user.LookupGroup(group)
-	if err != nil {
-		return -1, err
-	}
-	return strconv.Atoi(g.Gid)
+	return userdb.LookupGroup(group)
 }
