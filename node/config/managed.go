@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/routing"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // The subdirectories of [Managed.BaseDir]. Each has one directory per cluster.
@@ -337,11 +338,11 @@ func makeShared(path string) error {
 	if exists(path) {
 		return nil
 	}
-	if err := os.Mkdir(path, 0o775); err != nil {
+	if err := safepath.Mkdir(path, 0o775); err != nil {
 		return err
 	}
 	if !hasDefaultACL(path) {
-		if err := os.Chmod(path, 0o755); err != nil {
+		if err := safepath.Chmod(path, 0o755); err != nil {
 			return err
 		}
 	}

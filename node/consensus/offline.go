@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/consensus/store"
 	"github.com/bucket-relay/bucket-relay/node/consensus/voters"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Inspection describes the raft state in a node's directory.
@@ -47,6 +48,9 @@ type offline struct {
 func openOffline(dir string, readOnly bool) (*offline, error) {
 	if _, err := os.Stat(filepath.Join(dir, store.File)); errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNoState
+	}
+	if err := safepath.CheckTree(dir); err != nil { // the snapshot store follows links
+		return nil, err
 	}
 	s, err := store.Open(dir, readOnly)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // The files and subdirectories of a data directory. Package config names the file with a renewed token.
@@ -98,7 +100,7 @@ func replace(d Disk, path, partial string, mode os.FileMode, write func(io.Write
 // Rename renames a file within its directory, and syncs the directory. It replaces a file that has
 // the new name.
 func Rename(path, newPath string) error {
-	if err := os.Rename(path, newPath); err != nil {
+	if err := safepath.Rename(path, newPath); err != nil {
 		return err
 	}
 	return syncDir(filepath.Dir(newPath))
@@ -127,7 +129,7 @@ func writeFile(d Disk, path string, mode os.FileMode, data []byte) error {
 	if statErr != nil || info.Size() < int64(len(data)) || info.Size() > sector {
 		return err
 	}
-	f, openErr := os.OpenFile(path, os.O_WRONLY, 0)
+	f, openErr := safepath.OpenFile(path, os.O_WRONLY, 0)
 	if openErr != nil {
 		return err
 	}
@@ -159,9 +161,9 @@ func WriteJSON(path string, v any) error {
 type osDisk struct{}
 
 func (osDisk) Create(path string, mode os.FileMode) (PartialFile, error) {
-	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
+	return safepath.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
 }
 
-func (osDisk) Rename(path, newPath string) error { return os.Rename(path, newPath) }
-func (osDisk) Remove(path string) error          { return os.Remove(path) }
+func (osDisk) Rename(path, newPath string) error { return safepath.Rename(path, newPath) }
+func (osDisk) Remove(path string) error          { return safepath.Remove(path) }
 func (osDisk) SyncDir(path string) error         { return syncDir(path) }

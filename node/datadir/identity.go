@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Identity is the content of <data_dir>/node.json. It identifies the node for the lifetime of its
@@ -174,8 +176,8 @@ func Forget(dir, name string) error {
 
 // removeNetwork removes the files that tie the directory to a network.
 func removeNetwork(dir string) error {
-	err := errors.Join(os.RemoveAll(filepath.Join(dir, RaftDir)), os.RemoveAll(filepath.Join(dir, TableFile)),
-		os.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
+	err := errors.Join(safepath.RemoveAll(filepath.Join(dir, RaftDir)), safepath.RemoveAll(filepath.Join(dir, TableFile)),
+		safepath.RemoveAll(filepath.Join(dir, ClientFile)), syncDir(dir))
 	if err != nil {
 		return fmt.Errorf("remove the state of the previous network: %w", err)
 	}

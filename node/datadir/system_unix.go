@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // ErrLocked is returned by Lock when another process holds the lock.
@@ -18,7 +20,7 @@ var ErrLocked = errors.New("in use by another node")
 // Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
 // by [Unlock], or when the process ends for any reason.
 func Lock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
+	f, err := safepath.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +44,7 @@ func Unlock(f *os.File) error {
 
 // syncDir makes the entries of a directory durable.
 func syncDir(path string) error {
-	d, err := os.Open(path)
+	d, err := safepath.OpenDir(path)
 	if err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func GiveToOwner(dataDir string) (err error) {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	root, err := os.OpenRoot(dataDir)
+	root, err := safepath.OpenRoot(dataDir)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // osDir is a directory held open by its descriptor. Its path is never resolved again, so moving or
@@ -20,19 +21,15 @@ type osDir struct {
 	path string
 }
 
-// Open opens a directory by path. It follows symbolic links, because the operator chose the path.
+// Open opens a directory by path. It follows the symbolic links that package safepath permits.
 func Open(path string) (Dir, error) {
-	var fd int
-	// Call open(2) directly. os.OpenFile would try to register the descriptor with the runtime's
-	// poller, which costs four more system calls.
-	err := retry(func() (e error) {
-		fd, e = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		return e
-	})
+	// Unlike OpenFile, OpenIn does not try to register the descriptor with the runtime's poller, which
+	// costs four more system calls.
+	f, err := safepath.OpenIn(nil, path, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+		return nil, err
 	}
-	return &osDir{f: os.NewFile(uintptr(fd), path), path: path}, nil
+	return &osDir{f: f, path: path}, nil
 }
 
 func (d *osDir) fd() int      { return int(d.f.Fd()) }

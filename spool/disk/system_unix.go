@@ -12,13 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // LockFile takes an exclusive flock on <dir>/<name>, and creates the file if needed. The lock is
 // released by [Unlock], or when the process ends for any reason. If the lock is held, the error is spool.ErrLocked.
 func LockFile(dir, name string) (*os.File, error) {
 	path := filepath.Join(dir, name)
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o640)
+	f, err := safepath.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0o640)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +44,7 @@ func Unlock(f *os.File) error {
 // IsLocked reports whether a process holds the lock of LockFile. It needs only read access to the file,
 // and holds a shared lock for a moment.
 func IsLocked(dir, name string) (bool, error) {
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	f, err := safepath.OpenFile(filepath.Join(dir, name), os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Exit codes with a special meaning, as defined by sysexits.h and by shells.
@@ -112,7 +113,7 @@ func (r *runner) command(ctx context.Context, t *input) (cmd *exec.Cmd, opened [
 		opened = append(opened, lock)
 	}
 	if !strings.Contains(strings.Join(r.cfg.Command, "\x00"), "{}") {
-		in, err := os.Open(path)
+		in, err := safepath.Open(path)
 		if err != nil {
 			return nil, opened, err
 		}

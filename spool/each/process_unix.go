@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // endGroup sends SIGTERM to the process group of a command.
@@ -24,7 +26,7 @@ func killGroup(p *os.Process) { _ = syscall.Kill(-p.Pid, syscall.SIGKILL) }
 // lasts until every process has closed that descriptor. It returns errInUse if the lock is held,
 // and nil if the file system cannot lock directories.
 func lockWork(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	f, err := safepath.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -264,12 +263,19 @@ func (s *store) claim(from disk.Dir, name, path string, try, waits int) (*input,
 	if err := d.Put(from, name, t.name, false); err != nil {
 		for dir := t.name; strings.Contains(dir, "/"); { // remove the empty directories that Put made
 			dir = dir[:strings.LastIndexByte(dir, '/')]
-			_ = syscall.Rmdir(filepath.Join(d.Path(), dir)) // recovery removes any that remain
+			removeEmptyDir(filepath.Join(d.Path(), dir))
 		}
 		return nil, err
 	}
 	s.busy[attemptKey{try, path}] = true
 	return t, nil
+}
+
+// removeEmptyDir removes a directory if it is empty. Recovery removes any that remain.
+func removeEmptyDir(path string) {
+	if parent, err := disk.Open(filepath.Dir(path)); err == nil {
+		_, _ = parent.RemoveSub(filepath.Base(path)), parent.Close()
+	}
 }
 
 // release marks an attempt as finished.

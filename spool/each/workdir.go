@@ -5,13 +5,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -100,7 +100,7 @@ func removeTree(parent disk.Dir, name string) error {
 // that needs them reports the error.
 func makeWritable(path string, mode fs.FileMode) {
 	if mode.IsDir() && mode&0o700 != 0o700 {
-		_ = os.Chmod(path, mode|0o700)
+		_ = safepath.Chmod(path, mode|0o700)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
 
@@ -153,7 +154,7 @@ func (s *store) close() error {
 // Errors are ignored: only a member may assign a group, and some file systems have no owners. The node
 // reports a file that it cannot read.
 type owner struct {
-	root   *os.Root // the outbox
+	root   *os.File // the outbox
 	outbox disk.Stat
 }
 
@@ -162,7 +163,7 @@ func openOwner(outbox disk.Dir) (*owner, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, err := os.OpenRoot(outbox.Path())
+	root, err := safepath.OpenDir(outbox.Path())
 	if err != nil {
 		return nil, err
 	}
@@ -180,16 +181,20 @@ func (o *owner) share(name string, mode fs.FileMode) {
 	if os.Geteuid() == 0 {
 		uid = int(o.outbox.UID)
 	}
-	_ = o.root.Lchown(name, uid, int(o.outbox.GID))
-	_ = o.root.Chmod(name, mode)
+	if f, err := safepath.OpenBelow(o.root, name, os.O_RDONLY, 0); err == nil {
+		_, _, _ = f.Chown(uid, int(o.outbox.GID)), f.Chmod(mode), f.Close()
+	}
 }
 
 // handOverParents gives the directories of a published file to the outbox's owner if root has created them.
 // They already have the group and the permissions.
 func (o *owner) handOverParents(outbox *disk.Tree, name string) {
 	for dir := path.Dir(name); dir != "." && os.Geteuid() == 0 && o.isOther(); dir = path.Dir(dir) {
-		if st, err := outbox.Stat(dir); err == nil && st.UID == 0 {
-			_ = o.root.Lchown(dir, int(o.outbox.UID), -1)
+		if st, err := outbox.Stat(dir); err != nil || st.UID != 0 {
+			continue
+		}
+		if f, err := safepath.OpenBelow(o.root, dir, os.O_RDONLY, 0); err == nil {
+			_, _ = f.Chown(int(o.outbox.UID), -1), f.Close()
 		}
 	}
 }

@@ -38,6 +38,36 @@ func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, er
 	return os.NewFile(uintptr(fd), start.join(path)), nil
 }
 
+// OpenBelow opens an entry below an open directory, and follows no link at all, whoever the caller is. Use it
+// for names that the program has chosen or listed. A link results in ELOOP or ENOTDIR. A FIFO does not block.
+func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File, error) {
+	if !filepath.IsLocal(name) {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrInvalid}
+	}
+	first, rest, isNested := strings.Cut(filepath.Clean(name), "/")
+	if !isNested {
+		return OpenIn(dir, first, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, perm)
+	}
+	sub, err := OpenIn(dir, first, onlyPath|onlyDirectory|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = sub.Close() }() // only searched
+	return OpenBelow(sub, rest, flag, perm)
+}
+
+// Chmod is os.Chmod under the rule.
+func Chmod(path string, mode fs.FileMode) error {
+	if !applies() {
+		return os.Chmod(path, mode)
+	}
+	f, err := OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chmod(mode), f.Close())
+}
+
 // directory is an open directory. Its path is used only in messages.
 type directory struct {
 	fd   int

@@ -19,4 +19,17 @@ func OpenIn(dir *os.File, path string, flag int, perm fs.FileMode) (*os.File, er
 	return os.OpenFile(path, flag, perm)
 }
 
+// OpenBelow opens an entry below an open directory. On these systems it follows a link that stays inside.
+func OpenBelow(dir *os.File, name string, flag int, perm fs.FileMode) (*os.File, error) {
+	root, err := os.OpenRoot(dir.Name())
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }() // only searched
+	return root.OpenFile(name, flag, perm)
+}
+
+// Chmod is os.Chmod.
+func Chmod(path string, mode fs.FileMode) error { return os.Chmod(path, mode) }
+
 func rename(path, newPath string) error { return os.Rename(path, newPath) }

@@ -68,6 +68,24 @@ func EvalSymlinks(path string) (string, error) {
 	return resolved, nil
 }
 
+// CheckTree rejects a tree with a link that breaks the rule or has no target. A missing tree is accepted. It cannot
+// see a link that appears later, so use it only before a library that opens paths itself.
+func CheckTree(dir string) error {
+	if _, err := os.Lstat(dir); !applies() || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if info, err := Stat(dir); err != nil || !info.IsDir() {
+		return err
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if err := CheckTree(filepath.Join(dir, e.Name())); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // OpenRoot is os.OpenRoot under the rule. The methods of the result follow any link that stays inside
 // the directory. Use [OpenIn] where that matters.
 func OpenRoot(path string) (*os.Root, error) {
@@ -123,6 +141,39 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	return dir.Close()
 }
 
+// CreateDir creates a directory with a mode, regardless of the umask, and an owner. An id of -1 keeps the default.
+func CreateDir(path string, mode fs.FileMode, uid, gid int) error {
+	return inParent(path, func(parent *os.Root, name string) error {
+		if err := parent.Mkdir(name, mode.Perm()); err != nil {
+			return err
+		}
+		dir, err := parent.OpenFile(name, os.O_RDONLY|onlyDirectory, 0)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = dir.Close() }() // a directory has no buffered content
+		// A user who can write to the parent may have put a link or another directory at the name.
+		opened, statErr := dir.Stat()
+		named, lstatErr := parent.Lstat(name)
+		if entries, _ := dir.Readdirnames(1); statErr != nil || lstatErr != nil || !os.SameFile(opened, named) || len(entries) > 0 {
+			return &fs.PathError{Op: "mkdir", Path: path, Err: ErrReplaced}
+		}
+		if err := setAccess(dir, mode, uid, gid); err != nil {
+			return errors.Join(err, parent.Remove(name))
+		}
+		return nil
+	})
+}
+
+func setAccess(f *os.File, mode fs.FileMode, uid, gid int) error {
+	if uid != -1 || gid != -1 { // first, so that the previous group never has the mode
+		if err := f.Chown(uid, gid); err != nil {
+			return err
+		}
+	}
+	return f.Chmod(mode)
+}
+
 // Remove is os.Remove under the rule.
 func Remove(path string) error {
 	if !applies() {
@@ -159,10 +210,8 @@ func ReplaceFile(path string, data []byte, mode fs.FileMode, uid, gid int) error
 		if err != nil {
 			return err
 		}
-		if _, err = f.Write(data); err == nil && (uid != -1 || gid != -1) {
-			err = f.Chown(uid, gid)
-		}
-		if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
+		_, err = f.Write(data)
+		if err = errors.Join(err, setAccess(f, mode, uid, gid), f.Sync(), f.Close()); err == nil {
 			err = dir.Rename(partial, name)
 		}
 		if err != nil {

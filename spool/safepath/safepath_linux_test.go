@@ -41,6 +41,21 @@ func TestWalkResolvesPermittedPathsLikeTheKernel(t *testing.T) {
 	}
 }
 
+func TestOpenBelowFollowsNoLink(t *testing.T) {
+	t.Chdir(t.TempDir())
+	dir, err := OpenDir(".")
+	must(t, err, os.MkdirAll("a/b", 0o700), os.Symlink("a", "link"), unix.Mkfifo("fifo", 0o600))
+	for name, want := range map[string]error{".": nil, "a/b": nil, "fifo": nil, "link": unix.ELOOP, "link/b": unix.ENOTDIR, "..": os.ErrInvalid} {
+		f, err := OpenBelow(dir, name, os.O_RDONLY, 0)
+		if !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", name, err, want)
+		} else if err == nil {
+			must(t, f.Close())
+		}
+	}
+	must(t, dir.Close())
+}
+
 func TestReplaceFileReplacesALinkAndKeepsItsTarget(t *testing.T) {
 	t.Chdir(t.TempDir())
 	must(t, os.WriteFile("target", []byte("old"), 0o600), os.Symlink("target", "file"), ReplaceFile("file", []byte("new"), 0o666, -1, -1))

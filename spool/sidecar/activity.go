@@ -2,13 +2,13 @@ package sidecar
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // ActivityName is the name of the file with the Activity in a sidecar's directory.
@@ -101,7 +101,7 @@ func (t *Tracker) CatchUp() {
 func (t *Tracker) Close() {
 	t.stop()
 	<-t.done
-	_ = os.Remove(filepath.Join(t.dir.Path(), ActivityName)) // the node ignores it once the directory is unlocked
+	_ = safepath.Remove(filepath.Join(t.dir.Path(), ActivityName)) // the node ignores it once the directory is unlocked
 }
 
 func (t *Tracker) writeLoop(ctx context.Context) {

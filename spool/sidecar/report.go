@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Blocker is a cause that keeps a running sidecar from making progress. The zero value means none.
@@ -64,11 +65,11 @@ func ReadReport[T any](dir disk.Dir, name string) (report T, ok bool, err error)
 
 // Overwrite writes text at the start of a file, which it creates if necessary. It does not sync.
 func Overwrite(dir, name string, text []byte) error {
-	root, err := os.OpenRoot(dir)
+	root, err := safepath.OpenDir(dir)
 	if err != nil {
 		return err
 	}
-	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
+	f, err := safepath.OpenBelow(root, name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err == nil {
 		_, err = f.Write(text)
 		err = errors.Join(err, f.Close())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // errChanged is the error for a file that is still being written.
@@ -32,7 +33,7 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 	if err != nil {
 		return nil, err
 	}
-	open, err := os.Open(path)
+	open, err := safepath.Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // ErrExists is returned by Check and Apply if a file has other content and the policy is Refuse.
@@ -94,7 +96,7 @@ func (p Plan) Apply() (_ Result, err error) {
 		}
 	}
 	for _, path := range in.obsolete {
-		_ = os.Remove(path) // a leftover is as private as the original was
+		_ = safepath.Remove(path) // a leftover is as private as the original was
 	}
 	return in.result, nil
 }
@@ -173,7 +175,7 @@ func readRegular(path string) (string, error) {
 	case !info.Mode().IsRegular():
 		return "", fmt.Errorf("%s exists and is not a regular file; move it away", path)
 	}
-	raw, err := os.ReadFile(path)
+	raw, err := safepath.ReadFile(path)
 	return string(raw), err
 }
 
@@ -256,23 +258,24 @@ func (in *installer) writeDropIn(p Plan) error {
 	if err := in.write(f); err != nil {
 		return err
 	}
-	return os.Chmod(f.path, 0o644) // systemd warns about a unit that is not public
+	return safepath.Chmod(f.path, 0o644) // systemd warns about a unit that is not public
 }
 
 // makeDir creates a directory unless it exists. Missing parents belong to the caller. The modes do
 // not depend on the umask, because the node's user must be able to reach the directory.
 func (in *installer) makeDir(path string, mode fs.FileMode, owner *Owner) (created bool, err error) {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+	if _, err := safepath.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
 		return false, err
 	}
 	if _, err := in.makeDir(filepath.Dir(path), 0o755, nil); err != nil {
 		return false, err
 	}
-	if err := os.Mkdir(path, mode); err != nil {
+	uid, gid := owner.ids()
+	if err := safepath.CreateDir(path, mode, uid, gid); err != nil {
 		return false, err
 	}
-	in.undo = append(in.undo, func() error { return os.Remove(path) })
-	return true, errors.Join(os.Chmod(path, mode), owner.give(path))
+	in.undo = append(in.undo, func() error { return safepath.Remove(path) })
+	return true, nil
 }
 
 // write replaces a file. The configuration is not public, because it may hold a proxy's password or
@@ -281,15 +284,30 @@ func (in *installer) write(f file) error {
 	if err := in.setAside(f); err != nil {
 		return err
 	}
-	if err := datadir.WriteSecret(f.path, strings.TrimSuffix(f.text, "\n")); err != nil {
+	mode := fs.FileMode(0o600)
+	uid, gid := in.owner.ids()
+	if !f.isSecret {
+		mode, uid = 0o640, -1
+	}
+	if err := safepath.ReplaceFile(f.path, []byte(strings.TrimSuffix(f.text, "\n")+"\n"), mode, uid, gid); err != nil {
 		return err
 	}
-	in.undo = append(in.undo, func() error { return os.Remove(f.path) })
+	in.undo = append(in.undo, func() error { return safepath.Remove(f.path) })
 	in.result.Written = append(in.result.Written, f.path)
-	if f.isSecret {
-		return in.owner.give(f.path)
+	return nil
+}
+
+// changeOwner gives a directory to a user if it belongs to the user "from".
+func changeOwner(path string, from, to int) error {
+	dir, err := safepath.OpenDir(path)
+	if err != nil {
+		return err
 	}
-	return errors.Join(in.owner.share(f.path), os.Chmod(f.path, 0o640))
+	defer func() { _ = dir.Close() }() // a directory has no buffered content
+	if info, err := dir.Stat(); err != nil || ownerOf(info).UID != from {
+		return cmp.Or[error](err, &fs.PathError{Op: "chown", Path: path, Err: safepath.ErrReplaced})
+	}
+	return dir.Chown(to, -1)
 }
 
 // setAside renames an existing file to the first free name of FILE.bak, FILE.bak2 and so on.

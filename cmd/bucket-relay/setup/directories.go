@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // ResolveDir returns the absolute path of a directory without symbolic links. The directory need not exist.
@@ -22,7 +24,7 @@ func ResolveDir(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	resolved, err := filepath.EvalSymlinks(path)
+	resolved, err := safepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) && !exists(path) && path != filepath.Dir(path) {
 		parent, err := ResolveDir(filepath.Dir(path))
 		return filepath.Join(parent, filepath.Base(path)), err
@@ -38,7 +40,7 @@ func ResolveDir(path string) (string, error) {
 // CheckShareable rejects a directory in which no second user may replace files: the root, the
 // temporary directory or a home directory. sshd also refuses logins if others can write to a home directory.
 func CheckShareable(dir string) error {
-	if slices.Contains([]string{filepath.Dir(dir), "/etc", "/usr", "/var", "/home", "/root", "/tmp", "/var/tmp", OwnerOf(dir).Home}, dir) {
+	if slices.Contains([]string{filepath.Dir(dir), "/etc", "/usr", "/var", "/home", "/root", "/tmp", "/var/tmp"}, dir) || isHome(dir) {
 		return fmt.Errorf("%s is a home or system directory, in which the node could replace any file; name a directory inside it, such as %s", dir, filepath.Join(dir, "relay"))
 	}
 	return nil

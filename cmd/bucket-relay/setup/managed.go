@@ -86,10 +86,10 @@ func (in *installer) makeManagedParents(p Plan) error {
 		if created || in.owner == nil || OwnerOf(dir).UID != 0 {
 			continue
 		}
-		if err := os.Lchown(dir, in.owner.UID, -1); err != nil {
+		if err := changeOwner(dir, 0, in.owner.UID); err != nil {
 			return err
 		}
-		in.undo = append(in.undo, func() error { return os.Lchown(dir, 0, -1) })
+		in.undo = append(in.undo, func() error { return changeOwner(dir, in.owner.UID, 0) })
 		in.result.Grants = append(in.result.Grants, Grant{Path: dir, User: in.owner.Name, Effect: "owns this directory, and creates one in it for each cluster"})
 	}
 	return nil

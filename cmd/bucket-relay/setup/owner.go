@@ -3,14 +3,12 @@ package setup
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/userdb"
 )
 
 // ServiceUser is the user that the package creates and the systemd unit runs as.
@@ -24,12 +22,15 @@ type Owner struct {
 	Home     string
 }
 
-// LookupOwner returns the user with the given name, or nil for the caller. An empty name means
+// LookupOwner returns the user with the given name or id, or nil for the caller. An empty name means
 // ServiceUser if the caller is root and that user exists, and otherwise the caller.
 func LookupOwner(name string) (*Owner, error) {
 	isRoot := os.Geteuid() == 0
 	if name == "" {
-		if _, err := user.Lookup(ServiceUser); err != nil || !isRoot {
+		if !isRoot {
+			return nil, nil
+		}
+		if _, err := userdb.Lookup(ServiceUser); errors.Is(err, userdb.ErrUnknown) {
 			return nil, nil
 		}
 		name = ServiceUser
@@ -44,35 +45,38 @@ func LookupOwner(name string) (*Owner, error) {
 	return o, nil
 }
 
-// LookupUser returns the user with the given name.
+// LookupUser returns the user with the given name or numeric id, who may come from a name service.
 func LookupUser(name string) (*Owner, error) {
-	u, err := user.Lookup(name)
+	u, err := userdb.Lookup(name)
 	if err != nil {
-		return nil, fmt.Errorf("user %q does not exist on this machine", name)
+		return nil, err
 	}
 	return newOwner(u), nil
 }
 
 // ownerByID returns the user with an id, even if the user database does not list it.
 func ownerByID(uid int) *Owner {
-	u, err := user.LookupId(strconv.Itoa(uid))
-	if err != nil {
-		return &Owner{Name: strconv.Itoa(uid), UID: uid, GID: uid}
-	}
+	u, _ := userdb.LookupID(uid) // after an error, u has only the id
 	return newOwner(u)
 }
 
-func newOwner(u *user.User) *Owner {
-	o := &Owner{Name: u.Username, Home: u.HomeDir}
-	o.UID, _ = strconv.Atoi(u.Uid) // ids are numeric except on Windows, where they are not used
-	o.GID, _ = strconv.Atoi(u.Gid)
-	groups, _ := u.GroupIds() // without a group database the user has no supplementary groups
-	for _, group := range groups {
-		if gid, err := strconv.Atoi(group); err == nil {
-			o.Groups = append(o.Groups, gid)
-		}
+func newOwner(u userdb.User) *Owner {
+	return &Owner{Name: u.Name, UID: u.UID, GID: u.GID, Groups: u.Groups, Home: u.Home}
+}
+
+// isHome reports whether a directory is the home of its owner. If the owner's home is unknown, as during an
+// outage of the name service, it judges by the directory's place and content.
+func isHome(dir string) bool {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return false
 	}
-	return o
+	owner := ownerOf(info)
+	if owner.Home == "" {
+		return filepath.Dir(dir) == "/home" || exists(filepath.Join(dir, ".ssh")) || exists(filepath.Join(dir, ".profile"))
+	}
+	home, err := os.Stat(owner.Home) // the path may contain links
+	return err == nil && os.SameFile(info, home)
 }
 
 // PreviousOwner returns the user for whom an earlier run set up the node, or nil if there is none or it is root.
@@ -115,18 +119,10 @@ func (p Plan) ForeignPaths() (paths []string) {
 	return slices.DeleteFunc(paths, func(path string) bool { return !exists(path) })
 }
 
-// give makes the user the owner of a file or directory. A nil Owner changes nothing.
-func (o *Owner) give(path string) error {
+// ids returns the arguments for a change of owner. Those of a nil Owner change nothing.
+func (o *Owner) ids() (uid, gid int) {
 	if o == nil {
-		return nil
+		return -1, -1
 	}
-	return os.Lchown(path, o.UID, o.GID)
-}
-
-// share gives a file the user's group and keeps its owner. A nil Owner changes nothing.
-func (o *Owner) share(path string) error {
-	if o == nil {
-		return nil
-	}
-	return os.Lchown(path, -1, o.GID)
+	return o.UID, o.GID
 }

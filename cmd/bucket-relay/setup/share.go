@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Grant is one change of permissions.
@@ -82,7 +83,10 @@ func (in *installer) shareDirs(p Plan) error {
 }
 
 func (in *installer) shareOrExplain(s sharing) error {
-	if err := in.share(s); err != nil {
+	err := in.share(s)
+	if _, isLink := errors.AsType[*safepath.LinkError](err); isLink {
+		return err // it has its own remedy
+	} else if err != nil {
 		return &ShareError{Dir: s.dir, User: s.user.Name, Owner: OwnerOf(s.dir), Err: err}
 	}
 	return nil
@@ -90,7 +94,7 @@ func (in *installer) shareOrExplain(s sharing) error {
 
 // OwnerOf returns the owner of a directory, or root if it is unknown.
 func OwnerOf(dir string) *Owner {
-	info, err := os.Stat(dir)
+	info, err := safepath.Stat(dir)
 	if err != nil {
 		return &Owner{Name: "root"}
 	}

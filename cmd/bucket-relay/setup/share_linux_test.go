@@ -16,13 +16,13 @@ var guest = &Owner{Name: "guest", UID: 4242, GID: 4242}
 
 func mustReadACL(t *testing.T, path, attribute string) (a acl) {
 	t.Helper()
-	err := withEntry(filepath.Dir(path), filepath.Base(path), func(f *os.File, info fs.FileInfo) (err error) {
+	read := func(f *os.File, info fs.FileInfo) (err error) {
 		if a, err = readACL(f, attribute); attribute == accessACL {
 			a, err = readAccessACL(f, info)
 		}
 		return err
-	})
-	if err != nil {
+	}
+	if err := withDir(filepath.Dir(path), func(dir *os.File) error { return withEntry(dir, filepath.Base(path), read) }); err != nil {
 		t.Fatal(err)
 	}
 	return a

@@ -12,6 +12,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // ErrRunning is returned when a running node has locked the store.
@@ -50,13 +52,14 @@ func Open(dir string, readOnly bool) (Disk, error) {
 			NoFreelistSync: true,        // otherwise the freelist dominates every commit
 			FreelistType:   bbolt.FreelistMapType,
 			ReadOnly:       readOnly,
+			OpenFile:       safepath.OpenFile,
 		},
 		MsgpackUseNewTimeFormat: true,
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		err = ErrRunning
 	} else if err != nil && errors.Is(statErr, fs.ErrNotExist) {
-		_ = os.Remove(path) // a full disk leaves half of a new database, which bbolt could never open
+		_ = safepath.Remove(path) // a full disk leaves half of a new database, which bbolt could never open
 	}
 	if err != nil {
 		if named, ok := errors.AsType[*fs.PathError](err); ok && named.Path == path {
@@ -67,7 +70,7 @@ func Open(dir string, readOnly bool) (Disk, error) {
 	if readOnly {
 		return &bolt{BoltStore: s}, nil
 	}
-	probe, err := os.OpenFile(filepath.Join(dir, "probe"), os.O_RDWR|os.O_CREATE, 0o600)
+	probe, err := safepath.OpenFile(filepath.Join(dir, "probe"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
 
 // Options say how a node is started.
@@ -90,7 +91,7 @@ func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 	if s.Log = filepath.Join(filepath.Dir(p.ConfigFile), "relay.log"); p.ConfigFile == setup.ServiceConfig && os.Geteuid() == 0 {
 		s.Log = "/var/log/bucket-relay.log"
 	}
-	log, err := os.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	log, err := safepath.OpenFile(s.Log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +117,7 @@ func (s *Started) startProcess(ctx context.Context, p setup.Plan, r setup.Result
 	return func() error {
 		select {
 		case err := <-exited:
-			text, _ := os.ReadFile(s.Log) // the message names the file
+			text, _ := safepath.ReadFile(s.Log) // the message names the file
 			return fmt.Errorf("the node has stopped (%v); %s says:\n%s", err, s.Log, strings.TrimSpace(string(text[min(before.Size(), int64(len(text))):])))
 		default:
 			return nil
@@ -136,7 +137,7 @@ func (o Options) DataDir(p setup.Plan, r setup.Result) string {
 func localStatus(ctx context.Context, p setup.Plan, dataDir string) (httpapi.Status, error) {
 	var access httpapi.Access
 	if p.IsMember() {
-		raw, err := os.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
+		raw, err := safepath.ReadFile(filepath.Join(dataDir, datadir.TokenFile))
 		if err != nil {
 			return httpapi.Status{}, err
 		}

@@ -26,7 +26,10 @@ creates. No other user gains access, and no owner or group is changed. In an
 outbox, USER may also list the queued files and run 'bucket-relay fetch'.
 
 Name the node's user, bucket-relay, to let the node use a directory of yours.
-Name yourself to use a directory that belongs to the node.
+Name yourself to use a directory that belongs to the node. USER is a name, also
+from LDAP, SSSD or Active Directory, or a numeric id.
+
+Root follows a symbolic link only if root or the target's owner owns the link.
 
 The command adds entries to POSIX access control lists (ACLs) and prints each
 change. It takes effect at once, without a restart or a new login. The node
