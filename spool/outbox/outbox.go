@@ -19,7 +19,7 @@ import (
 // All methods are safe for concurrent use. Calls of Pick are serialized. After Close, methods
 // return spool.ErrClosed.
 type Outbox struct {
-	// Open sets these fields. Each part guards its own state; DESIGN.md lists the parts and the lock order.
+	// Open sets these fields. Each part guards its own state; DESIGN.md has the lock order.
 	cfg     Config
 	log     *slog.Logger
 	id      spool.SpoolID
