@@ -51,6 +51,7 @@ const (
 	KindTokenRevoke      Kind = 11
 	KindCollectorReplace Kind = 12
 	KindGrantPut         Kind = 13
+	KindApprovalPut      Kind = 14
 )
 
 // NetworkInit sets the network id. Only the first NetworkInit has an effect.
@@ -291,6 +292,8 @@ func decodeBody(kind Kind, raw []byte) (Body, error) {
 		return bodyOf[CollectorReplace](raw)
 	case KindGrantPut:
 		return bodyOf[GrantPut](raw)
+	case KindApprovalPut:
+		return bodyOf[ApprovalPut](raw)
 	}
 	return nil, fmt.Errorf("unknown kind %d", kind)
 }

@@ -21,6 +21,9 @@ type Grant struct {
 	Options        InboxOptions `json:"options,omitempty"`        // of the site's inboxes, including withdrawn ones
 	Subdirectories bool         `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
+	// Approvals has the devices that may move to a new network key. Only [ApprovalPut] changes it.
+	Approvals []Approval `json:"approvals,omitempty"`
+
 	// HardLimit is set if an operator has chosen ExpiresMS.
 	HardLimit bool `json:"hard_limit,omitempty"`
 
@@ -73,7 +76,7 @@ func (g Grant) ActiveOptions() InboxOptions {
 func (g Grant) Equal(h Grant) bool {
 	return g.Token == h.Token && g.Site == h.Site && g.Revision == h.Revision && slices.Equal(g.Scopes, h.Scopes) &&
 		slices.Equal(g.Withdrawn, h.Withdrawn) && g.Options.Equal(h.Options) && g.Subdirectories == h.Subdirectories &&
-		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit
+		g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit && slices.Equal(g.Approvals, h.Approvals)
 }
 
 // Grant finds the grant of a token, in logarithmic time.
@@ -128,7 +131,7 @@ func (g Grant) Check() error {
 	if g.LifetimeMS < 0 || g.ExpiresMS < 0 || g.Renews() == (g.ExpiresMS > 0) {
 		return fail(ErrInvalid, "grant %s needs either a lifetime or an expiry", g.Token)
 	}
-	return nil
+	return checkApprovals(g.Token, g.Approvals)
 }
 
 func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error) {
@@ -149,6 +152,7 @@ func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error)
 			grants = slices.Insert(grants, i, Grant{Scopes: tokens[t].Scopes})
 		}
 		old := grants[i]
+		g.Approvals = old.Approvals
 		g.Withdrawn = slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(slices.Concat(old.Withdrawn, old.Scopes), g.Allows))))
 		if err := g.Check(); err != nil {
 			return Result{}, err

@@ -45,6 +45,7 @@ const (
 	LevelHandover        = 4 // supports CollectorReplace and View.MinLevel
 	LevelFleet           = 5 // supports tunnels
 	LevelGrants          = 6 // supports GrantPut and Table.Grants
+	LevelApprovals       = 7 // supports ApprovalPut and Grant.Approvals
 )
 
 // Level returns the feature level required to apply the command. Every release supports level 0.
@@ -56,6 +57,8 @@ func (c Command) Level() int {
 		return LevelHandover
 	case GrantPut:
 		return LevelGrants
+	case ApprovalPut:
+		return LevelApprovals
 	case CollectorPut:
 		if b.Token != "" {
 			return LevelCollectorTokens

@@ -30,7 +30,7 @@ import (
 
 // commandLevel is the highest version of the replicated commands that this program understands. It
 // is gossiped, so that later versions can detect when all members support a command.
-const commandLevel = fsm.LevelGrants
+const commandLevel = fsm.LevelApprovals
 
 // probeVersion is the version of the bootstrap probe. Nodes reject probes of other versions, so it
 // must not change while old and new nodes can bootstrap a network together.
