@@ -264,6 +264,9 @@ paths:
       tags: [node]
       x-right: operate
       summary: Reload the configuration file and apply the settings that need no restart
+      requestBody:
+        required: false
+        content: { application/json: { schema: { $ref: '#/components/schemas/ReloadRequest' } } }
       responses:
         '200':
           description: The settings that changed
@@ -820,6 +823,43 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/keys/dependents:
+    get:
+      operationId: listKeyDependents
+      tags: [network]
+      x-right: read
+      summary: List the sites and tokens that do not use the member's newest network key
+      responses:
+        '200':
+          description: The sites and tokens
+          content: { application/json: { schema: { $ref: '#/components/schemas/KeyDependents' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/keys/carry:
+    post:
+      operationId: carrySites
+      tags: [network]
+      x-right: operate
+      summary: Approve devices for the newest network key, which must have signed the caller's token
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/KeyCarry' } } }
+      responses:
+        '200':
+          description: The approved devices, and the others
+          content: { application/json: { schema: { $ref: '#/components/schemas/KeyCarried' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/approvals:
+    post:
+      operationId: putApprovals
+      tags: [internal]
+      x-right: member
+      summary: Store the approvals of devices that another member has signed
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/ApprovalList' } } }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/certificate:
     post:
       operationId: certifyNode
@@ -1221,6 +1261,19 @@ components:
         replaces: { type: string, description: 'the network id before the request, if it differs' }
         sites: { type: array, items: { $ref: '#/components/schemas/AdoptedSite' }, description: 'sorted by name' }
         dry_run: { type: boolean }
+    Approval:
+      type: object
+      required: [node, key]
+      properties:
+        node: { type: string }
+        key: { type: string }
+        signature: { type: string }
+    ApprovalList:
+      description: 'The body of POST /v1/internal/approvals.'
+      type: object
+      required: [grants]
+      properties:
+        grants: { type: array, items: { $ref: '#/components/schemas/GrantApprovals' } }
     Certificate:
       description: 'Summarizes a TLS certificate.'
       type: object
@@ -1234,6 +1287,7 @@ components:
       required: [key]
       properties:
         key: { type: string, format: byte, description: 'the public half of a client node''s key pair' }
+        new_key: { type: boolean, description: 'Asks for a token of the newest network key. A site sets it only while its table has an approval, because members of version 0.5.0 or earlier reject the field.' }
     Cluster:
       description: 'One cluster of the table.'
       type: object
@@ -1385,6 +1439,27 @@ components:
         outcome: { type: string, description: 'Pending, processed, failed, discarded, redelivered or unknown. Only the sender records it, so it is omitted if the list lacks the sender''s record.' }
         outcome_time: { type: string, format: date-time, description: 'When the sender learned the outcome, by its clock. It is omitted for pending and unknown.' }
         outcome_reason: { type: string, description: 'Classifies a failure, such as "exit code 65". It never has a command''s output.' }
+    DependentSite:
+      description: 'A device whose token needs a certain network key.'
+      type: object
+      required: [name, node_id, state]
+      properties:
+        name: { type: string }
+        node_id: { type: string }
+        address: { type: string, description: 'the IP address that the last contact came from' }
+        silent: { type: boolean }
+        key: { type: string, description: 'id of the network key; omitted if it is unknown' }
+        recorded: { type: string, format: date-time, description: 'When the responding member first saw this device with its name and token.' }
+        state: { type: string, description: 'Current, unapproved, approved, upgrade, unsaved, unnamed, unrecorded or locked-out. The response to POST /v1/keys/carry can also have recent and ambiguous.' }
+    DependentToken:
+      description: 'A token that needs a certain network key.'
+      type: object
+      required: [id, scopes]
+      properties:
+        id: { type: string }
+        scopes: { type: array, items: { type: string } }
+        site: { type: string, description: 'the name in an invitation that no listed device uses' }
+        key: { type: string, description: 'id of the network key; omitted if it is unknown' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1454,9 +1529,16 @@ components:
         withdrawn: { type: array, items: { type: string } }
         options: { type: object, additionalProperties: { type: array, items: { type: string } } }
         subdirectories: { type: boolean }
+        approvals: { type: array, items: { $ref: '#/components/schemas/Approval' } }
         hard_limit: { type: boolean }
         lifetime_ms: { type: integer, format: int64 }
         expires_ms: { type: integer, format: int64 }
+    GrantApprovals:
+      type: object
+      required: [token]
+      properties:
+        token: { type: string }
+        approvals: { type: array, items: { $ref: '#/components/schemas/Approval' } }
     GrantList:
       description: 'The body of POST /v1/internal/grants.'
       type: object
@@ -1546,6 +1628,30 @@ components:
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed or replace.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
+    KeyCarried:
+      description: 'The response to POST /v1/keys/carry. It omits the devices that already use the new network key.'
+      type: object
+      required: [key]
+      properties:
+        key: { type: string, description: 'id of the new network key' }
+        approved: { type: array, items: { $ref: '#/components/schemas/DependentSite' } }
+        rejected: { type: array, items: { $ref: '#/components/schemas/DependentSite' } }
+        dry_run: { type: boolean }
+    KeyCarry:
+      description: 'The body of POST /v1/keys/carry.'
+      type: object
+      required: [before]
+      properties:
+        before: { type: string, format: date-time, description: 'A time at which the old network key was still secret. Only devices that were recorded earlier are approved.' }
+        sites: { type: array, items: { type: string }, description: 'names, node ids or patterns; the default is all sites' }
+        dry_run: { type: boolean }
+    KeyDependents:
+      description: 'Lists the sites and tokens that depend on a network key. As the response to GET /v1/keys/dependents, it covers all network keys but the member''s newest. It omits revoked and expired tokens, and their sites.'
+      type: object
+      properties:
+        sites: { type: array, items: { $ref: '#/components/schemas/DependentSite' }, description: 'sorted by name' }
+        tokens: { type: array, items: { $ref: '#/components/schemas/DependentToken' }, description: 'sorted by id; omits the tokens of listed sites' }
+        tokens_error: { type: string, description: 'Says why the list of tokens may be incomplete.' }
     LoginLink:
       description: 'The response to POST /v1/login-links.'
       type: object
@@ -1801,6 +1907,11 @@ components:
         id: { type: string }
         port: { type: integer }
         index: { type: integer, format: int64, description: 'index of the first table that includes the registration' }
+    ReloadRequest:
+      description: 'The optional body of POST /v1/reload.'
+      type: object
+      properties:
+        avoid_lockout: { type: boolean, description: 'Cancels the reload if it would remove a network key that a site or token depends on.' }
     Reloaded:
       description: 'The response to POST /v1/reload. It lists the changed settings by their names in the configuration file. An invalid configuration changes nothing and returns a `Problem` that lists the errors.'
       type: object
@@ -1810,6 +1921,8 @@ components:
         restart: { type: array, items: { type: string }, description: 'settings that take effect after a restart' }
         failed: { type: array, items: { type: string }, description: 'Describes the outboxes and inboxes that do not run as configured. After the cause is fixed, another reload is enough.' }
         warnings: { type: array, items: { type: string }, description: 'Describes the settings that are valid but probably not intended.' }
+        lockout: { $ref: '#/components/schemas/KeyDependents' }
+        cancelled: { type: boolean, description: 'Set if nothing was changed, because the request has asked to avoid that lockout.' }
     RemedyStep:
       description: 'One step of a remedy: a command of bucket-relay, and the node on which to run it.'
       type: object
@@ -2048,6 +2161,7 @@ components:
         token_name: { type: string, description: 'the name that the token was issued for' }
         token_expires: { type: string, format: date-time }
         token_revision: { type: integer, format: int64, description: 'of the rights in the token' }
+        token_key: { type: string, description: 'id of the network key that signed the token' }
         claim: { $ref: '#/components/schemas/SiteClaim' }
         token_claim: { $ref: '#/components/schemas/SiteClaim' }
         last_sent: { type: string, format: date-time, description: 'And `last_received` are as in `Site`. The later time wins, whichever record has the later contact.' }
@@ -2082,6 +2196,7 @@ components:
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
+        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -2266,6 +2381,7 @@ components:
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
+        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }

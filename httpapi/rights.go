@@ -52,6 +52,7 @@ type Caller struct {
 	Clusters []string  // the clusters that the token's scopes name
 	Collects []string  // the clusters that the token may collect for; may have EveryCluster
 	Revision uint64    // of the site's rights in the token
+	Key      string    // id of the network key that signed the token
 }
 
 // IsEncrypted reports whether the client uses TLS. A loopback address alone does not show that, because a TCP

@@ -45,6 +45,7 @@ type SiteRecord struct {
 	TokenName     string    `json:"token_name,omitempty"` // the name that the token was issued for
 	TokenExpires  time.Time `json:"token_expires,omitzero"`
 	TokenRevision uint64    `json:"token_revision,omitempty"` // of the rights in the token
+	TokenKey      string    `json:"token_key,omitempty"`      // id of the network key that signed the token
 
 	// Claim is for the name that the site asks for: the name in its token, or else in its report.
 	Claim SiteClaim `json:"claim,omitzero"`

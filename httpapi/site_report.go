@@ -42,6 +42,9 @@ type SiteReport struct {
 	// FallbackExpires is the expiry of the token in the site's token file. It is omitted unless that token outlasts
 	// the site's renewed token.
 	FallbackExpires time.Time `json:"fallback_expires,omitzero"`
+	// StoredKey is the id of the network key whose token the site would use after a restart. A site that is too old to
+	// follow a new network key omits it.
+	StoredKey string `json:"stored_key,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
@@ -77,6 +80,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
 	out.OwnOptions = boundedOptions(r.OwnOptions)
+	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
 	}

@@ -90,6 +90,10 @@ type Reloaded struct {
 	Failed []string `json:"failed,omitempty"`
 	// Warnings describes the settings that are valid but probably not intended.
 	Warnings []string `json:"warnings,omitempty"`
+	// Lockout has the sites and tokens that depend on a network key that the reload removes.
+	Lockout *KeyDependents `json:"lockout,omitempty"`
+	// Cancelled is set if nothing was changed, because the request has asked to avoid that lockout.
+	Cancelled bool `json:"cancelled,omitempty"`
 }
 
 // Disk is the space on a file system, as of a few seconds ago.

@@ -96,12 +96,20 @@ func (c *Client) RevokeToken(ctx context.Context, id string) error {
 // CertificateRequest is the body of POST /v1/certificate.
 type CertificateRequest struct {
 	Key []byte `json:"key"` // the public half of a client node's key pair
+	// NewKey asks for a token of the newest network key. A site sets it only while its table has an approval, because
+	// members of version 0.5.0 or earlier reject the field.
+	NewKey bool `json:"new_key,omitempty"`
 }
 
 // Certificate asks a member to certify the public key of a client node, and decodes the response
 // into credentials.
 func (c *Client) Certificate(ctx context.Context, key []byte, credentials any) error {
-	return c.call(ctx, http.MethodPost, "/v1/certificate", CertificateRequest{key}, credentials, 0)
+	return c.Certify(ctx, CertificateRequest{Key: key}, credentials)
+}
+
+// Certify is like [Client.Certificate], with a complete request.
+func (c *Client) Certify(ctx context.Context, req CertificateRequest, credentials any) error {
+	return c.call(ctx, http.MethodPost, "/v1/certificate", req, credentials, 0)
 }
 
 const (

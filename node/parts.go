@@ -164,6 +164,7 @@ func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
 	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
 	report.FallbackExpires = s.access.FallbackExpiry()
+	report.StoredKey = s.access.StoredKey()
 	return report, latest.Outdated()
 }
 

@@ -28,13 +28,17 @@ const reloadTimeout = 20 * time.Second
 // at run time. An invalid configuration changes nothing. The log and the status report the result
 // even if the caller stops waiting.
 func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
+	return n.reloadWith(ctx, httpapi.ReloadRequest{})
+}
+
+func (n *Node) reloadWith(ctx context.Context, req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	type outcome struct {
 		done httpapi.Reloaded
 		err  error
 	}
 	ended := make(chan outcome, 1)
 	go func() { // a read from a hung disk cannot be interrupted
-		done, err := n.reloadFile()
+		done, err := n.reloadFile(req)
 		ended <- outcome{done, err}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
@@ -49,7 +53,9 @@ func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
 
 // serveReload reloads the configuration and responds with the result.
 func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
-	done, err := n.ReloadFile(r.Context())
+	var req httpapi.ReloadRequest
+	_, _ = r.DecodeLenient(&req) // released versions accept any body
+	done, err := n.reloadWith(r.Context(), req)
 	if err != nil {
 		return err
 	}
@@ -57,12 +63,12 @@ func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, done)
 }
 
-func (n *Node) reloadFile() (httpapi.Reloaded, error) {
+func (n *Node) reloadFile(req httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	n.reading.Lock() // concurrent reloads apply in the order in which they read
 	defer n.reading.Unlock()
 	next, err := n.cfg.Again()
 	if err == nil {
-		return n.apply(next)
+		return n.applyUnlessLockout(next, req)
 	}
 	n.NotReloaded(err)
 	problems, ok := errors.AsType[config.Problems](err)

@@ -49,7 +49,7 @@ func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 	reload := func(finished chan struct{}) {
 		both.Go(func() {
 			defer close(finished)
-			if _, err := n.reloadFile(); err != nil {
+			if _, err := n.reloadFile(httpapi.ReloadRequest{}); err != nil {
 				t.Error(err)
 			}
 		})

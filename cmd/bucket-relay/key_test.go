@@ -1,12 +1,49 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // Removing the old network key while a voter is stopped would lock that voter out.
 func TestKeyStatusCountsStoppedVoters(t *testing.T) {
-	members := `{"members":[{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]},
-		{"name":"n2","state":"left","role":"voter","keys":["k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`
-	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}})
+	members := `{"members":[{"name":"n2","state":"left","role":"voter","keys":["k:00000001"]},
+		{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]},{"name":"gone","state":"left","role":"follower","keys":["k:00000001"]}]}`
+	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}, "GET /v1/keys/dependents": {"{}"}})
 	f.runAt(t, "key", "status").check(t, 1, "k:00000002  1 of 2 nodes; missing: n2", "k:00000001  2 of 2 nodes",
-		"next: add the new key to the nodes that lack it, or remove the old key from the nodes that still have it, and reload")
+		"next: add the new key to the nodes that lack it, and reload")
+}
+
+func TestKeyStatusAdvisesRemovalOnlyWithoutDependents(t *testing.T) {
+	members := `{"members":[{"name":"n1","state":"alive","role":"leader","keys":["k:00000002","k:00000001"]}]}`
+	for dependents, want := range map[string]string{
+		`{}`: "remove the old line",
+		`{"sites":[{"name":"a","state":"unapproved"}]}`: "run 'bucket-relay key carry",
+		`{"sites":[{"name":"a","state":"approved"}]}`:   "keep the old network key, and wait",
+		`{"sites":[{"name":"a","state":"unsaved"}]}`:    "keep the old network key, and wait",
+		`{"sites":[{"name":"a","state":"upgrade"}]}`:    "keep the old network key, and upgrade the sites",
+		`{"sites":[{"name":"a","state":"unnamed"}]}`:    "keep the old network key, and replace the tokens",
+		`{"sites":[{"name":"a","state":"unrecorded"}]}`: "if the sites above are yours",
+		`{"tokens":[{"id":"t","scopes":["read"]}]}`:     "keep the old network key, and replace the tokens",
+		`{"tokens_error":"no leader"}`:                  "keep the old network key, and repeat",
+		"404 not-found":                                 "keep the old network key, and upgrade the members",
+	} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}, "GET /v1/keys/dependents": {dependents}})
+		if got := f.runAt(t, "key", "status"); got.code != 1 || !strings.Contains(got.out, "next: "+want) {
+			t.Errorf("%s: %+v", dependents, got)
+		}
+	}
+}
+
+func TestReloadWarnsBeforeALockout(t *testing.T) {
+	const site, token = `"sites":[{"name":"shop-1","state":"approved"}]`, `"tokens":[{"id":"t1","scopes":["read"]}]`
+	for _, c := range []struct {
+		lockout, command, warning string
+		code, requests            int
+	}{{site, "reload", "site shop-1", 2, 1}, {site, "reload --yes", "site shop-1", 0, 2}, {token, "reload", "token t1", 0, 2}} {
+		f := newFakeNode(t, map[string][]string{"POST /v1/reload": {`{"cancelled":true,"lockout":{` + c.lockout + `}}`, `{}`}})
+		if got := f.runAt(t, strings.Fields(c.command)...); got.code != c.code || !strings.Contains(got.err, c.warning) || len(f.requests) != c.requests {
+			t.Errorf("%+v: %+v after %q", c, got, f.requests)
+		}
+	}
 }

@@ -99,6 +99,9 @@ var api = []Route{
 	{"POST /v1/internal/sites", httpapi.RightMember, consensus},
 
 	{"GET /v1/ca", httpapi.RightNone, 0},
+	{"GET /v1/keys/dependents", httpapi.RightRead, consensus},
+	{"POST /v1/keys/carry", httpapi.RightOperate, consensus},
+	{"POST /v1/internal/approvals", httpapi.RightMember, consensus},
 	{"GET /v1/tokens", httpapi.RightOperate, 0},
 	{"POST /v1/tokens", httpapi.RightOperate, 0},
 	{"DELETE /v1/tokens/{id}", httpapi.RightOperate, 0},

@@ -84,6 +84,23 @@ func (index *grantIndex) visibleTo(sc scope) (visible grantList) {
 	return visible
 }
 
+// withApproval adds a site's approval for the member's newest network key, which tells the site to fetch a new token.
+func (s *snapshot) withApproval(visible grantList, sc scope) grantList {
+	if sc.site == "" || len(s.Keys) == 0 || sc.caller.Key == s.Keys[0] {
+		return visible
+	}
+	own, _ := fsm.Table{Grants: s.grants.all.grants}.Grant(sc.caller.Token)
+	if !slices.ContainsFunc(own.Approvals, func(a fsm.Approval) bool { return a.Node == sc.site && a.Key == s.Keys[0] }) {
+		return visible
+	}
+	own = forSites(own)
+	own.Approvals = []fsm.Approval{{Node: sc.site, Key: s.Keys[0]}}
+	visible.grants = slices.DeleteFunc(slices.Clone(visible.grants), func(g fsm.Grant) bool { return g.Token == own.Token })
+	visible.add(own)
+	slices.SortFunc(visible.grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+	return visible
+}
+
 // collectedBy returns the keys of grantIndex.barred that concern a site.
 func collectedBy(caller httpapi.Caller) []string {
 	switch {

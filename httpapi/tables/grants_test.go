@@ -61,3 +61,20 @@ func TestOnlyMembersGetAllGrants(t *testing.T) {
 		}
 	}
 }
+
+// The site's own grant is also among those of the senders that it must reject.
+func TestOnlyAnApprovedDeviceIsOfferedTheNewestNetworkKey(t *testing.T) {
+	t.Parallel()
+	grant := someGrants[2]
+	grant.Approvals = []fsm.Approval{{Node: "s0", Key: "new", Signature: "signed"}, {Node: "s1", Key: "removed"}}
+	s := &snapshot{Clusters: httpapi.Clusters{Keys: []string{"new", "old"}}, grants: newGrantIndex([]fsm.Grant{grant, someGrants[3]})}
+	for _, c := range []struct {
+		node, key string
+		approvals int
+	}{{"s0", "old", 1}, {"s0", "new", 0}, {"s1", "old", 0}, {"s2", "old", 0}} {
+		got := s.viewOf(scope{site: c.node, caller: httpapi.Caller{Token: grant.Token, Key: c.key}, collects: []string{"shops"}}).table.Grants
+		if len(got) != 2 || fsm.CheckGrants(got) != nil || len(got[0].Approvals) != c.approvals {
+			t.Errorf("%+v gets %+v", c, got)
+		}
+	}
+}

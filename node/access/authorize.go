@@ -30,7 +30,10 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 		return nil
 	}
 	from, who := peerOf(r.Context()), c.guard.PeerOf(r.TLS)
-	from.caller, from.token = "", keyring.Token{} // the previous request may have come from another client of a proxy
+	from.caller, from.token, from.key = "", keyring.Token{}, keyring.KeyID{} // the previous request may have come from another client of a proxy
+	if ring := c.guard.Ring(); ring != nil && who != (keyring.Peer{}) {
+		from.key = ring.VerifierOf(r.TLS)
+	}
 	if who.Member {
 		from.caller = "a member"
 		c.requests.add(r, openRequest{})
@@ -152,7 +155,7 @@ func (c *Control) callerToken(r *http.Request, text string) (token keyring.Token
 	from := peerOf(r.Context())
 	if text != "" {
 		token, err = c.guard.CheckToken(text, c.guard.Now())
-		from.token = token
+		from.token, from.key = token, token.Key
 		return token, err
 	}
 	if token, err = keyring.Granted(r.TLS, c.guard.Now()); err != nil {

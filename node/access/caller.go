@@ -18,6 +18,9 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 	}
 	token := peerOf(r.Context()).token
 	caller := httpapi.Caller{Node: c.guard.PeerOf(r.TLS).Client, Site: token.Holder, Token: token.ID, Expires: token.Expires, Revision: token.Revision}
+	if token.ID != "" {
+		caller.Key = token.Key.String()
+	}
 	if token.May(keyring.ScopeAdmin) {
 		caller.Collects = []string{httpapi.EveryCluster}
 	}

@@ -45,6 +45,9 @@ type clientCredentials struct {
 
 	tokenFile *datadir.File // <data_dir>/renewed.token; package config reads it
 	unsaved   string        // a token that tokenFile lacks; owned by CertificateLoop
+	// lastStored is the token with which the node would start while tokenFile has an error.
+	lastStored  atomic.Pointer[keyring.Token]
+	wantsNewKey bool // the next request asks for a token of a new network key; owned by CertificateLoop
 
 	tokenChanged chan struct{} // capacity 1: the token may have changed
 	current      atomic.Pointer[ownToken]
@@ -177,7 +180,10 @@ func (cc *clientCredentials) certificateErr() error {
 // renew requests a certificate from a member, which may add the next token. After an error the node keeps both.
 func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) error {
 	var got Certified
-	err := server.Certificate(ctx, cc.key.Public(), &got)
+	err := server.Certify(ctx, httpapi.CertificateRequest{Key: cc.key.Public(), NewKey: cc.wantsNewKey}, &got)
+	if _, rejected := errors.AsType[*httpapi.Problem](err); rejected {
+		cc.wantsNewKey = false // an older member rejects the field, and the node still needs its certificate
+	}
 	if err == nil && got.Token != "" {
 		err = keyring.CheckRenewal(cc.current.Load().text, got.Token)
 	}
@@ -234,13 +240,14 @@ func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 	for ctx.Err() == nil {
 		had, before := c.client.certificateErr() == nil, c.client.current.Load().text
 		table, _ := c.network.Table()
+		c.client.wantsNewKey = c.client.isOfferedNewKey(table)
 		if !c.client.renewWithRetries(ctx, servers) {
 			return
 		}
 		c.guard.Cut() // close connections authenticated by a removed network key
 		own := c.client.current.Load()
 		if own.text != before {
-			c.log.Info("token renewed", "token", own.token.ID, "scopes", own.token.Scopes, "expires", own.token.Expires)
+			c.log.Info("token renewed", "token", own.token.ID, "scopes", own.token.Scopes, "expires", own.token.Expires, "network_key", own.token.Key)
 		}
 		if !had || own.text != before {
 			c.network.Reconnect() // heartbeats need a connection that presents the certificate, and the view depends on the token
@@ -304,7 +311,7 @@ func (c *Control) awaitRenewal(ctx context.Context, servers Servers, asked fsm.T
 			return
 		case <-resumed: // a member may have corrected the time
 		case <-check.C:
-			if !cc.hasKeys(servers.ServerKeys()) {
+			if !cc.hasKeys(servers.ServerKeys()) || cc.unsaved != "" {
 				return
 			}
 		}

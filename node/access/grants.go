@@ -89,12 +89,12 @@ const (
 )
 
 // successor returns the token that a site should have instead of current. due is false if it should keep current.
-func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyring.Token, due bool) {
+func successor(current keyring.Token, asker device, table fsm.Table, now time.Time) (next keyring.Token, due bool) {
 	g, found := table.Grant(current.ID)
 	if !found || table.IsRevoked(current.ID) {
 		return current, false
 	}
-	next = current // a renewal keeps the network key, so that removing a network key still ends all that it has signed
+	next = keyring.Token{ID: current.ID, Holder: current.Holder, Key: asker.keyFor(current, g)}
 	next.Scopes, next.Revision, next.Renews, next.Options, next.Subdirectories = g.Scopes, g.Revision, g.Renews(), g.ActiveOptions(), g.Subdirectories
 	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
 	if g.Renews() {
@@ -103,17 +103,17 @@ func successor(current keyring.Token, table fsm.Table, now time.Time) (next keyr
 		due = current.Expires.Sub(now) <= lifetime-lifetime/renewalFraction
 	}
 	// A restored snapshot can repeat a revision with other rights.
-	return next, due || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.ActiveOptions().Equal(current.Options)
+	return next, due || next.Key != current.Key || current.Revision != g.Revision || !slices.Equal(current.Scopes, g.Scopes) || !g.ActiveOptions().Equal(current.Options)
 }
 
 // nextToken returns the token that a site should have instead of current, if there is one. It asks the leader
 // first, because a member that has missed a revocation could otherwise keep a token alive beyond its record.
-func (rs Records) nextToken(ctx context.Context, current keyring.Token) (next keyring.Token, due bool) {
+func (rs Records) nextToken(ctx context.Context, current keyring.Token, asker device) (next keyring.Token, due bool) {
 	if current.Holder == "" {
 		return current, false
 	}
 	table, _ := rs.member.Table()
-	if _, due := successor(current, table, time.Now()); !due {
+	if _, due := successor(current, asker, table, time.Now()); !due {
 		return current, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
@@ -122,5 +122,5 @@ func (rs Records) nextToken(ctx context.Context, current keyring.Token) (next ke
 		return current, false // the site asks again
 	}
 	table, _ = rs.member.Table()
-	return successor(current, table, time.Now())
+	return successor(current, asker, table, time.Now())
 }

@@ -149,7 +149,7 @@ func TestMemberIssuesTheNextToken(t *testing.T) {
 		"revoked":                   {grantedNetwork{table: fsm.Table{Grants: []fsm.Grant{renews}, Revoked: []string{"t"}}}, day, 0},
 		"no leader":                 {grantedNetwork{table: tableWith(renews), confirmErr: httpapi.ErrNoLeader}, day, 0},
 	} {
-		next, due := c.network.records().nextToken(t.Context(), keyring.Token{ID: "t", Holder: "shop", Scopes: scopes, Expires: now.Add(c.left)})
+		next, due := c.network.records().nextToken(t.Context(), keyring.Token{ID: "t", Holder: "shop", Scopes: scopes, Expires: now.Add(c.left)}, device{})
 		if due != (c.want > 0) || due && (next.ID != "t" || next.Expires.Sub(now).Round(time.Hour) != c.want) {
 			t.Errorf("%s: due %v, %+v", name, due, next)
 		}

@@ -63,7 +63,7 @@ func (in Invitations) Handlers() admin.Handlers {
 }
 
 func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
-	if _, err := in.Tokens.ring(); err != nil {
+	if _, err := in.Tokens.Ring(); err != nil {
 		return out, err
 	}
 	scopes, err := invitedScopes(req)

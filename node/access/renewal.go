@@ -18,6 +18,9 @@ type Certified struct {
 // so a crash at any point leaves a token with which the node fetches the next one again. For the same reason, a
 // failure does not keep the node from using the token. Only CertificateLoop may call it.
 func (cc *clientCredentials) saveToken(text string) {
+	if cc.tokenFile.Err() == nil {
+		cc.lastStored.Store(&cc.current.Load().token)
+	}
 	cc.unsaved = ""
 	if err := cc.backlog.Write(cc.tokenFile, []byte(text+"\n")); err != nil {
 		cc.unsaved = text
@@ -34,28 +37,31 @@ func (cc *clientCredentials) checkInterval() time.Duration {
 	return renewalInterval
 }
 
-// wantedRevision returns the revision of the node's rights in the table. outdated is false if the node's token has it.
+// wantedRevision returns the revision of the node's rights in the table. outdated is false if the node's token has it,
+// and the table offers no new network key.
 func (cc *clientCredentials) wantedRevision(table fsm.Table) (revision uint64, outdated bool) {
 	token := cc.current.Load().token
 	grant, listed := table.Grant(token.ID)
-	return grant.Revision, listed && grant.Revision != token.Revision
+	return grant.Revision, listed && grant.Revision != token.Revision || cc.isOfferedNewKey(table)
 }
 
 // fallbackToken is the token in a site's token file. It outlasts its renewals if their lifetime was shortened.
 type fallbackToken struct {
 	text    string
 	expires time.Time
+	key     keyring.KeyID
 }
 
 func (cc *clientCredentials) setFallback(text string) {
 	_, token, _ := keyring.FromToken(text) // package config has rejected an invalid token
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
-	cc.fallback = fallbackToken{text, token.Expires}
+	cc.fallback = fallbackToken{text, token.Expires, token.Key}
 }
 
 func (cc *clientCredentials) fallbackOutlastsLocked() bool {
-	return cc.fallback.text != "" && cc.fallback.expires.After(cc.current.Load().token.Expires)
+	own := cc.current.Load()
+	return cc.fallback.text != "" && cc.fallback.key == own.token.Key && cc.fallback.expires.After(own.token.Expires)
 }
 
 // FallbackExpiry returns when the token in a site's token file expires, if that is later than the expiry of the

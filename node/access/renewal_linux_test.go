@@ -54,11 +54,11 @@ func newRenewalRig(t *testing.T) renewalRig {
 }
 
 // renewOn starts the site in a new directory, and renews its token with all writes going through d.
-func (r renewalRig) renewOn(t *testing.T, d *disktest.Disk) (dir string) {
+func (r renewalRig) renewOn(t *testing.T, d *disktest.Disk) (dir string, cc *clientCredentials) {
 	t.Helper()
 	dir = disktest.MemDir(t)
 	mustWriteSiteIn(t, dir, r.files)
-	cc := mustStartSite(t, dir)
+	cc = mustStartSite(t, dir)
 	data, err := d.Open(filepath.Join(dir, "data"))
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func (r renewalRig) renewOn(t *testing.T, d *disktest.Disk) (dir string) {
 	if err := renewAt(t, r.member, r.table, cc, false); err != nil {
 		t.Fatal(err)
 	}
-	return dir
+	return dir, cc
 }
 
 // checkRestart checks that the site starts with a token of at least the given revision, and can renew it.
@@ -87,7 +87,7 @@ func (r renewalRig) checkRestart(t *testing.T, dir string, revision uint64) {
 func TestFailureAtAnyDiskStepOfARenewalLeavesAValidToken(t *testing.T) {
 	t.Parallel()
 	r, faultless := newRenewalRig(t), disktest.New(t)
-	dir := r.renewOn(t, faultless)
+	dir, _ := r.renewOn(t, faultless)
 	steps := faultless.Ops()
 	faultless.CutPower()
 	faultless.Restore(nil, dir)
@@ -102,7 +102,7 @@ func TestFailureAtAnyDiskStepOfARenewalLeavesAValidToken(t *testing.T) {
 			t.Run(fmt.Sprintf("step %d %s", step, name), func(t *testing.T) {
 				d := disktest.New(t)
 				d.FailAt(step, failure)
-				dir := r.renewOn(t, d)
+				dir, _ := r.renewOn(t, d)
 				d.CutPower()
 				crash(d, dir)
 				r.checkRestart(t, dir, revision)

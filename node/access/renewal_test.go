@@ -91,7 +91,7 @@ func renewAt(t *testing.T, member *Control, table fsm.Table, cc *clientCredentia
 		t.Fatalf("the member rejects the site's token: %v", err)
 	}
 	var out Certified
-	token, due := network.records().nextToken(t.Context(), peerOf(r.Context()).token)
+	token, due := network.records().nextToken(t.Context(), peerOf(r.Context()).token, device{ring, cc.key.ID()})
 	if due {
 		out.Token = ring.SignAgain(token, token.Key)
 	}

@@ -12,11 +12,12 @@ import (
 )
 
 // peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
-// caller and plain.
+// key, caller and plain.
 type peer struct {
 	net.Conn
 	opened time.Time
 	token  keyring.Token // the token of the current request
+	key    keyring.KeyID // the network key that has authenticated the caller
 	caller string        // human-readable name of the authenticated caller
 	plain  *http.Request // the last request that was counted as unencrypted
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // Handlers returns the handlers of the admin API for tokens, grants and certificates.
@@ -21,6 +22,7 @@ func (t Tokens) Handlers() admin.Handlers {
 	}
 	if !t.static {
 		handlers["POST /v1/internal/grants"] = admin.OnParsed(t.records, admin.Body, Records.servePutGrants)
+		handlers["POST /v1/internal/approvals"] = admin.OnParsed(t.records, admin.Body, Records.servePutApprovals)
 	}
 	return handlers
 }
@@ -92,7 +94,7 @@ func (rs Records) serveRevoke(w http.ResponseWriter, r *admin.Request) error {
 
 // serveCertificate certifies the public key of a client node. The response also has a site's next token, if one is due.
 func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error {
-	ring, err := t.ring()
+	ring, err := t.Ring()
 	if err != nil {
 		return httpapi.Problemf(httpapi.ErrNotFound, "this node cannot issue certificates because it has no network key")
 	}
@@ -104,9 +106,19 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 	if token.ID == "" {
 		return httpapi.Problemf(httpapi.ErrInvalid, "a certificate request requires a token")
 	}
+	if err := checkCallerKey(r.Context(), ring); err != nil {
+		return err
+	}
+	var asker device
+	if req.NewKey {
+		asker = device{ring, keyring.ProvenID(r.TLS, req.Key)}
+	}
 	var out Certified
 	if records, err := t.records(); err == nil { // a starting member renews nothing, and the site asks again
-		if next, due := records.nextToken(r.Context(), token); due {
+		if next, due := records.nextToken(r.Context(), token, asker); due {
+			if next.Key != token.Key {
+				r.ChangeLog().Info("site carried over to the new network key", "site", next.Holder, "node", asker.node, "network_key", next.Key)
+			}
 			token, out.Token = next, ring.SignAgain(next, next.Key)
 		}
 	}

@@ -28,8 +28,8 @@ func (c *Control) Tokens() Tokens {
 
 var errNoKey = fmt.Errorf("%w: this node has no network key, which tokens require; see `bucket-relay key --help`", httpapi.ErrNotFound)
 
-// ring returns the network keys that sign tokens.
-func (t Tokens) ring() (*keyring.Ring, error) {
+// Ring returns the network keys that sign tokens, or why this node has none.
+func (t Tokens) Ring() (*keyring.Ring, error) {
 	switch {
 	case t.guard == nil:
 		return nil, errNoKey
@@ -41,7 +41,7 @@ func (t Tokens) ring() (*keyring.Ring, error) {
 
 // CA returns the network's CA certificates as PEM. It returns ErrNotFound if there is no network key.
 func (t Tokens) CA() ([]byte, error) {
-	ring, err := t.ring()
+	ring, err := t.Ring()
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,9 @@ const MaxScopes = 100
 
 // NewToken creates a token. The caller must be authenticated even on an insecure node,
 // because the token would stay valid after the network is closed.
+// The token's network key is never newer than the caller's, because a thief of the old one can forge an admin's token.
 func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out httpapi.Token, err error) {
-	ring, err := t.ring()
+	ring, err := t.Ring()
 	if err != nil {
 		return out, err
 	}
@@ -69,6 +70,9 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 		return out, fmt.Errorf("%w: creating a token requires authentication; run the command on a node's machine, as a user who can read the local token in its data directory",
 			httpapi.ErrNoToken)
 	}
+	if err := checkCallerKey(ctx, ring); err != nil {
+		return out, err
+	}
 	valid, err := checkRequest(req)
 	if err != nil {
 		return out, err
@@ -76,7 +80,7 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	now := time.Now().UTC().Truncate(time.Second) // tokens have a precision of one second
 	token := keyring.Token{Scopes: req.Scopes, Made: now, Expires: now.Add(valid.Truncate(time.Second)), Holder: req.Site}
 	if t.static {
-		text := ring.Sign(&token, commonKey(ring, nil))
+		text := ring.Sign(&token, peerOf(ctx).key)
 		return httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: caller, Text: text}, nil
 	}
 	records, err := t.records()
@@ -86,13 +90,21 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 	return records.issue(ctx, ring, token, req)
 }
 
+// checkCallerKey rejects a request whose network key was removed after the request was authorized, as while it sent its body.
+func checkCallerKey(ctx context.Context, ring *keyring.Ring) error {
+	if !slices.Contains(ring.IDs(), peerOf(ctx).key) {
+		return fmt.Errorf("%w: %w", httpapi.ErrNoToken, keyring.ErrTokenKey)
+	}
+	return nil
+}
+
 // issue signs a new token, and stores its record and a site's grant.
 func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.Token, req httpapi.TokenRequest) (httpapi.Token, error) {
 	hasGrant := req.Site != "" && rs.CheckGrantLevel() == nil
 	if hasGrant {
 		token.Renews, token.Options, token.Subdirectories = req.Renew, fsm.InboxOptions{}.Edited(req.Options, nil), req.Subdirectories
 	}
-	text := ring.Sign(&token, commonKey(ring, rs.member.Members().Members))
+	text := ring.Sign(&token, ring.Older(commonKey(ring, rs.member.Members().Members), peerOf(ctx).key))
 	out := httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: peerOf(ctx).caller}
 	if err := rs.PutToken(ctx, out); err != nil {
 		return httpapi.Token{}, err
@@ -134,7 +146,9 @@ func checkRequest(req httpapi.TokenRequest) (time.Duration, error) {
 // lack the new network key would reject tokens signed with it.
 func commonKey(ring *keyring.Ring, members []httpapi.Member) keyring.KeyID {
 	for _, id := range ring.IDs() {
-		if !slices.ContainsFunc(members, func(m httpapi.Member) bool { return len(m.Keys) > 0 && !slices.Contains(m.Keys, id.String()) }) {
+		if !slices.ContainsFunc(members, func(m httpapi.Member) bool {
+			return m.NeedsNetworkKey() && len(m.Keys) > 0 && !slices.Contains(m.Keys, id.String())
+		}) {
 			return id
 		}
 	}

@@ -56,6 +56,7 @@ type entry struct {
 	// lastReport outlives a removal. If the site's server hears from it before the removal arrives, that
 	// server lists the site again without repeating the report.
 	lastReport *httpapi.StoredReport
+	binding    binding
 }
 
 // NewBook returns an empty book for the member with the given name.
@@ -78,8 +79,9 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 	e = b.touchLocked(c.NodeID)
 	e.EveryMS, e.Address, e.Server = c.Every.Milliseconds(), c.Address, b.server
 	e.Token, e.TokenName, e.TokenExpires = c.Caller.Token, c.Caller.Site, c.Caller.Expires
-	if e.TokenRevision != c.Caller.Revision {
-		e.TokenRevision = c.Caller.Revision
+	b.bindLocked(e)
+	if e.TokenRevision != c.Caller.Revision || e.TokenKey != c.Caller.Key {
+		e.TokenRevision, e.TokenKey = c.Caller.Revision, c.Caller.Key
 		signal(b.urgent)
 	}
 	if c.Report != nil {
@@ -218,6 +220,7 @@ func (b *Book) mergeLocked(r httpapi.SiteRecord) {
 		b.recordChangeLocked(e)
 		b.setReportLocked(e, r.Report)
 	}
+	b.bindLocked(e)
 	b.mergeTransfersLocked(e, old, r)
 	b.mergeNameRequestsLocked(e, old, r)
 }
@@ -302,7 +305,7 @@ func (b *Book) touchLocked(node string) *entry {
 // setReportLocked stores a report. The caller must have recorded the change of the entry.
 func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
 	next := &httpapi.StoredReport{SiteReport: report.Bounded(), Serial: report.Serial, At: report.At}
-	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version {
+	if e.Report == nil || e.Report.Name != next.Name || e.Report.Version != next.Version || e.Report.StoredKey != next.StoredKey {
 		signal(b.urgent)
 	}
 	e.Report, e.lastReport, e.reportedAt = next, next, b.serial

@@ -46,6 +46,9 @@ func Handlers(find func() (Admin, error)) admin.Handlers {
 		"POST /v1/internal/sites":       admin.OnParsed(find, parseRecords, Admin.serveMergeSites),
 
 		"GET /v1/clusters/{name}/inheritance": admin.On(find, Admin.serveInheritance),
+
+		"GET /v1/keys/dependents": admin.On(find, Admin.serveDependents),
+		"POST /v1/keys/carry":     admin.OnParsed(find, parseCarry, Admin.serveCarry),
 	}
 }
 

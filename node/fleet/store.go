@@ -26,6 +26,7 @@ type file struct {
 	Version   int                  `json:"version"`
 	NetworkID string               `json:"network_id"`
 	Sites     []httpapi.SiteRecord `json:"sites"`
+	Bindings  map[string]binding   `json:"bindings"` // by node id
 }
 
 // Load merges the records in the file at path. It ignores a missing file, and a file that was written in
@@ -52,6 +53,7 @@ func (b *Book) Load(path, networkID string) error {
 		saved.Sites[i].AgeMS = time.Since(r.Contact).Milliseconds()
 	}
 	b.Merge(saved.Sites)
+	b.restoreBindings(saved.Bindings)
 	return nil
 }
 
@@ -60,7 +62,7 @@ func (b *Book) Save(path, networkID string) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
 	records, _, _ := b.since(0)
-	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records})
+	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records, Bindings: b.bindings()})
 	if err != nil {
 		return err
 	}

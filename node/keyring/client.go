@@ -112,6 +112,7 @@ const credentialsLifetime = 30 * 24 * time.Hour
 
 // Issue creates credentials for the client node with the given public key and token. They expire no
 // later than the token. They are valid from 1970, because a peer's clock may be weeks behind.
+// The token's network key signs the certificate, so that a forged token gains nothing that outlasts its network key.
 //
 // The certificate lists the token's holder and send scopes (see Granted) and its collect scopes (see
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
@@ -134,7 +135,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 			send = append(send, scope)
 		}
 	}
-	c := Credentials{Certificate: r.sign(leaf{
+	c := Credentials{Certificate: r.upTo(t.Key).sign(leaf{
 		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.Holder)},
 		names:   []string{clientID(public) + clientName}, from: validFrom, until: until,
 	}, key)}

@@ -8,6 +8,7 @@
 //	bucket-relay/1 gossip   the encryption key for gossip packets, see packet.go
 //	bucket-relay/1 ca       the private key of the certificate authority (CA)
 //	bucket-relay/1 token    the token signing key
+//	bucket-relay/1 approval the key that signs the approvals of devices, see carry.go
 //
 // A [Ring] holds the network keys of one file. All of them are trusted, so nodes can rotate the
 // network key without agreeing on a time.

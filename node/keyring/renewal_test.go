@@ -21,14 +21,15 @@ func TestTokenInEffect(t *testing.T) {
 		stored string
 		wins   bool
 	}{
-		"a renewal":                 {good, true},
-		"a shorter renewal":         {renewal(ring, func(t *Token) { t.Expires = now.Add(time.Minute) }), true},
-		"an expired renewal":        {renewal(ring, func(t *Token) { t.Expires = now.Add(-time.Minute) }), false},
-		"the renewal of another id": {renewal(ring, func(t *Token) { t.ID = "0011223344556677" }), false},
-		"another name":              {renewal(ring, func(t *Token) { t.Holder = "depot" }), false},
-		"another network":           {renewal(NewRing(NewKey(now)), func(*Token) {}), false},
-		"a torn file":               {good[:len(good)/2], false},
-		"no file":                   {"", false},
+		"a renewal":                     {good, true},
+		"a shorter renewal":             {renewal(ring, func(t *Token) { t.Expires = now.Add(time.Minute) }), true},
+		"an expired renewal":            {renewal(ring, func(t *Token) { t.Expires = now.Add(-time.Minute) }), false},
+		"the renewal of another id":     {renewal(ring, func(t *Token) { t.ID = "0011223344556677" }), false},
+		"another name":                  {renewal(ring, func(t *Token) { t.Holder = "depot" }), false},
+		"a new network key":             {renewal(NewRing(NewKey(now)), func(*Token) {}), true},
+		"expired, of a new network key": {renewal(NewRing(NewKey(now)), func(t *Token) { t.Expires = now.Add(-time.Minute) }), true},
+		"a torn file":                   {good[:len(good)/2], false},
+		"no file":                       {"", false},
 	} {
 		if wins := TokenInEffect(configured, c.stored, now) == c.stored; wins != c.wins {
 			t.Errorf("%s wins: %v", name, wins)

@@ -13,16 +13,17 @@ import (
 
 // Ring holds the network keys of one file. It is immutable and safe for concurrent use.
 //
-// The newest network key signs certificates, and all of them are trusted. To rotate, add the new
+// The newest network key signs the members' certificates, and all of them are trusted. To rotate, add the new
 // network key to each node in turn, and remove the old one when all nodes have both.
 type Ring struct{ keys []ringKey } // the newest first
 
 // ringKey holds the values derived from one network key.
 type ringKey struct {
-	id      KeyID
-	packets cipher.AEAD
-	ca      authority
-	tokens  ed25519.PrivateKey
+	id        KeyID
+	packets   cipher.AEAD
+	ca        authority
+	tokens    ed25519.PrivateKey
+	approvals []byte
 }
 
 // ParseRing parses a file with one network key per line. It ignores empty lines and lines that
@@ -47,6 +48,7 @@ func ParseRing(text string) (*Ring, error) {
 	if len(keys) == 0 {
 		return nil, ErrNoKey
 	}
+	slices.Reverse(keys) // of two network keys from the same second, the later line is the newer
 	return NewRing(keys...), nil
 }
 
@@ -61,7 +63,7 @@ func NewRing(keys ...Key) *Ring {
 		}
 		r.keys = append(r.keys, ringKey{
 			id: k.ID(), packets: packets, ca: newAuthority(k),
-			tokens: ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)),
+			tokens: ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)), approvals: k.derive("approval", 32),
 		})
 	}
 	return r

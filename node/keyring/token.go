@@ -5,7 +5,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
-	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -80,9 +79,8 @@ type payload struct {
 // Sign sets the ID and Key of t, and returns it as a signed JWT. It uses the network key with the given ID,
 // or the newest network key if the ring has no such ID.
 func (r *Ring) Sign(t *Token, with KeyID) string {
-	var id [8]byte
-	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
-	t.ID, t.Key = fmt.Sprintf("%x", id), r.signer(with).id
+	t.Key = r.signer(with).id
+	t.ID = newTokenID(t.Key)
 	return r.SignAgain(*t, with)
 }
 

@@ -152,7 +152,7 @@ func sizeOf(report httpapi.SiteReport) int {
 // sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 	return a.Name == b.Name && a.Version == b.Version && sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) &&
-		a.Managed == b.Managed && a.FallbackExpires.Equal(b.FallbackExpires) &&
+		a.Managed == b.Managed && a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) &&
 		slices.Equal(a.Unopened, b.Unopened) && slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal) &&
 		slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool {
 			return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)

@@ -12,6 +12,7 @@ type KeyStatus struct {
 	Plain   []string     `json:"plain,omitempty"` // nodes without a network key
 	Settled bool         `json:"settled"`         // all nodes have the same single network key
 	Next    string       `json:"next"`            // the operator's next step
+	httpapi.KeyDependents
 }
 
 type keyHolders struct {
@@ -20,24 +21,20 @@ type keyHolders struct {
 	Missing []string `json:"missing,omitempty"`
 }
 
-// KeyStatusOf compares the network keys of the members, and chooses the next step.
-func KeyStatusOf(all httpapi.Members) (s KeyStatus) {
-	var members []httpapi.Member
-	for _, m := range all.Members {
-		// A voter or nonvoter in the state "left" is only stopped. It will return and then needs a
-		// network key that the others accept, so it still counts.
-		if m.State != "left" || m.Role == httpapi.RoleVoter || m.Role == httpapi.RoleNonvoter {
-			members = append(members, m)
-		}
-	}
-	at := map[string]int{}
+// KeyStatusOf compares the network keys of the members, and chooses the next step. listed is false if the member
+// could not list the dependents of the old network keys.
+func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents, listed bool) (s KeyStatus) {
+	s.KeyDependents = dependents
+	members := slices.DeleteFunc(slices.Clone(all.Members), func(m httpapi.Member) bool { return !m.NeedsNetworkKey() })
 	for _, m := range members {
 		if len(m.Keys) == 0 {
 			s.Plain = append(s.Plain, m.Name)
 		}
+	}
+	// Each member lists its newest network key first, so the longest list gives the order.
+	for _, m := range slices.SortedStableFunc(slices.Values(members), func(a, b httpapi.Member) int { return len(b.Keys) - len(a.Keys) }) {
 		for _, id := range m.Keys {
-			if _, known := at[id]; !known {
-				at[id] = len(s.Keys)
+			if !slices.ContainsFunc(s.Keys, func(k keyHolders) bool { return k.ID == id }) {
 				s.Keys = append(s.Keys, keyHolders{ID: id})
 			}
 		}
@@ -57,17 +54,43 @@ func KeyStatusOf(all httpapi.Members) (s KeyStatus) {
 		}
 	}
 	s.Settled = len(s.Keys) == 1 && complete == 1
+	s.Next = s.nextStep(complete, listed)
+	return s
+}
+
+// nextStep returns the operator's next step. complete counts the network keys that all members have.
+func (s KeyStatus) nextStep(complete int, listed bool) string {
+	has := func(states ...string) bool {
+		return slices.ContainsFunc(s.Sites, func(d httpapi.DependentSite) bool { return slices.Contains(states, d.State) })
+	}
+	const keep = "keep the old network key, and "
 	switch {
 	case len(s.Keys) == 0:
-		s.Next = "the network has no network key; see 'bucket-relay key --help'"
-	case s.Settled:
-		s.Next = "nothing to do; all nodes have only this network key"
+		return "the network has no network key; see 'bucket-relay key --help'"
 	case complete == 0:
-		s.Next = "copy the network key to the nodes that lack it, and reload or restart them"
-	case complete == len(s.Keys):
-		s.Next = "remove the old line from each key file, and reload"
-	default:
-		s.Next = "add the new key to the nodes that lack it, or remove the old key from the nodes that still have it, and reload"
+		return "copy the network key to the nodes that lack it, and reload or restart them"
+	case len(s.Keys[0].Missing) > 0:
+		return "add the new key to the nodes that lack it, and reload"
+	case has(httpapi.CarryLockedOut) && complete == 1:
+		return "for each site above, run 'bucket-relay invite SITE --replace', or 'bucket-relay sites rm SITE' if it is retired; " +
+			"if the old network key is still secret, you can instead put it back and run 'bucket-relay key carry --before now'"
+	case s.Settled:
+		return "nothing to do; all nodes have only this network key"
+	case !listed:
+		return keep + "upgrade the members; this member cannot list the sites and tokens that depend on it"
+	case has(httpapi.CarryUnapproved):
+		return "run 'bucket-relay key carry --before TIME', with a time at which the old network key was still secret; " +
+			"a device that you leave out is locked out when that key is removed"
+	case has(httpapi.CarryUpgrade):
+		return keep + "upgrade the sites that are too old"
+	case has(httpapi.CarryUnnamed) || len(s.Tokens) > 0:
+		return keep + "replace the tokens above"
+	case has(httpapi.CarryApproved, httpapi.CarryUnsaved):
+		return keep + "wait until the sites above have stored their new tokens"
+	case s.TokensError != "":
+		return keep + "repeat this command when the network has a leader"
+	case has(httpapi.CarryUnrecorded):
+		return "if the sites above are yours, run 'bucket-relay sites adopt'; otherwise remove the old line from each key file, and run 'bucket-relay reload --yes'"
 	}
-	return s
+	return "remove the old line from each key file, and reload"
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -157,10 +158,10 @@ func findToken() (text, path string, err error) {
 		if err != nil {
 			err = fmt.Errorf("%s: %w", TokenVar, err)
 		}
-		return strings.TrimSpace(string(raw)), path, err
+		return withRenewal(strings.TrimSpace(string(raw))), path, err
 	}
-	for _, dir := range []string{os.Getenv("BUCKET_RELAY_DATA_DIR"), config.DefaultDataDir(os.Getenv, os.Geteuid()), "/var/lib/bucket-relay"} {
-		path = filepath.Join(cmp.Or(dir, "/var/lib/bucket-relay"), datadir.TokenFile)
+	for _, dir := range dataDirs() {
+		path = filepath.Join(dir, datadir.TokenFile)
 		raw, err := os.ReadFile(path)
 		if err == nil {
 			return strings.TrimSpace(string(raw)), path, nil
@@ -170,4 +171,22 @@ func findToken() (text, path string, err error) {
 		}
 	}
 	return "", "", nil
+}
+
+// dataDirs returns the places where a local node may have its data directory.
+func dataDirs() []string {
+	const system = "/var/lib/bucket-relay"
+	return []string{cmp.Or(os.Getenv("BUCKET_RELAY_DATA_DIR"), system), cmp.Or(config.DefaultDataDir(os.Getenv, os.Geteuid()), system), system}
+}
+
+// withRenewal returns the renewal of a token if a local site has one. The token in a site's token file stops working
+// when it expires or its network key is replaced.
+func withRenewal(token string) string {
+	for _, dir := range dataDirs() {
+		renewed, _ := os.ReadFile(filepath.Join(dir, config.RenewedTokenFile)) // only a site has the file
+		if inEffect := keyring.TokenInEffect(token, strings.TrimSpace(string(renewed)), time.Now()); inEffect != token {
+			return inEffect
+		}
+	}
+	return token
 }

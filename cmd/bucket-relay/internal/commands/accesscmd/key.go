@@ -2,6 +2,7 @@ package accesscmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -34,13 +37,15 @@ To secure a network:
      network key, keep 'insecure: true' until every node has been restarted.
      Then remove that setting and reload.
 
-To rotate the network key:
+To replace the network key:
 
   1. Add a line with a new key to the file on every member, in any order, and
      run 'bucket-relay reload' on each.
-  2. When 'bucket-relay key status' shows that all nodes have the new key,
+  2. Run 'bucket-relay key carry --before TIME' for the sites, and give the
+     holders of other tokens new ones.
+  3. When 'bucket-relay key status' shows that nothing depends on the old key,
      remove the old line from every file, and reload again.`,
-	}, newKeyNew(), newKeyStatus(), newKeyCA())
+	}, newKeyNew(), newKeyStatus(), newKeyCarry(), newKeyCA())
 }
 
 func newKeyStatus() *cobra.Command {
@@ -48,17 +53,25 @@ func newKeyStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show which nodes have which network key",
 		Long: `List the network keys by their public ids, newest first, with the nodes that
-lack them. While you introduce or rotate a network key, the last line shows the
-next step. The exit code is 1 until all nodes have the same single key.`,
+lack them. Then list the sites and tokens that still depend on an old network
+key. The last line shows the next step. The exit code is 1 until all members
+have the same single key.`,
 		Example: `  bucket-relay key status`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		members, err := c.Node.Members(ctx)
-		status := assess.KeyStatusOf(members)
-		return cli.FailUnless(status.Settled, cli.Show(c, status, err, printKeyStatus))
+		if err != nil {
+			return err
+		}
+		dependents, err := c.Node.KeyDependents(ctx)
+		if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member, or one without a network key
+			return err
+		}
+		status := assess.KeyStatusOf(members, dependents, err == nil)
+		return cli.FailUnless(status.Settled, cli.Show(c, status, nil, func(w io.Writer, s assess.KeyStatus) { printKeyStatus(c, w, s) }))
 	})
 }
 
-func printKeyStatus(w io.Writer, s assess.KeyStatus) {
+func printKeyStatus(c *cli.Call, w io.Writer, s assess.KeyStatus) {
 	for _, k := range s.Keys {
 		fmt.Fprintf(w, "%s  %d of %s", k.ID, len(k.Nodes), console.Count(len(k.Nodes)+len(k.Missing), "node", "nodes"))
 		if len(k.Missing) > 0 {
@@ -68,6 +81,10 @@ func printKeyStatus(w io.Writer, s assess.KeyStatus) {
 	}
 	if len(s.Plain) > 0 {
 		fmt.Fprintf(w, "without a key: %s\n", console.Printable(strings.Join(s.Plain, ", ")))
+	}
+	if len(s.Sites)+len(s.Tokens) > 0 || s.TokensError != "" {
+		fmt.Fprintln(w, "these depend on an old network key:")
+		view.PrintDependents(c, w, s.KeyDependents)
 	}
 	fmt.Fprintln(w, "next:", s.Next)
 }

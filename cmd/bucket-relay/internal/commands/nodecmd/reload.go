@@ -12,12 +12,13 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // NewReload returns the command reload.
 func NewReload() *cobra.Command {
-	return cli.NodeCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Reload a node's configuration",
 		Long: `Make a running node read its configuration file again and apply the changes. The
@@ -35,11 +36,18 @@ not change the exit code.
 
 An inbox with a new path keeps its collector and the files queued for it.
 
-SIGHUP also reloads the configuration, but reports the result only in the log.`,
+If the reload would remove a network key that sites or tokens depend on, the
+command lists them and asks first. Without a terminal, it needs --yes to lock
+out a site, and only warns about tokens.
+
+SIGHUP also reloads the configuration. It never asks, and reports the result
+only in the log.`,
 		Example: `  bucket-relay reload
   bucket-relay reload --json | jq .restart`,
-	}, func(ctx context.Context, c *cli.Call) error {
-		done, err := c.Node.Reload(ctx)
+	}
+	yes := cmd.Flags().Bool("yes", false, "do not ask before removing a network key that sites or tokens depend on")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		done, err := reloadWithConsent(ctx, c, *yes)
 		if p, ok := errors.AsType[*httpapi.Problem](err); ok && len(p.Mistakes) > 0 {
 			for _, m := range p.Mistakes {
 				fmt.Fprintln(c.Stderr, console.Printable(m))
@@ -59,6 +67,34 @@ SIGHUP also reloads the configuration, but reports the result only in the log.`,
 			printReloaded(w, done)
 		}))
 	})
+}
+
+// reloadWithConsent reloads the node. If that locks out sites or tokens, it first lists them, and asks unless yes is set.
+func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Reloaded, error) {
+	done, err := c.Node.ReloadWith(ctx, httpapi.ReloadRequest{AvoidLockout: true})
+	if err != nil || !done.Cancelled || done.Lockout == nil {
+		return done, err
+	}
+	fmt.Fprintln(c.Stderr, "warning: this reload removes a network key, which locks out:")
+	view.PrintDependents(c, c.Stderr, *done.Lockout)
+	if !yes {
+		// An empty answer on a terminal is also ErrNoAnswer, so the default of the question equals that of a script.
+		proceeds, question := len(done.Lockout.Sites) == 0, "Continue? [y/N] "
+		if proceeds {
+			question = "Continue? [Y/n] "
+		}
+		answer, err := cli.Ask(ctx, c, question)
+		if err == nil {
+			proceeds = strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes")
+		} else if !errors.Is(err, cli.ErrNoAnswer) {
+			return done, err
+		}
+		if !proceeds {
+			return done, cli.Usage(fmt.Errorf("nothing was changed, but a restart would lock them out; put the line back into the key file and follow %s, or run %s",
+				c.Suggest("key", "status"), c.Suggest("reload", "--yes")))
+		}
+	}
+	return c.Node.Reload(ctx)
 }
 
 // nameSpools replaces the paths of outboxes and inboxes in lines by their names. An inbox without a name keeps

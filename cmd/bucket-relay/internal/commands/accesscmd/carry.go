@@ -1,0 +1,88 @@
+package accesscmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/console"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/lookup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/view"
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+func newKeyCarry() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "carry [SITE...] --before TIME",
+		Short: "Carry the sites over to a new network key",
+		Long: `Approve sites for the newest network key, after all members have it. Each
+approved site fetches a new token over its connection, and keeps its rights. An
+offline site does so when it returns, if the members still have the old network
+key. SITE is a name, a node id or a quoted pattern. The default is all sites.
+
+A thief of the old network key can forge tokens and add devices. The command
+therefore approves only the devices that this member recorded before TIME. Give
+a time at which the old network key was still secret, or 'now' if it still is.
+Use your oldest member, because a member records no device before it joins.
+
+The command lists the other devices, and the exit code is then 1. Repeating it
+with an earlier time withdraws approvals, unless a device has used its approval.
+Use 'bucket-relay sites revoke' for such a device.`,
+		Example: `  bucket-relay key carry --before now
+  bucket-relay key carry --before '2026-07-01 14:30' --dry-run
+  bucket-relay key carry 'shop-*' --before 7d`,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
+	}
+	before := cmd.Flags().String("before", "", "approve the devices recorded before this `time`: now, a date or time in UTC, or an age such as 7d")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show what would change, and change nothing")
+	cli.NoCompletion(cmd, "before")
+	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
+		at, err := parseBefore(*before)
+		if err != nil {
+			return cli.Usage(fmt.Errorf("--before: %w", err))
+		}
+		done, err := c.Node.CarrySites(ctx, httpapi.KeyCarry{Before: at, Sites: c.Args, DryRun: *dryRun})
+		if errors.Is(err, httpapi.ErrNotFound) && len(c.Args) == 0 {
+			err = fmt.Errorf("%w; this command needs members of version 0.6.0 or later that have a network key", err)
+		}
+		return cli.FailUnless(len(done.Rejected) == 0, cli.Show(c, done, err, func(w io.Writer, done httpapi.KeyCarried) { printCarried(c, w, done) }))
+	})
+}
+
+func parseBefore(text string) (time.Time, error) {
+	switch text {
+	case "":
+		return time.Time{}, errors.New("give a time at which the old network key was still secret, or 'now' if it still is")
+	case "now":
+		return time.Now(), nil
+	}
+	return cli.ParseTime(text, time.Now())
+}
+
+func printCarried(c *cli.Call, w io.Writer, done httpapi.KeyCarried) {
+	verb := "approved"
+	if done.DryRun {
+		verb = "this would approve"
+	}
+	fmt.Fprintf(w, "%s %s for the network key %s\n", verb, console.Count(len(done.Approved), "site", "sites"), done.Key)
+	for _, s := range done.Approved {
+		note := ""
+		if s.State == httpapi.CarryUpgrade {
+			note = ": follows after you upgrade bucket-relay there"
+		}
+		fmt.Fprintf(w, "  site %s%s\n", console.Printable(s.Name), note)
+	}
+	if len(done.Rejected) > 0 {
+		fmt.Fprintln(w, "not approved:")
+		view.PrintDependents(c, w, httpapi.KeyDependents{Sites: done.Rejected})
+	}
+	if !done.DryRun {
+		fmt.Fprintf(w, "next: keep the old network key until %s tells you to remove it\n", c.Suggest("key", "status"))
+	}
+}
