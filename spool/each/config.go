@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 )
@@ -77,7 +78,7 @@ type Config struct {
 
 // seams holds the dependencies and timings that tests replace.
 type seams struct {
-	open          func(path string) (disk.Dir, error) // nil: disk.Open
+	open          func(path string) (disk.Dir, error) // nil: hostmount.View.Open
 	backoff       func(waits int) time.Duration       // nil: backoffFor
 	second        time.Duration                       // the unit of pauses and settle times; 0: one second
 	exitTimeout   time.Duration                       // 0: exitTimeout
@@ -174,7 +175,7 @@ func (c Config) resolve() (Config, error) {
 		c.OnError = func(error) {}
 	}
 	if c.seams.open == nil {
-		c.seams.open = disk.Open
+		c.seams.open = hostmount.Inherited().Open
 	}
 	if c.seams.backoff == nil {
 		c.seams.backoff = backoffFor

@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/remote"
 	"github.com/bucket-relay/bucket-relay/spool/sidecar"
 )
@@ -70,7 +71,7 @@ type Config struct {
 	OnResume func()
 	// Progress, if set, receives the downloaded bytes of a large file after each write. It is called concurrently.
 	Progress func(v remote.Version, bytes int64)
-	// OpenDir opens the outbox. Nil means disk.Open.
+	// OpenDir opens the outbox. Nil means disk.Open, with the check of package hostmount.
 	OpenDir func(path string) (disk.Dir, error)
 
 	location        string // of Source
@@ -124,7 +125,7 @@ func (c Config) resolve() (_ Config, err error) {
 		c.OnError = func(error) {}
 	}
 	if c.OpenDir == nil {
-		c.OpenDir = disk.Open
+		c.OpenDir = hostmount.Inherited().Open
 	}
 	if c.location == "" {
 		c.location = c.Source.Location()

@@ -1,0 +1,77 @@
+package hostmount
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+)
+
+// mount is one line of a mount table. See proc_pid_mountinfo(5).
+type mount struct {
+	id, parent string
+	device     string // major:minor
+	root       string // the mounted directory, as a path within its file system
+	point      string
+	fsType     string
+	source     string
+}
+
+// table lists the mounts of one namespace.
+type table []mount
+
+// location identifies a directory in every namespace.
+type location struct {
+	device string
+	path   string // within the file system
+}
+
+var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+func parseTable(text string) (t table, _ error) {
+	for line := range strings.Lines(text) {
+		before, after, _ := strings.Cut(line, " - ")
+		f, fs := strings.Split(before, " "), strings.Split(after, " ")
+		if len(f) < 5 || len(fs) < 2 {
+			return nil, fmt.Errorf("invalid line %q", line)
+		}
+		t = append(t, mount{
+			id: f[0], parent: f[1], device: f[2], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]), fsType: fs[0], source: fs[1],
+		})
+	}
+	if len(t) == 0 {
+		return nil, errors.New("it is empty")
+	}
+	return t, nil
+}
+
+// mountOf returns the mount in which a lookup of dir ends. The longest matching mount point is not always
+// that mount, because a mount at a parent directory may cover it.
+func (t table) mountOf(dir string) (at mount) {
+	var above table
+	for _, m := range t {
+		if m.point == "/" || strings.HasPrefix(dir+"/", m.point+"/") {
+			above = append(above, m)
+		}
+	}
+	slices.SortStableFunc(above, func(a, b mount) int { return len(a.point) - len(b.point) })
+	if len(above) > 0 {
+		at = above[0]
+	}
+	for range above {
+		if i := slices.IndexFunc(above, func(m mount) bool { return m.parent == at.id && m.id != at.id }); i >= 0 {
+			at = above[i]
+		}
+	}
+	return at
+}
+
+func (t table) locate(dir string) location {
+	m := t.mountOf(dir)
+	return location{m.device, path.Join(m.root, strings.TrimPrefix(dir, m.point))}
+}
+
+func (t table) hasDevice(device string) bool {
+	return slices.ContainsFunc(t, func(m mount) bool { return m.device == device })
+}
