@@ -90,6 +90,9 @@ two_machines() {
   retry on a 'cat /srv/orders/order; rm /srv/orders/order'
 
   reset_both
+  disks
+
+  reset_both
   run_section $page 'Without root or systemd'
   on a 'echo mine >A/mine'
   retry on b 'cat B/mine'

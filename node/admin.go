@@ -35,6 +35,9 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	}
 	guard, authorize := n.access.Admin()
 	sessions := login.New(authorize, publicAddress(n.cfg.Advertise, ln.Addr().String()))
+	if n.access.UsesToken() {
+		authorize = n.access.LocalOnly(ln.Addr())
+	}
 	n.admin = access.NewServer(n.life, admin.New(admin.Config{
 		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, NameQueues: n.overview.NameQueues, Reject: legacy.Reject,
 		Page: page.New(page.Config{Place: n.cfg.Place(), Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,

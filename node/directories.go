@@ -63,3 +63,6 @@ func (n *Node) saveMounts() {
 		n.log.Debug("cannot record the file systems of the directories", "err", err)
 	}
 }
+
+// checkDirectory returns why a configured directory must not be opened. See [config.LoadForStart].
+func (n *Node) checkDirectory(path string) error { return n.config().CheckDirectory(path) }

@@ -30,7 +30,7 @@
 //	<data_dir>/raft/                 a member's raft log and snapshots
 //	<data_dir>/lock                  excludes other processes
 //
-// This package only constructs, starts, reloads and closes the parts; DESIGN.md has their map and
+// This package only constructs, starts, reloads and closes the parts; DESIGN.md has their
 // order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers
 // for the admin API, and admin.go combines them.
 //

@@ -30,6 +30,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/site"
 	"github.com/bucket-relay/bucket-relay/node/status"
+	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -44,8 +45,10 @@ type Node struct {
 	life   context.Context // context of requests and loops; canceled when Close begins
 	stop   context.CancelFunc
 	loops  sync.WaitGroup
-	failed chan error   // capacity 1: a fatal error
-	close  func() error // runs closeAll once
+	failed chan error // capacity 1: a fatal error
+
+	closing  sync.Once
+	closeErr error // set by closing
 
 	reloaded chan struct{} // capacity 1: wakes rightsLoop after a reload
 
@@ -80,7 +83,8 @@ type Node struct {
 
 // Open starts a node. It returns when crash recovery is complete and every listener is open.
 // An outbox or inbox that cannot be opened is reported as stuck and retried, and does not fail
-// Open unless another process has locked it. cfg must come from Load. After an error nothing is open.
+// Open unless another process has locked it at the first start. cfg must come from Load.
+// After an error nothing is open.
 //
 // ctx bounds the start only. version is reported by the API.
 func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logger) (_ *Node, err error) {
@@ -92,7 +96,6 @@ func Open(ctx context.Context, cfg config.Config, version string, log *slog.Logg
 	n.log = slog.New(n.logging)
 	n.reloaded = make(chan struct{}, 1)
 	n.life, n.stop = context.WithCancel(context.Background())
-	n.close = sync.OnceValue(n.closeAll)
 	n.reloading.Lock() // a concurrent reload waits until the node is open
 	defer func() {
 		if err != nil {
@@ -176,6 +179,10 @@ func (n *Node) logWarnings(ctx context.Context) {
 		n.log.Warn("collector has no inbox any more, and senders queue files for it", "collector", id,
 			"remedy", n.viewer().View().Text(message.Format("configure an inbox for its cluster, or run %s", message.RunOnMember("collectors rm", message.CollectorID(id)))))
 	}
+	if hostmount.IsMissing() {
+		n.log.Warn("the service cannot detect that the host unmounts a disk",
+			"remedy", "install this version's unit, or add StandardInput=file:/proc/1/mountinfo with `sudo systemctl edit bucket-relay`")
+	}
 	if warning := n.access.InsecureWarning(); warning != "" {
 		n.log.Warn("insecure", "warning", warning)
 	}
@@ -218,10 +225,16 @@ func (n *Node) Table() fsm.Table {
 // this node. It then closes the tunnels and disconnects from the network, where a member announces
 // that it is stopping. The admin API closes last, so that it can report on the shutdown. Finally the
 // lock is released.
-func (n *Node) Close() error { return n.close() }
+func (n *Node) Close() error { return n.closeWithin(drainTimeout) }
 
-func (n *Node) closeAll() error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+// closeWithin closes the node once. timeout limits the wait for requests in flight.
+func (n *Node) closeWithin(timeout time.Duration) error {
+	n.closing.Do(func() { n.closeErr = n.closeAll(timeout) })
+	return n.closeErr
+}
+
+func (n *Node) closeAll(timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	n.state.SetPhase(status.Stopping)
 	n.stop()

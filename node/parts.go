@@ -86,14 +86,14 @@ func (n *Node) openParts() (err error) {
 		DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, Network: n.network, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
 		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
 		OnMemberName:   n.network.Names().RecordSender,
-		OnOtherNetwork: n.recordOtherNetwork,
+		OnOtherNetwork: n.recordOtherNetwork, CheckDirectory: n.checkDirectory,
 	}); err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
 		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
 		Mounts: n.mounts, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
-		RetainingHere: n.inboxes.AcknowledgingProcessed,
+		RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory,
 	})
 	return err
 }
@@ -175,10 +175,11 @@ func (s siteSource) Refresh() { s.samples.Sample() }
 type host struct{ *Node }
 
 // OpenCollector implements network.Host. If another process has locked the inbox, that is an error
-// only while the node starts. Later the node keeps retrying instead.
+// only during the first start, because a second copy of a node must not register the same collector. Later the
+// node keeps retrying instead.
 func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.CollectorID) (func(context.Context) error, error) {
 	defer h.outboxes.CollectorOpened()
-	return h.inboxes.Open(ctx, c, former, h.state.Phase() == status.Starting)
+	return h.inboxes.Open(ctx, c, former, h.state.Phase() == status.Starting && len(h.mounts.Saved()) == 0)
 }
 
 // Flowing implements network.Host.

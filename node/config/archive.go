@@ -11,11 +11,12 @@ import (
 // outbox.CheckArchive. That test creates and removes a hidden file in the archive.
 func (c Config) checkArchives(ps *Problems) {
 	for _, u := range c.directories() {
-		if u.role != roleArchive {
+		if u.role != roleArchive || u.hung {
 			continue
 		}
 		if err, ok := errors.AsType[*spool.RemedyError](outbox.CheckArchive(u.path)); ok {
 			ps.add(u.at, err.Remedy, "%v", err.Err)
+			ps.markFaults(len(*ps)-1, u.path)
 		}
 	}
 }

@@ -94,6 +94,8 @@ type source struct {
 	positions positions
 	warnings  Problems               // about the way in which the file spells a value
 	reload    func() (Config, error) // see Again
+	faulty    []string               // the directories whose faults LoadForStart has tolerated
+	probes    probes                 // nil unless the configuration comes from LoadForStart
 	listed    []Collector            // the file's inboxes, if WithRights has left some out; otherwise nil
 }
 

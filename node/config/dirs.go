@@ -35,6 +35,7 @@ type directory struct {
 	at        position
 	keep      time.Duration // retention time of an archive
 	recursive bool          // the role includes subdirectories
+	hung      bool          // its disk does not respond, so it must not be accessed
 	// ancestors describes the directory and each of its ancestors. It is read once, because every
 	// pair of directories is compared.
 	ancestors []pathInfo
@@ -53,10 +54,18 @@ func (p pathInfo) sameAs(q pathInfo) bool {
 
 // locate returns the directory at a resolved path, with only resolved and ancestors set.
 func locate(resolved string) directory {
-	u := directory{resolved: resolved}
-	for dir := resolved; ; dir = filepath.Dir(dir) {
-		info, _ := os.Stat(dir) // a missing directory is compared by its path
-		u.ancestors = append(u.ancestors, pathInfo{dir, info})
+	u := lexical(resolved)
+	for i, dir := range u.ancestors {
+		u.ancestors[i].info, _ = os.Stat(dir.path) // a missing directory is compared by its path
+	}
+	return u
+}
+
+// lexical is like locate, but does not access the disk.
+func lexical(path string) directory {
+	u := directory{resolved: path}
+	for dir := path; ; dir = filepath.Dir(dir) {
+		u.ancestors = append(u.ancestors, pathInfo{path: dir})
 		if dir == filepath.Dir(dir) {
 			return u
 		}
@@ -68,29 +77,53 @@ func locate(resolved string) directory {
 func (c Config) checkDirectories(ps *Problems) {
 	dirs, known := c.directories(), c.knownDirectories()
 	for i, u := range dirs {
-		if u.role != roleDataDir {
-			checkExists(ps, u, known[u.path])
-		} else if info, err := os.Stat(u.path); err == nil && !info.IsDir() {
-			ps.add(u.at, "use the path of a directory", "data_dir %s is not a directory", u.path)
+		from := len(*ps)
+		isSpool := checkState(ps, u, known[u.path])
+		if u.role != roleDataDir && !isInRelayDir(u.path) {
+			ps.markFaults(from, u.path)
 		}
-		if u.role == roleInbox {
-			checkInboxFileSystem(ps, u)
-		}
-		if slices.Contains(strings.Split(filepath.ToSlash(u.resolved), "/"), relayDir) {
-			ps.add(u.at, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.role, u.path, relayDir)
-		}
-		if _, err := os.Lstat(filepath.Join(u.resolved, relayDir)); err == nil && u.keep != 0 {
-			ps.add(u.at, "use a dedicated directory for the archive", "the archive %s contains %s, so it is an outbox or inbox, possibly of another node, and keep would delete its files", u.path, relayDir)
+		if isSpool {
 			continue
 		}
 		for _, v := range dirs[:i] {
 			if message, remedy := collision(u, v); message != "" {
 				ps.add(u.at, remedy, "%s%s", message, onLine(v.at))
-				break
+				ps.markFaults(len(*ps)-1, stoppedByCollision(u, v, known)...)
+				if c.source.probes == nil || (*ps)[len(*ps)-1].stops == [2]string{} {
+					break // after a tolerated fault, a further collision may stop other directories
+				}
 			}
 		}
 	}
 	c.checkConfigFiles(ps, dirs)
+}
+
+// checkState validates one directory. It reports whether an archive with keep is an outbox or inbox.
+func checkState(ps *Problems, u directory, known bool) (isSpool bool) {
+	if u.hung {
+		ps.add(u.at, "check the kernel log for a failing device or a lost mount", "the disk of %s %s does not respond", u.role, u.path)
+		return false
+	}
+	if u.role != roleDataDir {
+		checkExists(ps, u, known)
+	} else if info, err := os.Stat(u.path); err == nil && !info.IsDir() {
+		ps.add(u.at, "use the path of a directory", "data_dir %s is not a directory", u.path)
+	}
+	if u.role == roleInbox {
+		checkInboxFileSystem(ps, u)
+	}
+	if isInRelayDir(u.resolved) {
+		ps.add(u.at, "use another directory", "%s %s is inside a %s directory, which is reserved for an outbox's or inbox's own state", u.role, u.path, relayDir)
+	}
+	if _, err := os.Lstat(filepath.Join(u.resolved, relayDir)); err == nil && u.keep != 0 {
+		ps.add(u.at, "use a dedicated directory for the archive", "the archive %s contains %s, so it is an outbox or inbox, possibly of another node, and keep would delete its files", u.path, relayDir)
+		return true
+	}
+	return false
+}
+
+func isInRelayDir(path string) bool {
+	return slices.Contains(strings.Split(filepath.ToSlash(path), "/"), relayDir)
 }
 
 // directories lists every directory that the configuration names.
@@ -98,7 +131,10 @@ func (c Config) directories() []directory {
 	var dirs []directory
 	add := func(role, path string, recursive bool, at position) {
 		if path != "" {
-			u := locate(resolve(path))
+			u := lexical(path)
+			if u.hung = c.source.probes.isHung(path); !u.hung {
+				u = locate(resolve(path))
+			}
 			u.role, u.path, u.at, u.recursive = role, path, at, recursive
 			dirs = append(dirs, u)
 		}
@@ -207,11 +243,17 @@ func sameDir(u, v directory) bool { return u.ancestors[0].sameAs(v.ancestors[0])
 // checkConfigFiles rejects an outbox that contains the node's configuration files, because it would
 // send them away. It also rejects an archive whose retention would delete the node's files.
 func (c Config) checkConfigFiles(ps *Problems, dirs []directory) {
+	markIfLinked := func(u directory, file string) {
+		if !u.asWritten().contains(lexical(filepath.Dir(absolute("", file)))) {
+			ps.markFaults(len(*ps)-1, u.path)
+		}
+	}
 	for _, file := range c.configFiles() {
 		dir := locate(filepath.Dir(resolve(absolute("", file))))
 		for _, u := range dirs {
 			if u.keep != 0 && u.contains(dir) {
 				ps.add(u.at, "use a dedicated directory for the archive", "%s is in the archive, and keep would delete it", file)
+				markIfLinked(u, file)
 			}
 		}
 	}
@@ -223,6 +265,7 @@ func (c Config) checkConfigFiles(ps *Problems, dirs []directory) {
 		for _, u := range dirs {
 			if u.role == roleOutbox && u.contains(dir) {
 				ps.add(u.at, "move the file out of the outbox", "%s is in the outbox and would be sent like any other file", file)
+				markIfLinked(u, file)
 			}
 		}
 	}

@@ -64,7 +64,7 @@ func (c Config) checkListeners(ps *Problems) {
 		if j := slices.IndexFunc(ls[:i], l.conflicts); j >= 0 {
 			ps.add(l.at, "give each listener its own port", "port %d is already used by %s%s", l.port, ls[j].role, onLine(ls[j].at))
 		}
-		if !c.Insecure && !c.isSecured(l) && !IsLoopback(l.host) {
+		if !c.Insecure && !c.isSecured() && !IsLoopback(l.host) {
 			ps.add(l.at, c.authRemedy()+"listen on 127.0.0.1, or set insecure: true if only trusted machines can reach the port",
 				"%s listens on %s without authentication, and other machines can reach it", l.role, l)
 		}

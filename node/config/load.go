@@ -125,6 +125,11 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 // network or FUSE file system by creating and removing a hidden file. A reload calls [Config.Again]
 // and applies the result of [InForce].
 func Load(path string, env func(string) string, flags Overrides) (Config, error) {
+	return load(path, env, flags, nil)
+}
+
+// load implements Load and LoadForStart. If tolerates is nil, every fault is an error.
+func load(path string, env func(string) string, flags Overrides, tolerates tolerance) (Config, error) {
 	if path == "" {
 		path = env("BUCKET_RELAY_CONFIG")
 	}
@@ -145,14 +150,17 @@ func Load(path string, env func(string) string, flags Overrides) (Config, error)
 	r.problems = append(r.problems, c.loadCertificate()...)
 	r.problems = append(r.problems, c.loadWebhooks()...)
 	r.problems = append(r.problems, c.loadTable()...)
-	r.problems = append(r.problems, c.check()...)
+	if tolerates != nil {
+		c.source.probes = c.probeDirectories()
+	}
+	r.problems = c.deferFaults(append(r.problems, c.check()...), tolerates)
 	if len(r.problems) > 0 {
 		return Config{}, r.problems.sorted(path)
 	}
 	c = c.WithRights(c.rights())
 	c.source.warnings = r.warnings
 	c.Warnings = c.FindWarnings()
-	c.source.reload = func() (Config, error) { return Load(path, env, flags) }
+	c.source.reload = func() (Config, error) { return load(path, env, flags, tolerates) }
 	return c, nil
 }
 

@@ -24,6 +24,8 @@ type Problem struct {
 	Remedy string
 	// Inaccessible is the configured directory if the problem is that a user cannot use it.
 	Inaccessible string
+
+	stops [2]string // the directories that a fault stops; empty for other problems. See faults.go.
 }
 
 // String formats the problem as "FILE:LINE:COL: MESSAGE; REMEDY", omitting unknown parts.

@@ -146,19 +146,16 @@ func (c Config) checkScheme(scheme, server string) (problem, remedy string) {
 	return "", ""
 }
 
-// isSecured reports whether a listener authenticates its clients. The admin API of a client node
-// does not.
-func (c Config) isSecured(l listener) bool {
-	return c.Security.KeyFile != "" || c.Security.TokenFile != "" && l.role != "http"
+// isSecured reports whether the node's listeners reject unknown clients. The admin API of a site with a token
+// answers only probes for other machines.
+func (c Config) isSecured() bool {
+	return c.Security.KeyFile != "" || c.Security.TokenFile != ""
 }
 
 // authRemedy returns the first part of the remedy for an unsecured listener.
 func (c Config) authRemedy() string {
-	switch {
-	case c.Kind() != KindClient:
-		return "set network.key_file on all nodes, "
-	case c.Security.TokenFile == "":
+	if c.Kind() == KindClient {
 		return "set network.token_file, "
 	}
-	return ""
+	return "set network.key_file on all nodes, "
 }

@@ -34,7 +34,7 @@ func TestClientNodeTokens(t *testing.T) {
 	dir := configDir(t)
 	text := writeToken(t, dir, time.Now().Add(time.Hour))
 	const publicCollector = "advertise: n9\ncollectors: [ { cluster: c, address: 0.0.0.0, spool: in } ]\n"
-	c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\n"+publicCollector)
+	c := mustLoad(t, dir, "network: { servers: [https://n1:10088], token_file: token }\nhttp: :10088\n"+publicCollector)
 	if string(c.Security.Token) != text || len(c.Warnings) > 0 {
 		t.Errorf("the token is %q, with warnings %v", string(c.Security.Token), c.Warnings)
 	}
@@ -45,7 +45,7 @@ func TestClientNodeTokens(t *testing.T) {
 	for name, m := range map[string]struct{ text, want string }{
 		"several problems": {"network: { servers: [http://n1:10088], token_file: token, key_file: k }\n",
 			"would send the token unencrypted|; use https://n1:10088|key_file: |key_file cannot be set on a site"},
-		"the admin API":      {"network: { servers: [https://n1:10088], token_file: token }\nhttp: n9:10088\n", "http listens on n9:10088"},
+		"the admin API":      {"network: { servers: [http://n1:10088] }\nhttp: n9:10088\n", "http listens on n9:10088"},
 		"no token":           {"network: { servers: [https://n1:10088] }\n", "needs a token, but network.token_file is not set"},
 		"no such file":       {"network: { servers: [https://n1:10088], token_file: none }\n", "none cannot be read"},
 		"readable by others": {"network: { servers: [https://n1:10088], token_file: static.yaml }\n", "other users"},

@@ -6,6 +6,8 @@ import "path/filepath"
 type Directory struct {
 	// Mount is the mount point of the directory's file system.
 	Mount string `json:"mount"`
+	// HostMount is the mount point outside the service's sandbox, or empty if that is unknown.
+	HostMount string `json:"host_mount,omitempty"`
 	// ID is the id of the outbox or of the inbox's ledger. It is empty for an archive.
 	ID string `json:"id,omitempty"`
 }

@@ -1,6 +1,7 @@
 package diskguard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/datadir"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 )
 
 // mountTime is how long after the start an unmounted file system has the status waiting, because
@@ -26,6 +28,7 @@ var errNotMounted = errors.New("is not mounted")
 // Safe for concurrent use.
 type Mounts struct {
 	file  string
+	host  *hostmount.View // nil outside a sandbox
 	saved *datadir.Index[datadir.Directory]
 
 	mu     sync.Mutex
@@ -39,7 +42,7 @@ func OpenMounts(dataDir string) (*Mounts, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; mount all outboxes, inboxes and archives, then remove the file", err)
 	}
-	return &Mounts{file: file, saved: saved, opened: map[string]datadir.Directory{}}, nil
+	return &Mounts{file: file, host: hostmount.Inherited(), saved: saved, opened: map[string]datadir.Directory{}}, nil
 }
 
 // Record remembers that the directory at path is open. id is the id of the outbox or of the inbox's
@@ -49,9 +52,21 @@ func (m *Mounts) Record(path, id string) {
 	if err != nil {
 		return // the directory has vanished, and the previous record stays
 	}
+	d := datadir.Directory{Mount: mount, HostMount: m.host.MountPoint(path), ID: id}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.opened[path] = datadir.Directory{Mount: mount, ID: id}
+	m.opened[path] = d
+}
+
+// Host returns the comparison of the service's sandbox with its host.
+func (m *Mounts) Host() *hostmount.View { return m.host }
+
+// IsEmpty reports whether the node has never opened a directory.
+func (m *Mounts) IsEmpty() bool {
+	saved := m.Saved()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(saved)+len(m.opened) == 0
 }
 
 // Save writes the records of the given paths if they have changed, and forgets all others.
@@ -91,6 +106,9 @@ func (m *Mounts) LastID(path string) string { return m.last(path).ID }
 // CheckSpool returns an error if the file system of a known outbox or inbox is not mounted.
 // A directory that was moved to another file system is recognized by its id, which idAt reads.
 func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error)) error {
+	if err := m.checkSandbox(path); err != nil {
+		return err
+	}
 	if id, err := idAt(path); err == nil && id.String() == m.last(path).ID {
 		return nil
 	}
@@ -100,6 +118,9 @@ func (m *Mounts) CheckSpool(path string, idAt func(string) (spool.SpoolID, error
 // CheckArchive is like CheckSpool for an archive, which has no id. An archive that contains files
 // is accepted, because a bare mount point would be empty.
 func (m *Mounts) CheckArchive(path string) error {
+	if err := m.checkSandbox(path); err != nil {
+		return err
+	}
 	if dir, err := os.Open(path); err == nil {
 		names, _ := dir.Readdirnames(1) // an unreadable archive counts as empty
 		if _ = dir.Close(); len(names) > 0 {
@@ -109,7 +130,15 @@ func (m *Mounts) CheckArchive(path string) error {
 	return m.check(path)
 }
 
+func (m *Mounts) checkSandbox(path string) error {
+	return cmp.Or(m.host.Check(path), m.host.CheckVisible(path))
+}
+
 func (m *Mounts) check(path string) error {
+	// In a sandbox, a bare mount point may be a mount itself. Only the host's table tells the difference.
+	if was := m.last(path).HostMount; was != "" && slices.Contains(parentsOf(was), m.host.MountPoint(path)) {
+		return m.notMounted(path, was)
+	}
 	was := m.last(path).Mount
 	if was == "" {
 		return nil
@@ -123,8 +152,12 @@ func (m *Mounts) check(path string) error {
 	if now, err := datadir.MountOf(path); err == nil && !slices.Contains(parentsOf(was), now) {
 		return nil
 	}
+	return m.notMounted(path, was)
+}
+
+func (m *Mounts) notMounted(path, mountPoint string) error {
 	return &spool.RemedyError{
-		Err: fmt.Errorf("the file system of %s %w at %s", path, errNotMounted, was),
+		Err: fmt.Errorf("the file system of %s %w at %s", path, errNotMounted, mountPoint),
 		Remedy: fmt.Sprintf("mount it, and the node continues automatically; if that file system was removed permanently, "+
 			"stop the node, remove %s and start it again", m.file),
 	}

@@ -49,6 +49,11 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	if err := in.cfg.Mounts.CheckSpool(c.Spool, inbox.LedgerIDAt); err != nil {
 		return nil, err
 	}
+	if check := in.cfg.CheckDirectory; check != nil {
+		if err := check(c.Spool); err != nil {
+			return nil, err
+		}
+	}
 	if err := in.checkLedger(c); err != nil {
 		return nil, err
 	}
@@ -62,6 +67,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
 		Published: in.publishedFunc(r, record), Recovered: record.recovered,
 		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
+		OpenDir: in.cfg.Mounts.Host().Open, // the inbox opens its path again before it publishes a file
 	}
 	if former != "" {
 		return inbox.OpenMoved(in.life, cfg, former)

@@ -55,6 +55,8 @@ type Config struct {
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
 	Mounts  *diskguard.Mounts
+	// CheckDirectory, if not nil, returns why a directory must not be opened.
+	CheckDirectory func(path string) error
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
 	// OnOtherNetwork, if not nil, is called for an authorized upload that names another network.

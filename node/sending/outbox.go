@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/httplink"
 	"github.com/bucket-relay/bucket-relay/node/sendwindow"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/hostmount"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -32,6 +33,7 @@ type role struct {
 	log        *slog.Logger
 	monitor    *disk.Monitor
 	check      diskguard.Task
+	hostErr    error                           // the result of checkHost; valid after responds has returned true
 	removed    time.Time                       // when its directories were first found missing; guarded by Outboxes.changing
 	moved      time.Time                       // when it became a former outbox
 	former     bool                            // another directory is at the path, and this one is being drained
@@ -41,6 +43,8 @@ type role struct {
 	fetchDead  atomic.Int64                    // the dead letters of the fetchers
 	swept      atomic.Uint64                   // files that were removed from the archive
 	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
+	scanned    atomic.Bool                     // the last scan of a stopping node is complete
+	final      atomic.Pointer[Backlog]         // the files that stayed; nil until the outbox is closed
 }
 
 // open opens an outbox and starts to empty it.
@@ -109,6 +113,7 @@ func (r *role) Close(ctx context.Context) error {
 func (r *role) close(ctx context.Context) error {
 	err := r.uploader.Close(ctx)
 	r.links.Close()
+	r.final.Store(new(r.backlog()))
 	if n := r.outbox.Removed(); n > 0 {
 		r.log.Error("queued files are lost because another program removed their queue directories", "deliveries", n)
 	}
@@ -124,7 +129,7 @@ func (r *role) path() string {
 }
 
 // responds updates the free space and the fetchers of an outbox, and reports whether its disk responded in time.
-func (r *role) responds() bool {
+func (r *role) responds(host *hostmount.View) bool {
 	return r.check.Run(diskguard.CheckWait, func() {
 		// This call only tests whether the disk responds. The caller calls CheckLocation again and
 		// handles its error.
@@ -132,9 +137,18 @@ func (r *role) responds() bool {
 			r.outbox.TrimVersions()
 			r.sampleSpace()
 			r.sampleFetchers()
+			r.hostErr = r.checkHost(host)
 			return r.outbox.CheckLocation()
 		})
 	})
+}
+
+// checkHost returns an error if the host no longer has the outbox or its archive at their paths.
+func (r *role) checkHost(host *hostmount.View) error {
+	if err := host.Check(r.cfg.Spool); err != nil || r.cfg.Archive == "" {
+		return err
+	}
+	return host.Check(r.cfg.Archive)
 }
 
 func (r *role) sampleSpace() { r.space.Store(new(diskguard.SpaceAt(r.path()))) }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -58,6 +59,8 @@ type Config struct {
 	Mounts    *diskguard.Mounts
 	History   *history.Log
 	Logger    *slog.Logger
+	// CheckDirectory, if not nil, returns why an outbox or archive must not be opened.
+	CheckDirectory func(path string) error
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
 	RetainingHere func() map[fsm.CollectorID]bool
 }
@@ -86,8 +89,10 @@ type Outboxes struct {
 	rescans  *cron.Cron
 	mounts   *diskguard.Mounts
 
-	remedies      config.TokenRemedies
-	retainingHere func() map[fsm.CollectorID]bool // may be nil
+	remedies       config.TokenRemedies
+	retainingHere  func() map[fsm.CollectorID]bool // may be nil
+	checkDirectory func(path string) error         // may be nil
+	flushed        atomic.Bool                     // Flush has left nothing to send
 
 	changing sync.Mutex              // held while roles are opened or closed
 	scans    map[string]cron.EntryID // scheduled rescans, by path; guarded by changing
@@ -119,7 +124,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		rescans: cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 			cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger))),
 		scans: map[string]cron.EntryID{}, cfg: slices.Clone(cfg.Outboxes), waiting: map[string]formerRecord{}, waitingErr: map[string]error{},
-		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere,
+		pending: map[string]*pendingOutbox{}, remedies: cfg.Remedies, retainingHere: cfg.RetainingHere, checkDirectory: cfg.CheckDirectory,
 	}
 	o.common = delivery.Config{
 		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(network.InterfaceAddrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
@@ -129,11 +134,12 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 }
 
 // Start opens the configured outboxes and starts their schedules. An outbox that cannot be opened
-// stays pending. Only an outbox that another process has locked fails the start.
+// stays pending. A locked outbox fails the start only if the node has never opened any directory, because the
+// node is then most likely a second copy of a running one.
 func (o *Outboxes) Start(ctx context.Context) error {
 	o.changing.Lock()
 	defer o.changing.Unlock()
-	if err := o.openPending(diskguard.OpenWait); errors.Is(err, spool.ErrLocked) {
+	if err := o.openPending(diskguard.OpenWait); errors.Is(err, spool.ErrLocked) && o.mounts.IsEmpty() {
 		return err
 	}
 	o.rescans.Start()
@@ -142,10 +148,12 @@ func (o *Outboxes) Start(ctx context.Context) error {
 
 // Close closes all outboxes concurrently. Requests in flight may finish until ctx ends. An outbox
 // whose disk hangs results in diskguard.ErrStalled. Before the call, RouteLoop, PauseLoop, SweepLoop,
-// Check and Reload must have returned.
+// Check and Reload must have returned. Close logs the files that stay.
 func (o *Outboxes) Close(ctx context.Context) error {
 	err := o.closePending(ctx)
 	<-o.rescans.Stop().Done()
+	o.countBeforeClose(ctx)
+	defer o.logBacklogs()
 	return errors.Join(err, diskguard.CloseAll(ctx, o.all()))
 }
 

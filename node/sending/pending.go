@@ -1,6 +1,7 @@
 package sending
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -82,10 +83,15 @@ func (o *Outboxes) beginAttempt(c config.Uploader, timeout time.Duration) {
 	p.attempt = a
 }
 
-// openMounted opens an outbox unless its file system or its archive's is not mounted.
+// openMounted opens an outbox unless its file system or its archive's is not mounted, or either directory has a fault.
 func (o *Outboxes) openMounted(c config.Uploader) (*role, error) {
 	if err := o.checkMounts(c); err != nil {
 		return nil, err
+	}
+	if o.checkDirectory != nil {
+		if err := cmp.Or(o.checkDirectory(c.Spool), o.checkDirectory(c.Archive)); err != nil {
+			return nil, err
+		}
 	}
 	return o.open(o.life, c)
 }
@@ -135,6 +141,12 @@ func (o *Outboxes) adopt(r *role) {
 		r.log.Error("cannot schedule the rescans of the outbox", "err", err)
 	}
 	o.route()
+}
+
+// suspend closes an open outbox and makes it pending.
+func (o *Outboxes) suspend(r *role, cause error) {
+	o.locked(func() { o.pending[r.cfg.Spool] = &pendingOutbox{since: time.Now(), cause: cause} })
+	o.closeAndRemove(r)
 }
 
 // closePending waits for the running attempts and closes the outboxes that they have opened.

@@ -39,10 +39,12 @@ func (o *Outboxes) Check() {
 	defer o.changing.Unlock()
 	for _, r := range o.all() {
 		switch {
-		case !r.responds():
+		case !r.responds(o.mounts.Host()):
 		case !slices.Contains(o.all(), r): // closed while an earlier role was handled
 		case r.former:
 			o.checkFormer(r)
+		case r.hostErr != nil:
+			o.suspend(r, r.hostErr)
 		default:
 			o.checkOne(r)
 		}
@@ -90,7 +92,7 @@ func (o *Outboxes) checkOne(r *role) {
 func (o *Outboxes) openInPlace(r *role, cause error) *role {
 	o.releasePath(r)
 	cfg, _ := o.configured(r.cfg.Spool)
-	next, err := o.open(o.life, cfg)
+	next, err := o.openMounted(cfg)
 	if err != nil {
 		r.setAway(fmt.Errorf("cannot use the directory that is now at the outbox's path: %w", err))
 		return nil

@@ -51,6 +51,16 @@ func (o *Outbox) IsUpToDate() bool {
 	return o.finder.IsUpToDate()
 }
 
+// ContinueScan resumes a pass that has paused in a large tree, and then reports the same as IsUpToDate.
+func (o *Outbox) ContinueScan() (upToDate bool) {
+	o.claims.mu.Lock()
+	defer o.claims.mu.Unlock()
+	if o.finder.PassPaused() {
+		o.finder.Rescan()
+	}
+	return o.finder.IsUpToDate()
+}
+
 // Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
 // a call with restart set. Adopt processes at most one batch and reports whether more work is ready.
 func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {

@@ -11,6 +11,7 @@ import (
 	"runtime/pprof"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
+
+// exitUndelivered is the exit code of a node with --flush-timeout that leaves files in an outbox.
+const exitUndelivered = 3
 
 // NewStart returns the command start.
 func NewStart(version string) *cobra.Command {
@@ -61,6 +65,10 @@ Signals:
                     stops the node immediately. No file is lost in either case.
   SIGHUP            Reload the configuration, like 'bucket-relay reload'.
 
+Unsent files stay in their outboxes for the next start, and the log counts them.
+If an outbox is on a temporary volume, set --flush-timeout. The node then sends
+its files before it stops, and exits with 3 if any file stays.
+
 To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
 file name.`,
 		Example: `  bucket-relay start --config relay.yaml
@@ -70,12 +78,17 @@ file name.`,
 	}
 	path := cli.ConfigFlag(cmd)
 	overrides := overrideFlags(cmd)
+	flush := cmd.Flags().Duration("flush-timeout", 0, "after SIGTERM, keep sending the outboxes' files for at most this long")
+	cli.CompleteFlag(cmd, "flush-timeout", cobra.NoFileCompletions)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, err := config.Load(*path, os.Getenv, overrides())
+		if *flush < 0 {
+			return cli.Usage(errors.New("--flush-timeout must not be negative; use a duration such as 25s"))
+		}
+		cfg, err := config.LoadForStart(*path, os.Getenv, overrides())
 		if err != nil {
 			return err
 		}
-		return start(cmd.Context(), cfg, version, cmd.ErrOrStderr())
+		return start(cmd.Context(), cfg, version, *flush, cmd.ErrOrStderr())
 	}
 	return cmd
 }
@@ -120,8 +133,8 @@ func overrideFlags(cmd *cobra.Command) func() config.Overrides {
 	}
 }
 
-// start runs a node until it is stopped or fails.
-func start(ctx context.Context, cfg config.Config, version string, stderr io.Writer) (err error) {
+// start runs a node until it is stopped or fails. flush is the value of --flush-timeout.
+func start(ctx context.Context, cfg config.Config, version string, flush time.Duration, stderr io.Writer) (err error) {
 	stopProfile, err := startProfile()
 	if err != nil {
 		return err
@@ -135,9 +148,21 @@ func start(ctx context.Context, cfg config.Config, version string, stderr io.Wri
 	defer signal.Stop(reload)
 	ctx, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer restore()
+	// A signal during the start leaves the node its time to flush: a short job may end before its sidecar is ready.
+	opening, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	deadline := make(chan time.Time, 1)
+	context.AfterFunc(ctx, func() {
+		restore() // a second signal now terminates the process
+		deadline <- time.Now().Add(flush)
+		time.AfterFunc(flush, cancel)
+	})
 
-	n, err := node.Open(ctx, cfg, version, log)
-	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
+	n, err := node.Open(opening, cfg, version, log)
+	if opening.Err() != nil && errors.Is(err, context.Canceled) {
+		if flush > 0 {
+			return cli.WithExitCode(fmt.Errorf("%w: --flush-timeout ended during the start", node.ErrUndelivered), exitUndelivered)
+		}
 		log.Info("stopped during the start") // a requested stop is not a failure
 		return nil
 	}
@@ -145,8 +170,26 @@ func start(ctx context.Context, cfg config.Config, version string, stderr io.Wri
 		return err
 	}
 	err = serve(ctx, n, reload, log)
-	restore() // a second signal now terminates the process
+	signaled := ctx.Err() != nil
+	restore()
+	if err == nil && flush > 0 {
+		return flushAndClose(n, <-deadline, log)
+	}
+	if signaled {
+		log.Info("stopping: waiting for the transfers in flight; a second signal stops the node immediately")
+	}
 	return errors.Join(err, n.Close())
+}
+
+// flushAndClose sends the node's backlog until the deadline, and sets the exit code.
+func flushAndClose(n *node.Node, deadline time.Time, log *slog.Logger) error {
+	log.Info("stopping: sending the files in the outboxes; a second signal stops the node immediately", "timeout", time.Until(deadline).Round(time.Second))
+	err := n.FlushAndClose(deadline)
+	if errors.Is(err, node.ErrUndelivered) {
+		return cli.WithExitCode(err, exitUndelivered)
+	}
+	log.Info("all files were delivered")
+	return err
 }
 
 // serve waits and reloads until the context ends or the node fails.
@@ -154,7 +197,6 @@ func serve(ctx context.Context, n *node.Node, reload <-chan os.Signal, log *slog
 	for {
 		select {
 		case <-ctx.Done():
-			log.Info("stopping: waiting for the transfers in flight; a second signal stops the node immediately")
 			return nil
 		case err := <-n.Failed():
 			return err

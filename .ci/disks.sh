@@ -1,0 +1,90 @@
+# The part of .ci/tutorial that unmounts, swaps and mounts disks under the running service. It continues
+# .ci/two-machines.sh on the hosts a and b.
+
+# new_disk HOST NAME creates the image NAME.img, which has an empty directory "spool" for the host's user.
+new_disk() {
+  on "$1" "mkdir -p $2/spool; truncate -s 512M $2.img; /sbin/mkfs.ext4 -q -O ^has_journal -E root_owner -d $2 $2.img"
+}
+
+# reports HOST TEXT waits until `spools` shows the text.
+reports() {
+  retry on "$1" "state=\$(sudo bucket-relay spools); echo \"\$state\"; [[ \$state == *'$2'* ]]" >/dev/null
+}
+
+# follow_remedy HOST runs the restart that `spools` advises.
+follow_remedy() {
+  local command
+  command=$(on "$1" 'sudo bucket-relay spools' | grep -o 'sudo systemctl [^`]*' | sort -u) || fail "no remedy on $1 has a command"
+  on "$1" "$command"
+}
+
+# stays FILE waits until the sender has tried to deliver a file, and fails unless the sender still has it.
+stays() {
+  reports a backoff
+  on a "sudo find /data/disk/spool usb-out -name '*$1' | grep -q ." || fail "the sender has given $1 to a disk that is not mounted"
+}
+
+# arrives PATH waits for a file on b. The reload ends the sender's backoff.
+arrives() {
+  retry eval "on a 'sudo bucket-relay reload >/dev/null' && on b 'cat $1'"
+}
+
+# One inbox is in a directory of its disk, which the sandbox opens with ReadWritePaths. The other is a mount
+# point in a home directory, which needs BindPaths.
+set_up_disks() {
+  new_disk a first
+  new_disk b first
+  new_disk b second
+  new_disk b stick
+  # systemd shares the mounts on a real host, but not in a container.
+  on_both 'sudo mount --make-rshared /; sudo mkdir -p /data/disk; sudo mount first.img /data/disk'
+  on b 'mkdir usb; sudo mount stick.img usb; sudo rmdir usb/*'
+  on b 'sudo bucket-relay init --collect files=/data/disk/spool --collect usb=$HOME/usb --user bob --start' >/dev/null
+  on a "umask 077; echo $(on b 'sudo bucket-relay invite a --send files --send usb') >a.invite; mkdir usb-out"
+  on a 'sudo bucket-relay join a.invite --send files=/data/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
+}
+
+# use_released_drop_in gives b the settings that version 0.5.0 wrote.
+use_released_drop_in() {
+  on b 'printf "%s\n" [Service] User=$(id -u) Group=$(id -g) ProtectHome=tmpfs ReadWritePaths=\"-/data/disk/spool\" BindPaths=\"-$HOME/usb\" |
+    sudo tee /etc/systemd/system/bucket-relay.service.d/50-setup.conf >/dev/null; sudo systemctl daemon-reload; sudo systemctl restart bucket-relay'
+}
+
+# unmount_inboxes NAME unmounts both disks of b, and sends a file to each inbox before the periodic check can notice.
+unmount_inboxes() {
+  on a "echo before $1 | tee /data/disk/spool/before-$1 >usb-out/before-$1"
+  arrives "/data/disk/spool/before-$1 usb/before-$1"
+  on b 'sudo umount /data/disk usb'
+  on a "echo $1 | tee /data/disk/spool/$1.data >usb-out/$1.usb"
+  reports b 'has unmounted the disk of /data/disk/spool'
+  reports b 'has unmounted the disk of /home/bob/usb'
+  stays "$1.data"
+  stays "$1.usb"
+  ! on b 'sudo bucket-relay status --check' &>/dev/null || fail "the status is ok without the disks"
+}
+
+disks() {
+  local began=$SECONDS
+  set_up_disks
+  unmount_inboxes remounted
+  on b 'sudo mount first.img /data/disk; sudo mount stick.img usb'
+  arrives '/data/disk/spool/remounted.data usb/remounted.usb'
+
+  use_released_drop_in
+  unmount_inboxes swapped
+  on b 'sudo mount second.img /data/disk'
+  follow_remedy b
+  arrives /data/disk/spool/swapped.data
+  reports b 'is not mounted at /home/bob/usb' # the restart must not turn the bare mount point into the inbox
+  stays swapped.usb
+  on b 'sudo mount stick.img usb'
+  arrives usb/swapped.usb
+
+  on a 'sudo umount /data/disk'
+  reports a 'has unmounted the disk of /data/disk/spool'
+  follow_remedy a
+  reports a 'is not mounted at /data/disk'
+  on a 'sudo mount first.img /data/disk; echo late >/data/disk/spool/late'
+  arrives /data/disk/spool/late
+  echo "tutorial: no file went to an unmounted disk, in $((SECONDS - began))s"
+}

@@ -1,0 +1,37 @@
+package access
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// LocalOnly returns the authorization function for the admin API of a site with a token. A site cannot verify
+// tokens, so other machines reach only the routes that need no right, such as the probes. `insecure: true`
+// admits all clients. listening is the address of the API's listener.
+func (c *Control) LocalOnly(listening net.Addr) httpapi.Authorize {
+	bound := ipOf(listening.String())
+	return func(r *http.Request, _ httpapi.Right, _ string) error {
+		to, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		if c.guard.Rules().Plain || ok && isLocal(ipOf(r.RemoteAddr), ipOf(to.String()), bound) {
+			return nil
+		}
+		return fmt.Errorf("%w: a site answers only /healthz and /readyz for other machines; "+
+			"run the command on the site, or on a member with --site", httpapi.ErrForbidden)
+	}
+}
+
+// isLocal reports whether a connection comes from a program on this machine. A local source address is not
+// enough, because the proxy of a service mesh forwards other machines' requests to the pod's address. A listener
+// that is bound to one address cannot be reached through loopback, so it accepts that address.
+func isLocal(from, to, bound netip.Addr) bool {
+	return bound.IsLoopback() || from.IsLoopback() && to.IsLoopback() || from.IsValid() && from == bound
+}
+
+func ipOf(address string) netip.Addr {
+	at, _ := netip.ParseAddrPort(address) // the zero address is not local
+	return at.Addr().Unmap()
+}

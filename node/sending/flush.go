@@ -1,0 +1,174 @@
+package sending
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/diskguard"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+const (
+	// flushPoll is the interval at which a stopping node checks its outboxes.
+	flushPoll = 20 * time.Millisecond
+	// flushRetry replaces the backoff of the queues during Flush, which could outlast the deadline.
+	flushRetry = time.Second
+	// countTime limits how long Close scans the outboxes to count the files that stay.
+	countTime = time.Second
+)
+
+// Backlog counts the files that an outbox holds. It omits the files that the configuration leaves there on purpose.
+type Backlog struct {
+	Name, Path string
+	Unsent     int    // queued, in flight or not claimed yet
+	Failed     int    // dead letters, and entries that cannot be sent
+	Retained   int    // delivered and not processed
+	Partial    bool   // the outbox may hold more files
+	Reason     string // the outbox's first problem; may be empty
+}
+
+// IsDelivered reports whether every file is known to be delivered.
+func (b Backlog) IsDelivered() bool { return !b.isWaiting() && b.Failed == 0 }
+
+// isWaiting reports whether more time could deliver more files.
+func (b Backlog) isWaiting() bool { return b.Partial || b.Unsent > 0 }
+
+// Flush waits until the outboxes have nothing left to send, or ctx ends. It scans scheduled outboxes at once, and
+// observes pauses and send windows. It does not wait for dead letters or retained files. Only Close may follow it.
+func (o *Outboxes) Flush(ctx context.Context) {
+	var retrying sync.WaitGroup
+	defer retrying.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	retrying.Go(func() {
+		pollUntil(ctx, flushRetry, func() bool {
+			for _, r := range o.all() {
+				r.uploader.EndBackoff()
+			}
+			return false
+		})
+	})
+	isIdle := func() bool { return !slices.ContainsFunc(o.Backlogs(), Backlog.isWaiting) }
+	for ctx.Err() == nil {
+		// A scan comes last, because files may arrive during the deliveries.
+		if o.scan(ctx, (*outbox.Outbox).ScanOnSchedule); isIdle() {
+			o.flushed.Store(true)
+			return
+		}
+		round, cancel := context.WithTimeout(ctx, flushRetry)
+		pollUntil(round, flushPoll, isIdle)
+		cancel()
+	}
+}
+
+// scan calls begin for every outbox, and waits until all have examined their whole directory or ctx ends.
+func (o *Outboxes) scan(ctx context.Context, begin func(*outbox.Outbox)) {
+	var scans []chan struct{}
+	for _, r := range o.all() {
+		r.scanned.Store(false)
+		begin(r.outbox)
+		scans = append(scans, diskguard.Background(func() { // a claim on a hung disk blocks ContinueScan
+			if pollUntil(ctx, flushPoll, r.outbox.ContinueScan) {
+				r.scanned.Store(true)
+			}
+		}))
+	}
+	for _, done := range scans {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// pollUntil reports whether done returned true before ctx ended.
+func pollUntil(ctx context.Context, interval time.Duration, done func() bool) bool {
+	for !done() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(interval):
+		}
+	}
+	return true
+}
+
+// countBeforeClose finds the files that have arrived since the last scan, unless Flush has done so.
+func (o *Outboxes) countBeforeClose(ctx context.Context) {
+	if !o.flushed.Load() {
+		ctx, cancel := context.WithTimeout(ctx, countTime)
+		defer cancel()
+		o.scan(ctx, (*outbox.Outbox).Rescan)
+	}
+}
+
+// Backlogs returns the backlog of every outbox. After Close it describes the files that stay. It never waits for a disk.
+func (o *Outboxes) Backlogs() (all []Backlog) {
+	// An outbox that opens meanwhile is listed twice in this order. The opposite order would miss it.
+	for _, s := range o.pendingStatuses() {
+		all = append(all, Backlog{Name: s.Name, Path: s.Path, Partial: true, Reason: s.Stopped})
+	}
+	o.locked(func() {
+		for key, former := range o.waiting {
+			if i := indexOf(o.cfg, former.Spool); i >= 0 && !former.Empty {
+				all = append(all, Backlog{Name: o.cfg[i].Name, Path: cmp.Or(former.Path, key), Partial: true, Reason: "the former outbox is not open"})
+			}
+		}
+	})
+	for _, r := range o.all() {
+		all = append(all, r.backlog())
+	}
+	return all
+}
+
+func (r *role) backlog() Backlog {
+	if final := r.final.Load(); final != nil {
+		return *final
+	}
+	claims := r.claimCondition()
+	b := Backlog{Name: r.name, Path: r.path(), Partial: !r.scanned.Load() || !claims.OK(), Reason: claims.Reason}
+	for _, q := range r.uploader.Status() { // before Stats, which is exact only when every queue is counted
+		b.Partial = b.Partial || q.Depth.AtLeast
+		if q.Depth.Files > 0 {
+			b.Reason = cmp.Or(b.Reason, q.Condition.Reason)
+		}
+	}
+	st := r.outbox.Stats()
+	b.Unsent, b.Failed, b.Retained = st.Unclaimed+st.Claimed-countIntended(st), st.Dead+int(r.fetchDead.Load()), st.Retained
+	for why := range st.Waiting {
+		if why.Kind != intake.Intended {
+			b.Reason = cmp.Or(b.Reason, why.Text)
+		}
+	}
+	for why, c := range st.Rejected {
+		b.Failed, b.Reason = b.Failed+c.N, cmp.Or(b.Reason, why.Text)
+	}
+	if st.Dead > 0 {
+		b.Reason = cmp.Or(b.Reason, "the outbox has dead letters")
+	}
+	return b
+}
+
+// logBacklogs logs the files that stay in the closed outboxes.
+func (o *Outboxes) logBacklogs() {
+	const remedy = "keep the directory until a node runs on it again; on a temporary volume, allow time with start --flush-timeout"
+	for _, b := range o.Backlogs() {
+		log := o.log.With("outbox", b.Name, "path", b.Path)
+		if b.Retained > 0 {
+			log.Info("delivered files stay in the outbox until they are processed", "files", b.Retained)
+		}
+		if b.Reason != "" {
+			log = log.With("reason", b.Reason)
+		}
+		switch files := b.Unsent + b.Failed; {
+		case b.Partial:
+			log.Warn("undelivered files may stay in the outbox, which was not counted completely", "files", files, "remedy", remedy)
+		case files > 0:
+			log.Warn("undelivered files stay in the outbox", "files", files, "remedy", remedy)
+		}
+	}
+}
