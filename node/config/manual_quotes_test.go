@@ -15,11 +15,14 @@ var (
 	// quotedSetting matches a path, with an optional value of one word.
 	quotedSetting = regexp.MustCompile(`^([a-z_]+(?:\.[a-z_]+)*)(: \S+)?$`)
 	// foreignSample matches the YAML of Kubernetes, Compose and Prometheus.
-	foreignSample = regexp.MustCompile(`(?m)^(apiVersion|services|scrape_configs):`)
+	foreignSample = regexp.MustCompile(`(?m)^(apiVersion|livenessProbe|services|scrape_configs):`)
 )
 
 // notSettings are quotations that only look like a setting.
-var notSettings = []string{"network.key", "network.snap", "network.yaml"}
+var notSettings = []string{
+	"network.key", "network.snap", "network.yaml", // files
+	"sync_interval: always", // NATS
+}
 
 // unknownSettings returns the settings that a page quotes and that are not among the known paths. Running text may
 // omit the start of a path. A single word counts as a setting only if it has a value.
