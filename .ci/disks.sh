@@ -24,9 +24,9 @@ stays() {
   on a "sudo find /data/disk/spool usb-out -name '*$1' | grep -q ." || fail "the sender has given $1 to a disk that is not mounted"
 }
 
-# arrives PATH waits for a file on b. The reload ends the sender's backoff.
+# arrives PATH waits for a file on b. The reload ends the sender's backoff, also if it reports a stuck outbox.
 arrives() {
-  retry eval "on a 'sudo bucket-relay reload >/dev/null' && on b 'cat $1'"
+  retry eval "on a 'sudo bucket-relay reload &>/dev/null || true'; on b 'cat $1'"
 }
 
 # One inbox is in a directory of its disk, which the sandbox opens with ReadWritePaths. The other is a mount
@@ -40,7 +40,7 @@ set_up_disks() {
   on_both 'sudo mount --make-rshared /; sudo mkdir -p /data/disk; sudo mount first.img /data/disk'
   on b 'mkdir usb; sudo mount stick.img usb; sudo rmdir usb/*'
   on b 'sudo bucket-relay init --collect files=/data/disk/spool --collect usb=$HOME/usb --user bob --start' >/dev/null
-  on a "umask 077; echo $(on b 'sudo bucket-relay invite a --send files --send usb') >a.invite; mkdir usb-out"
+  on a "umask 077; echo $(on b 'sudo bucket-relay invite a --send files --send usb >a.invite; cat a.invite') >a.invite; mkdir usb-out"
   on a 'sudo bucket-relay join a.invite --send files=/data/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
 }
 
@@ -80,11 +80,16 @@ disks() {
   on b 'sudo mount stick.img usb'
   arrives usb/swapped.usb
 
-  on a 'sudo umount /data/disk'
+  on a 'sudo umount /data/disk; mv usb-out away'
+  reports a 'another disk or directory at /home/alice/usb-out'
   reports a 'has unmounted the disk of /data/disk/spool'
   follow_remedy a
   reports a 'is not mounted at /data/disk'
   on a 'sudo mount first.img /data/disk; echo late >/data/disk/spool/late'
   arrives /data/disk/spool/late
+  on a 'mv away usb-out; echo hidden >usb-out/hidden'
+  reports a '/home/alice/usb-out was missing when the service started'
+  follow_remedy a
+  arrives usb/hidden
   echo "tutorial: no file went to an unmounted disk, in $((SECONDS - began))s"
 }
