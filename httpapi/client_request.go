@@ -26,6 +26,7 @@ type clientRequest struct {
 	wait         time.Duration // how long the node may hold the request on purpose
 	mayBeEmpty   bool          // 204 is a valid response although out is set
 	brief        bool          // use the short form of the token, and omit optional headers
+	clock        time.Time     // for HeaderClock; optional
 }
 
 type responseTimeKey struct{}
@@ -132,6 +133,9 @@ func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error
 	}
 	if r.brief {
 		req.Header.Set("User-Agent", "")
+	}
+	if !r.clock.IsZero() {
+		req.Header.Set(HeaderClock, strconv.FormatInt(r.clock.Unix(), 10))
 	}
 	markForwarded(req)
 	c.access.authorize(req, r.brief)

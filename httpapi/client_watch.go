@@ -55,6 +55,8 @@ type Watch struct {
 	// Both may be set only if AcceptsReports is true.
 	Serial string
 	Report *SiteReport
+	// Clock is the time at a site whose clock seems wrong, and otherwise zero.
+	Clock time.Time
 }
 
 // AcceptsReports reports whether the node that returned Tag accepts the reports of sites.
@@ -98,7 +100,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 
 // sendWatch sends the request of a poll. If brief is set, a poll with a tag has the short form of the token.
 func (c *Client) sendWatch(ctx context.Context, w Watch, out *TableChange, brief bool) (*http.Response, error) {
-	req := clientRequest{method: http.MethodGet, path: w.path(), out: out, wait: w.Wait + w.Wait/16}
+	req := clientRequest{method: http.MethodGet, path: w.path(), out: out, wait: w.Wait + w.Wait/16, clock: w.Clock}
 	if w.Tag != "" {
 		req.method, req.mayBeEmpty, req.brief = http.MethodPost, true, brief
 	}

@@ -28,6 +28,8 @@ type Member struct {
 	// Keys are the public names of the node's network keys, the active one first. A node without a
 	// network key does not encrypt.
 	Keys []string `json:"keys,omitempty"`
+	// SiteAddresses has the URLs in the member's setting site_addresses.
+	SiteAddresses []string `json:"site_addresses,omitempty"`
 }
 
 // Health is the response to GET /v1/health.
@@ -41,6 +43,8 @@ type Health struct {
 	Index            uint64       `json:"index"` // index of the table
 	Nodes            []NodeHealth `json:"nodes"` // sorted by name
 	Warnings         []string     `json:"warnings,omitempty"`
+	// DependentSites has the sites that the loss of one member would cut off, whatever FailureTolerance is.
+	DependentSites []DependentSites `json:"dependent_sites,omitempty"`
 }
 
 // NodeHealth is the health of one node.

@@ -1242,6 +1242,14 @@ components:
         received: { type: integer, format: int64, description: 'files published in the node''s inboxes' }
         queued: { type: integer, description: 'files in the node''s outboxes at the end of the interval' }
         sites_queued: { type: integer, description: 'Counts the files that were queued at client nodes at the end of the interval, according to their reports to this node.' }
+    AddressRecord:
+      description: 'The setting site_addresses of one member, as the members share and store it.'
+      type: object
+      required: [node_id, at]
+      properties:
+        node_id: { type: string }
+        urls: { type: array, items: { type: string }, description: 'omitted if the member has removed the setting' }
+        at: { type: string, format: date-time, description: 'the later record wins' }
     AdoptedSite:
       description: 'A site that was adopted, or would be in a dry run.'
       type: object
@@ -1332,6 +1340,7 @@ components:
         grants: { type: array, items: { $ref: '#/components/schemas/Grant' }, description: 'Has the rights of sites, sorted by token id. Only members get all of them. A site gets those of the senders that it must reject, and its own while its token is out of date.' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
         keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
+        members: { type: array, items: { $ref: '#/components/schemas/MemberAddresses' }, description: 'Has the addresses at which sites can reach the members, sorted by name. It is omitted without a network key.' }
     CollectorChange:
       description: 'The body of PUT /v1/clusters/{name}/collectors/{id}. A `ClusterCollector` from the table is accepted too.'
       type: object
@@ -1460,6 +1469,16 @@ components:
         scopes: { type: array, items: { type: string } }
         site: { type: string, description: 'the name in an invitation that no listed device uses' }
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
+    DependentSites:
+      description: 'Lists the sites that depend on the same member for the same reason.'
+      type: object
+      required: [cause, sites]
+      properties:
+        cause: { type: string, description: 'too-old, opted-out, no-token, pending or unreachable' }
+        depends_on: { type: string, description: 'Names the only member that the site is known to reach. It is omitted if the site reaches several, and in a network of one member.' }
+        missing: { type: array, items: { type: string }, description: 'URLs of members that the site has not confirmed' }
+        unreachable: { type: array, items: { type: string }, description: 'URLs of running members that the site has and cannot reach' }
+        sites: { type: array, items: { type: string }, description: 'names, sorted' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object
@@ -1557,6 +1576,7 @@ components:
         index: { type: integer, format: int64, description: 'index of the table' }
         nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' }, description: 'sorted by name' }
         warnings: { type: array, items: { type: string } }
+        dependent_sites: { type: array, items: { $ref: '#/components/schemas/DependentSites' }, description: 'Has the sites that the loss of one member would cut off, whatever `failure_tolerance` is.' }
     History:
       description: 'The response to GET /v1/history. It is streamed, so the deliveries come first.'
       type: object
@@ -1675,6 +1695,14 @@ components:
         generation: { type: integer, format: int64, description: 'Counts the starts of the node.' }
         reason: { type: string, description: 'Explains why the node does not have its intended role yet, or describes a problem with its gossip.' }
         keys: { type: array, items: { type: string }, description: 'The public names of the node''s network keys, the active one first. A node without a network key does not encrypt.' }
+        site_addresses: { type: array, items: { type: string }, description: 'Has the URLs in the member''s setting site_addresses.' }
+    MemberAddresses:
+      description: 'Says where sites can reach one member.'
+      type: object
+      required: [name, urls]
+      properties:
+        name: { type: string }
+        urls: { type: array, items: { type: string }, description: 'https `urls`' }
     Members:
       description: 'The response to GET /v1/members.'
       type: object
@@ -2038,6 +2066,9 @@ components:
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
         address: { type: string, description: 'the IP address that the last contact came from' }
         server: { type: string, description: 'name of the member that had the last contact' }
+        redundancy: { $ref: '#/components/schemas/SiteRedundancy' }
+        cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the cause is at the centre.' }
+        clock_offset_s: { type: integer, format: int64, description: 'How many seconds the site''s clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.' }
         backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
         oldest: { type: string, format: date-time, description: 'since when the oldest of these files has waited' }
         dead: { type: integer, description: 'dead letters in the site''s outboxes and inboxes' }
@@ -2136,6 +2167,7 @@ components:
       required: [sites]
       properties:
         sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'sorted by name' }
+        members: { type: array, items: { $ref: '#/components/schemas/MemberAddresses' }, description: 'Has the addresses that the sites should have.' }
     SiteQueue:
       description: 'Counts the files that a site has queued for one cluster.'
       type: object
@@ -2143,6 +2175,14 @@ components:
       properties:
         cluster: { type: string }
         queued: { type: integer }
+    SiteReach:
+      description: 'A site''s report of the addresses that it has stored and tested.'
+      type: object
+      properties:
+        opted_out: { type: boolean, description: 'the site uses only network.servers' }
+        members: { type: array, items: { type: string }, description: 'names of the members that the site reaches, sorted' }
+        working: { type: array, items: { type: string }, description: 'URLs, sorted' }
+        failing: { type: array, items: { type: string }, description: 'URLs, sorted' }
     SiteRecord:
       description: 'A member''s record of one site. Members also store it in their data directories.'
       type: object
@@ -2166,6 +2206,9 @@ components:
         token_claim: { $ref: '#/components/schemas/SiteClaim' }
         last_sent: { type: string, format: date-time, description: 'And `last_received` are as in `Site`. The later time wins, whichever record has the later contact.' }
         last_received: { type: string, format: date-time }
+        clock_offset_s: { type: integer, format: int64, description: 'as in `Site`' }
+        observed: { type: string, format: date-time, description: 'Since when `absences` has been recorded.' }
+        absences: { type: array, items: { type: integer, format: int64 }, description: 'Has the starts of the site''s recent long silences, in seconds since 1970.' }
         beats: { type: object, additionalProperties: { $ref: '#/components/schemas/SiteBeat' }, description: 'by collector id' }
         report: { $ref: '#/components/schemas/StoredReport' }
     SiteRecords:
@@ -2174,6 +2217,16 @@ components:
       required: [sites]
       properties:
         sites: { type: array, items: { $ref: '#/components/schemas/SiteRecord' } }
+        addresses: { type: array, items: { $ref: '#/components/schemas/AddressRecord' } }
+    SiteRedundancy:
+      description: 'Says why a site cannot use all addresses of the members.'
+      type: object
+      required: [cause]
+      properties:
+        cause: { type: string, description: 'too-old, opted-out, no-token, pending or unreachable' }
+        depends_on: { type: string, description: 'Names the only member that the site is known to reach. It is omitted if the site reaches several, and in a network of one member.' }
+        missing: { type: array, items: { type: string }, description: 'URLs of members that the site has not confirmed' }
+        unreachable: { type: array, items: { type: string }, description: 'URLs of running members that the site has and cannot reach' }
     SiteReplacement:
       description: 'The body of POST /v1/sites/{site}/replace. The new token has the site''s current rights, and those that the request adds.'
       type: object
@@ -2197,6 +2250,7 @@ components:
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -2334,7 +2388,7 @@ components:
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
         reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
-        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the status is ok, and by version 0.4.0 and older.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
       type: object
@@ -2382,6 +2436,7 @@ components:
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
         oldest_s: { type: integer, format: int64, description: 'age of the oldest of these files in seconds' }
         dead: { type: integer, description: 'dead letters' }
@@ -2404,7 +2459,7 @@ components:
         id: { type: string, description: 'the id of a collector, inbox or queue; otherwise the name or the word' }
         name: { type: string, description: 'what people read or type instead of the id, if that is known' }
     TableChange:
-      description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.'
+      description: 'The response to POST /v1/watch. Without `base`, it is a complete table. With `base`, it has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens. It then omits the members unless they have changed.'
       type: object
       required: [index, clusters]
       properties:
@@ -2415,6 +2470,7 @@ components:
         grants: { type: array, items: { $ref: '#/components/schemas/Grant' }, description: 'Has the rights of sites, sorted by token id. Only members get all of them. A site gets those of the senders that it must reject, and its own while its token is out of date.' }
         has_leader: { type: boolean, description: 'whether the node knows a leader; omitted in a static network' }
         keys: { type: array, items: { type: string }, description: 'public names of a member''s network keys, the active one first' }
+        members: { type: array, items: { $ref: '#/components/schemas/MemberAddresses' }, description: 'Has the addresses at which sites can reach the members, sorted by name. It is omitted without a network key.' }
         base: { type: string, description: 'The tag of the table that the change applies to. It is set only for a request with ?site.' }
         removed_clusters: { type: array, items: { type: string } }
         removed_collectors: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Has the ids of the collectors that a remaining cluster has lost, by cluster.' }

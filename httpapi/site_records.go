@@ -20,11 +20,13 @@ type SiteContact struct {
 	Every   time.Duration // the interval between polls
 	Serial  string        // identifies the site's current report; empty for a site of an older version
 	Report  *SiteReport   // nil if the poll has no report
+	Clock   time.Time     // the site's time; zero unless the site doubts its clock
 }
 
 // SiteRecords is the body of POST /v1/internal/sites, with which members share what they know.
 type SiteRecords struct {
-	Sites []SiteRecord `json:"sites"`
+	Sites     []SiteRecord    `json:"sites"`
+	Addresses []AddressRecord `json:"addresses,omitempty"`
 }
 
 // SiteRecord is a member's record of one site. Members also store it in their data directories.
@@ -55,6 +57,12 @@ type SiteRecord struct {
 	// LastSent and LastReceived are as in [Site]. The later time wins, whichever record has the later contact.
 	LastSent     time.Time `json:"last_sent,omitzero"`
 	LastReceived time.Time `json:"last_received,omitzero"`
+
+	ClockOffsetS int64 `json:"clock_offset_s,omitempty"` // as in [Site]
+	// Observed is since when Absences has been recorded.
+	Observed time.Time `json:"observed,omitzero"`
+	// Absences has the starts of the site's recent long silences, in seconds since 1970.
+	Absences []int64 `json:"absences,omitempty"`
 
 	Beats map[string]SiteBeat `json:"beats,omitempty"` // by collector id
 	// Report is omitted if the recipient already has it.

@@ -45,6 +45,8 @@ type SiteReport struct {
 	// StoredKey is the id of the network key whose token the site would use after a restart. A site that is too old to
 	// follow a new network key omits it.
 	StoredKey string `json:"stored_key,omitempty"`
+	// Reach is omitted by a site that is too old to learn the addresses of members.
+	Reach *SiteReach `json:"reach,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
@@ -81,6 +83,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
 	out.OwnOptions = boundedOptions(r.OwnOptions)
 	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
+	out.Reach = r.Reach.bounded()
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
 	}

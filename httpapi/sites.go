@@ -15,6 +15,8 @@ const pathSites = "/v1/sites"
 // SiteList is the response to GET /v1/sites.
 type SiteList struct {
 	Sites []Site `json:"sites"` // sorted by name
+	// Members has the addresses that the sites should have.
+	Members []MemberAddresses `json:"members,omitempty"`
 }
 
 // Site is a client node, as the members know it from its last report. Times are in UTC, by the clock
@@ -33,6 +35,13 @@ type Site struct {
 	Silent      bool      `json:"silent,omitempty"`  // the site has missed three heartbeats
 	Address     string    `json:"address,omitempty"` // the IP address that the last contact came from
 	Server      string    `json:"server,omitempty"`  // name of the member that had the last contact
+
+	// Redundancy is omitted if the site has and reaches the addresses of all running members, or if the network has only one address.
+	Redundancy SiteRedundancy `json:"redundancy,omitzero"`
+	// CutOff is set if the site has fallen silent together with others, and the cause is at the centre.
+	CutOff bool `json:"cut_off,omitempty"`
+	// ClockOffsetS is how many seconds the site's clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.
+	ClockOffsetS int64 `json:"clock_offset_s,omitempty"`
 
 	Backlog int        `json:"backlog"`          // files that wait in the site's outboxes
 	Oldest  *time.Time `json:"oldest,omitempty"` // since when the oldest of these files has waited

@@ -64,7 +64,7 @@ type Standing struct {
 	// Code identifies the kind of problem, such as paused, stranded or dead-letters. The glossary lists all codes.
 	// Version 0.5.0 omits it for some problems, and older versions always do.
 	Code spool.Code `json:"reason_code,omitempty"`
-	// Source is the kind of part that has the problem: node, outbox, inbox, queue or expect. It is omitted if the
+	// Source is the kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the
 	// status is ok, and by version 0.4.0 and older.
 	Source string `json:"source,omitempty"`
 }

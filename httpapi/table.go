@@ -25,7 +25,9 @@ type Clusters struct {
 	Grants    []fsm.Grant `json:"grants,omitempty"`
 	HasLeader *bool       `json:"has_leader,omitempty"` // whether the node knows a leader; omitted in a static network
 	Keys      []string    `json:"keys,omitempty"`       // public names of a member's network keys, the active one first
-	Absents   uint64      `json:"-"`                    // distinguishes tables with the same index; see MarkAbsent
+	// Members has the addresses at which sites can reach the members, sorted by name. It is omitted without a network key.
+	Members []MemberAddresses `json:"members,omitempty"`
+	Absents uint64            `json:"-"` // distinguishes tables with the same index; see MarkAbsent
 }
 
 // Cluster is one cluster of the table.

@@ -10,6 +10,7 @@ import (
 
 // TableChange is the response to POST /v1/watch. Without Base, it is a complete table. With Base, it
 // has only the clusters and collectors that are new or changed, and only the new ids of revoked tokens.
+// It then omits the members unless they have changed.
 type TableChange struct {
 	changedTable
 	// Base is the tag of the table that the change applies to. It is set only for a request with ?site.
@@ -31,6 +32,9 @@ func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, wor
 	change.Revoked, change.RemovedRevoked = without(c.Revoked, base.Revoked), without(base.Revoked, c.Revoked)
 	if len(c.Grants) > 0 && slices.EqualFunc(c.Grants, base.Grants, fsm.Grant.Equal) {
 		change.Grants, change.SameGrants = nil, true
+	}
+	if slices.EqualFunc(c.Members, base.Members, MemberAddresses.Equal) {
+		change.Members = nil
 	}
 	change.Clusters = map[string]Cluster{}
 	listed, removed := 0, 0
@@ -84,6 +88,9 @@ func changedCollectors(before, after []ClusterCollector) (changed []ClusterColle
 func (c TableChange) applyTo(base Clusters) Clusters {
 	out := c.changedTable
 	out.Revoked = slices.Sorted(slices.Values(append(without(base.Revoked, c.RemovedRevoked), c.Revoked...)))
+	if out.Members == nil {
+		out.Members = base.Members
+	}
 	if c.SameGrants {
 		out.Grants = base.Grants
 	}

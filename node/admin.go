@@ -66,7 +66,7 @@ func (n *Node) localHandlers() []admin.Handlers {
 // networkHandlers returns the handlers that a site does not offer through its tunnel.
 func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
-	table := tables.New(tables.Config{Network: n.network, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites, CheckSite: n.checkSite})
+	table := tables.New(tables.Config{Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites, CheckSite: n.checkSite})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	var sites admin.Handlers
 	if !static {

@@ -60,7 +60,7 @@ func (n *Node) openParts() (err error) {
 	n.logging.names.Store(n.network.Names())
 	n.access.Attach(n.network)
 	n.tunnels = site.NewTunnels(site.TunnelsConfig{
-		Node: n.cfg, NodeID: nodeID, Network: n.network, Access: n.access, Outgoing: outgoing, Logger: n.log,
+		Node: n.cfg, NodeID: nodeID, Network: n.network, Roster: n.network.Roster(), Access: n.access, Outgoing: outgoing, Logger: n.log,
 		OptedOut: func() bool { return n.config().Managed.Off },
 	})
 	n.gateway = fleet.NewGateway(fleet.GatewayConfig{
@@ -110,7 +110,7 @@ func (n *Node) connectReporting() {
 		Network: n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
 		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, Viewer: n.viewer(),
 	})
-	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access})
+	n.network.ReportWith(siteSource{n.reporter.Sampler(), n.config, n.access, n.network})
 	tracer := trace.New(trace.Config{
 		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
 		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,
@@ -157,6 +157,7 @@ type siteSource struct {
 	samples *status.Sampler
 	config  func() config.Config
 	access  *access.Control
+	network *network.Network
 }
 
 // Sampled implements site.Source.
@@ -165,6 +166,7 @@ func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
 	report.FallbackExpires = s.access.FallbackExpiry()
 	report.StoredKey = s.access.StoredKey()
+	report.Reach = s.network.Reach()
 	return report, latest.Outdated()
 }
 

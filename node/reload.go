@@ -111,6 +111,7 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 		l.Set(next.Log.Level)
 	}
 	n.access.Reload(accessSettings(next))
+	n.network.ReloadAddresses(n.inForce)
 	n.notifier.Configure(next.Notify)
 	if n.cfg.Kind() == config.KindMember {
 		n.expected.Configure(next.Expect, next.Notify)

@@ -50,6 +50,7 @@ func (*countedOutbox) Pauses() []httpapi.Pause { return nil }
 type healthyParts struct{ status.Network }
 
 func (healthyParts) Status(*httpapi.Status) spool.Condition { return spool.Condition{} }
+func (healthyParts) CutOff() spool.Condition                { return spool.Condition{} }
 func (healthyParts) Fault() spool.Condition                 { return spool.Condition{} }
 func (healthyParts) Registrations() []network.Registration  { return nil }
 func (healthyParts) Loopback() network.LoopbackCheck        { return network.LoopbackCheck{} }

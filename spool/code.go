@@ -38,6 +38,8 @@ const (
 	CodeNetwork       Code = "network"       // the node cannot take part in its network
 	CodeToken         Code = "token"         // a token is missing, rejected, shared, or lacks a scope
 	CodeSilent        Code = "silent"        // a site has missed its heartbeats
+	CodeCutOff        Code = "cut-off"       // many sites are silent for a cause at the centre
+	CodeClock         Code = "clock"         // the clock of a site is far ahead
 	CodeExpect        Code = "expect"        // an expected file is missing, or cannot be checked
 	CodeWebhook       Code = "webhook"       // notifications do not reach a webhook
 )

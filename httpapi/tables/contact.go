@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,7 +48,14 @@ func (p *poll) recordHeartbeats() error {
 func (p *poll) recordReport() (wantsReport bool, err error) {
 	r, q := p.r, p.query
 	c := httpapi.SiteContact{NodeID: p.site, Serial: q.Get("report"), Address: httpapi.RemoteIP(r.Request)}
+	if seconds, err := strconv.ParseInt(r.Header.Get(httpapi.HeaderClock), 10, 40); err == nil {
+		c.Clock = time.Unix(seconds, 0)
+	}
 	if p.site == "" || c.Serial == "" {
+		if p.site != "" && !c.Clock.IsZero() { // a site sends no report while its certificate seems to have expired
+			c.Caller = r.Caller()
+			p.server.cfg.RecordContact(c)
+		}
 		return false, nil
 	}
 	if err := fsm.CheckIdent(c.Serial); err != nil {

@@ -28,6 +28,8 @@ type Network interface {
 // Config configures a Server.
 type Config struct {
 	Network Network
+	// Name is the name of the node, by which a site recognizes two addresses of one member.
+	Name string
 	// Static is set in a static network, which has no sites, tags or barriers.
 	Static bool
 	// RecordContact records a poll of a site, and reports whether the site must send its report. It is
@@ -94,6 +96,9 @@ func (s *Server) clusters(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	if r.Method == http.MethodHead { // Client.ConsistentIndex needs only the index
+		if p.site != "" {
+			w.Header().Set(httpapi.HeaderMember, s.cfg.Name)
+		}
 		admin.SetIndex(w, p.current.table.Index)
 		return admin.WriteLarge(w, r, nil)
 	}

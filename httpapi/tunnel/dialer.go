@@ -33,6 +33,8 @@ func SiteOf(address string) (node string, ok bool) {
 type Dialer struct {
 	// Servers lists the https URLs of the gateways.
 	Servers []string
+	// Selector replaces Servers by a list that can change. It is optional.
+	Selector Selector
 	// Access holds the credentials for the gateways, and the route for all TCP connections.
 	Access httpapi.Access
 	// Always sends all connections through a gateway. Otherwise only the connections to sites use one.
@@ -40,7 +42,7 @@ type Dialer struct {
 	// Outage returns an error while no gateway is usable. Dial then fails without traffic. It is optional.
 	Outage func() error
 
-	preferred atomic.Int32 // index of the gateway that last responded
+	preferred atomic.Value // URL of the gateway that last responded
 }
 
 // Dial is a [dial.Route]. It tries each gateway in turn, starting with the gateway that worked last.
@@ -48,7 +50,11 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 	if _, isSite := SiteOf(address); !isSite && !t.Always {
 		return t.Access.Route.Dial(ctx, d, address)
 	}
-	if t.Access.Secure == nil || len(t.Servers) == 0 {
+	servers := t.Servers
+	if t.Selector != nil {
+		servers, _ = t.Selector.Selected()
+	}
+	if t.Access.Secure == nil || len(servers) == 0 {
 		return nil, dialError(errors.New("a connection through a tunnel needs a token and the https:// address of a member"))
 	}
 	if t.Outage != nil {
@@ -56,13 +62,14 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 			return nil, dialError(errors.New(outageError{err}.Error())) // the cause does not concern the collector
 		}
 	}
-	failure, first := &gatewayError{}, int(t.preferred.Load())
-	for i := range t.Servers {
-		at := (first + i) % len(t.Servers)
-		server := hostPortOf(t.Servers[at])
+	preferred, _ := t.preferred.Load().(string)
+	failure, first := &gatewayError{}, max(0, slices.Index(servers, preferred))
+	for i := range servers {
+		at := (first + i) % len(servers)
+		server := hostPortOf(servers[at])
 		conn, err := connectAt(ctx, t.Access, server, d, address, "")
 		if err == nil {
-			t.preferred.Store(int32(at))
+			t.preferred.Store(servers[at])
 			return conn, nil
 		}
 		if failure.add(server, err); ctx.Err() != nil {

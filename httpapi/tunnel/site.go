@@ -32,6 +32,8 @@ var ErrConnecting = errors.New("not connected yet")
 type SiteConfig struct {
 	NodeID  string
 	Servers []string // https URLs of the gateways
+	// Selector replaces Servers by a list that can change. It is optional.
+	Selector Selector
 	// Access must present the certificate of the node.
 	Access httpapi.Access
 	// Interval is the time between pings on an idle tunnel. It is limited to between 1s and 5m.
@@ -52,9 +54,12 @@ type SiteConfig struct {
 
 // Site keeps the tunnels of a client node open. It is safe for concurrent use.
 type Site struct {
-	cfg     SiteConfig
-	links   []*gatewayLink
-	running sync.WaitGroup
+	cfg          SiteConfig
+	running      sync.WaitGroup
+	stateChanged chan struct{} // capacity 1: a tunnel has opened or closed
+
+	mu    sync.Mutex // taken before the mu of a link
+	links []*gatewayLink
 }
 
 // State is the state of the tunnel to one gateway.
@@ -87,20 +92,13 @@ func NewSite(cfg SiteConfig) *Site {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Site{cfg: cfg}
-	for _, server := range cfg.Servers {
-		s.links = append(s.links, &gatewayLink{site: s, server: server, err: ErrConnecting})
+	if cfg.Selector == nil {
+		cfg.Selector = fixedGateways(cfg.Servers)
 	}
+	s := &Site{cfg: cfg, stateChanged: make(chan struct{}, 1)}
+	servers, _ := cfg.Selector.Selected()
+	s.setLinks(servers)
 	return s
-}
-
-// Run keeps a connection parked at every gateway until ctx ends. It then closes all tunnels and waits
-// for them. Run may be called once.
-func (s *Site) Run(ctx context.Context) {
-	for _, l := range s.links {
-		s.running.Go(func() { l.keepLoop(ctx) })
-	}
-	s.running.Wait()
 }
 
 // IsOpen reports whether the tunnel to a server is open.
@@ -108,8 +106,10 @@ func (s *Site) IsOpen(server string) bool {
 	return slices.ContainsFunc(s.States(), func(t State) bool { return t.Err == nil && hostPortOf(t.Server) == hostPortOf(server) })
 }
 
-// States returns the state of each tunnel, in the order of SiteConfig.Servers.
+// States returns the state of each tunnel, in the order of the selected gateways.
 func (s *Site) States() (all []State) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, l := range s.links {
 		l.mu.Lock()
 		all = append(all, State{l.server, l.err})
@@ -122,6 +122,8 @@ func (s *Site) States() (all []State) {
 type gatewayLink struct {
 	site   *Site
 	server string
+	life   context.Context    // of the site
+	retire context.CancelFunc // closes the parked connections; nil until the link starts
 
 	mu     sync.Mutex // guards the fields below
 	err    error
@@ -141,7 +143,7 @@ func (l *gatewayLink) keepLoop(ctx context.Context) {
 			if err = l.await(ctx, p); err == nil || time.Since(began) >= stableAfter {
 				backoff.Reset()
 			}
-			cfg.KeepAlive.Record(l.server, min(time.Since(began), p.interval), err == nil || p.answered)
+			cfg.KeepAlive.Record(l.server, min(time.Since(began), p.interval), err == nil || p.answered || ctx.Err() != nil)
 			resumed = cfg.Resumed()
 		}
 		if err == nil || ctx.Err() != nil {
@@ -162,6 +164,10 @@ func (l *gatewayLink) setErr(err error) {
 	was := l.err
 	l.err = err
 	l.mu.Unlock()
+	select {
+	case l.site.stateChanged <- struct{}{}:
+	default:
+	}
 	switch log := l.site.cfg.Logger; {
 	case err == nil && was != nil:
 		log.Info("tunnel is open", "server", l.server)
@@ -187,6 +193,9 @@ func (l *gatewayLink) park(ctx context.Context) (*parking, error) {
 			return fmt.Sprintf("%s?node=%s&every=%s&rtt=%dus", pathTunnel, cfg.NodeID, interval, roundTrip.Microseconds())
 		},
 	}.send(ctx)
+	if ctx.Err() == nil {
+		cfg.Selector.Record(l.server, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +215,7 @@ func (l *gatewayLink) await(ctx context.Context, p *parking) error {
 		return err
 	}
 	l.site.running.Go(func() {
-		defer context.AfterFunc(ctx, func() { dial.Abort(p.conn) })()
+		defer context.AfterFunc(l.life, func() { dial.Abort(p.conn) })()
 		target, err := l.site.cfg.Endpoints.connect(request.name)
 		if err != nil {
 			_, _ = p.conn.Write([]byte{msgNo}) // the gateway also takes a closed connection as a failure

@@ -151,7 +151,7 @@ func (in Invitations) servers(req httpapi.InvitationRequest, members []httpapi.M
 		return nil, httpapi.Problemf(httpapi.ErrUnavailable, "this node has no network yet; try again when it is ready")
 	}
 	if len(req.Servers) == 0 {
-		return httpapi.ChooseServers(alive, req.Name, httpapi.SiteServers), nil
+		return httpapi.ChooseSiteServers(alive, req.Name), nil
 	}
 	for _, address := range req.Servers {
 		url, ok := httpapi.ServerURL(address)

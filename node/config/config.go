@@ -47,6 +47,9 @@ type Config struct {
 	// HTTPNames are additional DNS names, without a port, that the admin API accepts, such as the
 	// name of a load balancer. IP addresses, localhost and Advertise are always accepted.
 	HTTPNames []string `setting:"http_names"`
+	// SiteAddresses are the addresses at which sites can reach this member: host, host:port or https URL. The default
+	// is the advertised address of the admin API. See [Config.SiteURLs].
+	SiteAddresses []string `setting:"site_addresses,reload"`
 	// Insecure allows unauthenticated listeners on addresses other than loopback. The default is
 	// false.
 	Insecure bool `setting:"insecure,reload"`
@@ -164,6 +167,7 @@ func (f fileReader) read(doc ast.Node) {
 		field{"gossip", f.text(&c.Gossip)},
 		field{"advertise", f.text(&c.Advertise)},
 		field{"http_names", f.texts(&c.HTTPNames)},
+		field{"site_addresses", f.texts(&c.SiteAddresses)},
 		field{"insecure", f.boolean(&c.Insecure)},
 		field{"plain_from", f.prefixes(&c.Security.PlainFrom)},
 		field{"https", f.https},

@@ -27,6 +27,8 @@ type Network struct {
 	// Servers lists the URLs of the members that a client node follows: http://host:port, or
 	// https://host:port if the node has a token.
 	Servers []string
+	// FixedServers keeps a site from using the addresses that the members announce. The default is false.
+	FixedServers bool
 	// Heartbeat is the interval at which a client repeats its registrations, at least 1s. A
 	// collector that misses three heartbeats is absent. The default is 10s, or
 	// tokenHeartbeat with a token.
@@ -72,6 +74,7 @@ func (f fileReader) network(n ast.Node, path string) {
 		field{"token_file", f.path(&f.c.Security.TokenFile)},
 		field{"bootstrap_expect", f.integer(&net.BootstrapExpect)},
 		field{"servers", f.texts(&net.Servers)},
+		field{"fixed_servers", f.boolean(&net.FixedServers)},
 		field{"heartbeat", f.duration(&net.Heartbeat)},
 		field{"tunnel", f.boolean(&net.Tunnel)},
 		field{"remote_admin", f.boolean(&net.RemoteAdmin)},
@@ -150,6 +153,7 @@ func (c Config) checkNetwork(ps *Problems) {
 	}
 	c.checkJoin(ps)
 	c.checkServers(ps)
+	c.checkSiteAddresses(ps)
 	if c.Kind() == KindMember && len(c.Name) > maxMemberName {
 		ps.add(c.at("name"), fmt.Sprintf("use at most %d bytes", maxMemberName), "name is too long for gossip (%d bytes)", len(c.Name))
 	}

@@ -25,6 +25,10 @@ const (
 	HistoryDir   = "history"     // recent file events; see package history
 	TableFile    = "table.json"  // the last known table, used when the node starts alone
 	SitesFile    = "sites.json"  // a member's list of client nodes; see package fleet
+	// AddressesFile is a member's copy of all members' site_addresses; see package fleet.
+	AddressesFile = "addresses.json"
+	// ServersFile has the addresses of members that a site has learned; see package site.
+	ServersFile = "servers.json"
 	// CollectorsFile is the Index of the ids and ports that the network assigned to collectors:
 	//
 	//	{"version":1,"collectors":{"/srv/in":{"id":"c-1f0a…","port":10100}}}

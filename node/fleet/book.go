@@ -40,6 +40,8 @@ type Book struct {
 	changed chan struct{}     // closed and replaced at each change
 	isFull  bool              // a site was not recorded, and that has been logged
 
+	uncertified map[string]httpapi.SiteRecord // by token id; see RecordClock
+
 	// Silence is measured only while the network has a leader, and afresh under each leader.
 	epoch      string
 	epochBegan time.Time
@@ -51,6 +53,8 @@ type Book struct {
 type entry struct {
 	httpapi.SiteRecord
 	heard time.Time // the last contact, by the monotonic clock
+	// awaited is the last contact before this member started, if the site was in contact with it then.
+	awaited time.Time
 	// The values of Book.serial at the last change of the record, and of its report.
 	changedAt, reportedAt uint64
 	// lastReport outlives a removal. If the site's server hears from it before the removal arrives, that
@@ -84,6 +88,7 @@ func (b *Book) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
 		e.TokenRevision, e.TokenKey = c.Caller.Revision, c.Caller.Key
 		signal(b.urgent)
 	}
+	e.ClockOffsetS = clockOffset(c)
 	if c.Report != nil {
 		b.setReportLocked(e, &httpapi.StoredReport{SiteReport: *c.Report, Serial: c.Serial, At: e.Contact})
 	}
@@ -297,6 +302,7 @@ func (b *Book) touchLocked(node string) *entry {
 		e.FirstSeen = next
 		signal(b.urgent)
 	}
+	e.recordAbsence(next)
 	e.Contact, e.Silent, e.Removed = next, false, false
 	b.recordChangeLocked(e)
 	return e

@@ -16,9 +16,13 @@ import (
 
 // Surroundings is what a list of sites needs to know about the rest of the network.
 type Surroundings struct {
-	Table   fsm.Table
-	Tokens  []fsm.Token // sorted by id; empty outside raft
-	Members []string    // names and node ids, which no site may use as its name
+	Table     fsm.Table
+	Tokens    []fsm.Token               // sorted by id; empty outside raft
+	Members   []string                  // names and node ids, which no site may use as its name
+	Announced []httpapi.MemberAddresses // see [Tracker.Announced]
+	Running   map[string]bool           // by the name of a member
+	Stopped   map[string]time.Time      // when gossip lost each member, by name
+	Keys      []string                  // ids of this member's network keys
 	// HasOlderMembers is set if a site may be in contact with a member that does not share its contacts.
 	HasOlderMembers bool
 	// Receivers has the sites with a collector that the book may have no record of, by node id. They are
@@ -28,9 +32,10 @@ type Surroundings struct {
 
 // Receiver is what the table says about a site.
 type Receiver struct {
-	Token   string    // id of the token that registered its collectors
-	Contact time.Time // of their last heartbeat
-	Silent  bool
+	Token        string    // id of the token that registered its collectors
+	Contact      time.Time // of their last heartbeat
+	Silent       bool
+	ClockOffsetS int64
 }
 
 // List returns the sites, sorted by name.
@@ -44,6 +49,7 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 	for i, e := range entries {
 		sites[i] = e.site(names[i], now)
 		sites[i].Rights = e.rights(around)
+		sites[i].Redundancy = e.redundancy(around)
 		if e.TokenName != "" {
 			machines[e.Token] = append(machines[e.Token], i)
 		}
@@ -59,6 +65,7 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		}
 		sites[i].SetCondition(e.condition(sites[i], shared, around, now))
 	}
+	findCutOff(entries, around, now).mark(sites)
 	slices.SortFunc(sites, func(x, y httpapi.Site) int { return httpapi.CompareNames(x.Name, y.Name) })
 	return sites
 }
@@ -103,7 +110,7 @@ func withReceivers(entries []entry, around Surroundings, now time.Time) []entry 
 	for node, r := range missing {
 		grant, _ := around.Table.Grant(r.Token)
 		entries = append(entries, entry{heard: now, SiteRecord: httpapi.SiteRecord{
-			NodeID: node, Contact: r.Contact.UTC(), Silent: r.Silent,
+			NodeID: node, Contact: r.Contact.UTC(), Silent: r.Silent, ClockOffsetS: r.ClockOffsetS,
 			Token: r.Token, TokenName: cmp.Or(byToken[r.Token].TokenName, grant.Site), TokenExpires: byToken[r.Token].TokenExpires,
 		}})
 	}
@@ -159,7 +166,7 @@ func machineNames(sites []httpapi.Site, machines []int) string {
 func (e entry) site(name string, now time.Time) httpapi.Site {
 	s := httpapi.Site{
 		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact, Silent: e.Silent,
-		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token,
+		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token, ClockOffsetS: e.ClockOffsetS,
 	}
 	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)
 	if now.Before(s.LastContact) { // the clock of another member is ahead
@@ -213,7 +220,7 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, sharedToken, silence, reported)
+	return spool.Worst(token, sharedToken, clockCondition(s), silence, reported)
 }
 
 // usableUntil returns when the site's token expires. After its lifetime was shortened, a site that has missed the

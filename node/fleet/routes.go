@@ -55,7 +55,7 @@ func Handlers(find func() (Admin, error)) admin.Handlers {
 func (a Admin) serveSites(w http.ResponseWriter, r *admin.Request) error {
 	sites := append([]httpapi.Site{}, a.Sites.List()...)
 	a.MarkLate(sites)
-	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: sites})
+	return admin.WriteLarge(w, r, httpapi.SiteList{Sites: sites, Members: a.Sites.Announced()})
 }
 
 func (a Admin) serveRemoveSite(w http.ResponseWriter, r *admin.Request, force bool) error {
@@ -88,6 +88,7 @@ func parseRecords(r *admin.Request) (records httpapi.SiteRecords, err error) {
 
 func (a Admin) serveMergeSites(w http.ResponseWriter, _ *admin.Request, records httpapi.SiteRecords) error {
 	a.Sites.book.Merge(records.Sites)
+	a.Sites.cfg.Addresses.merge(records.Addresses)
 	w.WriteHeader(http.StatusNoContent)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -32,14 +33,20 @@ type TrackerConfig struct {
 	Absent func() map[fsm.CollectorID]time.Time
 	Names  *naming.Book
 	// Share sends records to the member whose admin API is at addr.
-	Share  func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
-	Logger *slog.Logger
+	Share func(ctx context.Context, addr string, records []httpapi.SiteRecord) error
+	// ShareAddresses is like Share, for the records in Addresses.
+	ShareAddresses func(ctx context.Context, addr string, records []httpapi.AddressRecord) error
+	Addresses      *Addresses
+	Keys           func() []string // returns the ids of the member's network keys
+	OnAnnounce     func()          // called when the result of [Tracker.Announced] has changed
+	Logger         *slog.Logger
 }
 
 // Tracker connects the [Book] of a member to its table, raft and gossip. Safe for concurrent use.
 type Tracker struct {
-	cfg  TrackerConfig
-	book *Book
+	cfg       TrackerConfig
+	book      *Book
+	announced atomic.Pointer[[]httpapi.MemberAddresses]
 }
 
 // NewTracker returns a Tracker with the saved sites. Call [Tracker.Loop] to save and share them.
@@ -48,6 +55,7 @@ func NewTracker(cfg TrackerConfig) *Tracker {
 	if err := t.book.Load(t.file(), cfg.Identity.Get().NetworkID); err != nil {
 		cfg.Logger.Warn("cannot read the saved list of sites; waiting for the sites and the other members", "path", t.file(), "err", err)
 	}
+	t.book.awaitSites()
 	return t
 }
 
@@ -56,6 +64,10 @@ func (t *Tracker) file() string { return filepath.Join(t.cfg.DataDir, datadir.Si
 // RecordContact records a site's poll, and reports whether the site must send its report. It ignores a caller
 // that uses the id of a node with a key pair without that node's certificate.
 func (t *Tracker) RecordContact(c httpapi.SiteContact) (wantsReport bool) {
+	if c.Serial == "" && !c.Proven {
+		t.book.RecordClock(c)
+		return false
+	}
 	return (c.Proven || !keyring.IsClient(c.NodeID)) && t.book.RecordContact(c)
 }
 
@@ -64,20 +76,34 @@ func (t *Tracker) UpdateBeats(beats map[fsm.CollectorID]fsm.Beat) { t.book.Updat
 
 // List returns the sites, sorted by name, without blocking.
 func (t *Tracker) List() []httpapi.Site {
-	around := Surroundings{}
-	around.Table, _ = t.cfg.Table()
-	if around.Receivers = t.unrecordedReceivers(around.Table); len(around.Receivers) == 0 && t.book.IsEmpty() {
+	table, _ := t.cfg.Table()
+	receivers := t.unrecordedReceivers(table)
+	if t.book.addUncertified(receivers); len(receivers) == 0 && t.book.IsEmpty() {
 		return nil
 	}
+	around := t.surroundings()
+	around.Table, around.Receivers = table, receivers
+	return t.withCollectorNames(t.book.List(around), table)
+}
+
+// surroundings describes the network, without its Receivers.
+func (t *Tracker) surroundings() Surroundings {
+	around := Surroundings{Announced: t.Announced(), Keys: t.cfg.Keys(), Running: map[string]bool{}, Stopped: map[string]time.Time{}}
+	around.Table, _ = t.cfg.Table()
 	for _, one := range t.cfg.Gossip.Members() {
 		around.Members = append(around.Members, one.Name, one.NodeID)
+		if one.Reachable() {
+			around.Running[one.Name] = true
+		} else {
+			around.Stopped[one.Name] = one.Since
+		}
 		around.HasOlderMembers = around.HasOlderMembers || one.Reachable() && one.Level < fsm.LevelFleet
 	}
 	for _, one := range t.cfg.Raft.FSM().View().Nodes { // gossip may not know a stopped member
 		around.Members = append(around.Members, one.Name, one.ID)
 	}
 	around.Tokens = t.cfg.Raft.FSM().View().Tokens
-	return t.withCollectorNames(t.book.List(around), around.Table)
+	return around
 }
 
 // recordNames keeps the names of the sites for the time after their removal.

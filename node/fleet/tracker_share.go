@@ -35,6 +35,8 @@ func (t *Tracker) Loop(ctx context.Context) {
 	wg.Go(func() {
 		t.book.SaveLoop(ctx, t.file(), func() string { return t.cfg.Identity.Get().NetworkID }, t.recordNames)
 	})
+	wg.Go(func() { t.cfg.Addresses.saveLoop(ctx) })
+	wg.Go(func() { t.announceLoop(ctx) })
 	running := map[sharePeer]context.CancelFunc{}
 	for {
 		raft, gossip := t.cfg.Raft.Changed(), t.cfg.Gossip.Changed()
@@ -55,6 +57,9 @@ func (t *Tracker) Loop(ctx context.Context) {
 					return t.cfg.Share(ctx, peer.http, records)
 				}
 				wg.Go(func() { t.book.ShareLoop(ctx, peer.pause, send) })
+				wg.Go(func() {
+					t.cfg.Addresses.copyLoop(ctx, func(records []httpapi.AddressRecord) error { return t.cfg.ShareAddresses(ctx, peer.http, records) })
+				})
 			}
 		}
 		select {

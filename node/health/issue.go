@@ -21,6 +21,8 @@ const (
 	KindSite   Kind = "site" // only in the log and the notifications of a member
 	// KindExpect is an entry of the setting expect. Like a site, it concerns the network and not one member.
 	KindExpect Kind = "expect"
+	// KindFleet stands for many sites with one problem. It too concerns the network.
+	KindFleet Kind = "fleet"
 )
 
 // Subject is the part of a node, or the site, that an Issue affects.
@@ -73,7 +75,7 @@ func (i Issue) ForNode() spool.Condition {
 	}
 	// A site reports only its worst issue, and members must notice when that becomes another.
 	i.Condition = i.WithCause(fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(i.Cause))))
-	if i.Kind == KindNode {
+	if i.Kind == KindNode || i.Kind == KindFleet {
 		return i.Condition
 	}
 	reason := i.ReasonText()

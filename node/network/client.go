@@ -45,10 +45,14 @@ func openClient(s deps) *client {
 func newClient(s deps) *client {
 	s.log = s.log.With("component", "network")
 	c := &client{deps: s, missing: map[fsm.CollectorID]time.Time{}}
-	c.follower = newFollower(s, func() []string { return slices.Clone(s.cfg.Network.Servers) }, c.checkNetwork)
-	c.servers = site.NewServers(s.cfg.Network.Servers, s.clients.get, &c.follower.outage)
+	c.follower = newFollower(s, s.selectedServers, c.checkNetwork)
+	c.servers = site.NewServers(s.selectedServers, s.clients.get, &c.follower.outage)
 	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
-	c.follower.onTable = func(table *httpapi.Clusters) { c.names.Record(table.NodeNames()) }
+	c.follower.onTable = func(table *httpapi.Clusters) {
+		if c.names.Record(table.NodeNames()); c.roster != nil {
+			c.roster.Learn(table.Members)
+		}
+	}
 	c.follower.wait = min(max(followWait, s.cfg.Network.Heartbeat), httpapi.MaxWait)
 	c.follower.poller = site.NewPoller(s.id.Get().NodeID, s.beats, s.reports, s.guard)
 	return c
@@ -58,6 +62,9 @@ func (c *client) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	c.stop = stop
 	c.wg.Go(func() { c.follower.follow(ctx, func() bool { return true }) })
+	if c.roster != nil {
+		c.wg.Go(func() { c.rosterLoop(ctx) })
+	}
 }
 
 func (c *client) close() {

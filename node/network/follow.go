@@ -98,15 +98,26 @@ func (f *follower) attempt(ctx context.Context) {
 		sleep(ctx, retry.Control.Delay(f.failed, nil))
 		return
 	}
-	f.server = f.next(servers)
+	count := len(servers)
+	if f.roster != nil {
+		f.server, count = f.roster.NextPoll(f.server, f.failed > 0)
+	} else {
+		f.server = f.next(servers)
+	}
+	isFirst := f.isFirstPoll()
 	err := shorten(f.poll(ctx))
 	switch {
 	case err == nil: // even if ctx has just ended, because the next poll may wait for minutes
+		f.recordPoll(isFirst, nil)
 		f.recordSuccess()
 	case ctx.Err() == nil:
-		sleep(ctx, f.recordFailure(err, len(servers)))
+		f.recordPoll(isFirst, err)
+		sleep(ctx, f.recordFailure(err, count))
 	}
 }
+
+// isFirstPoll reports whether the server has not responded since it was chosen.
+func (f *follower) isFirstPoll() bool { return f.known != f.server || f.failed > 0 }
 
 func (f *follower) recordSuccess() {
 	f.report("")
@@ -173,7 +184,7 @@ func (f *follower) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	wait, first := f.wait, f.known != f.server || f.failed > 0
+	wait, first := f.wait, f.isFirstPoll()
 	if first {
 		wait = 0
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
@@ -46,6 +47,7 @@ func (m *Member) Members() httpapi.Members {
 	}
 	out := httpapi.Members{Members: make([]httpapi.Member, 0, len(by))}
 	for _, one := range by {
+		one.SiteAddresses = m.addresses.Of(one.NodeID)
 		out.Members = append(out.Members, *one)
 	}
 	slices.SortFunc(out.Members, func(x, y httpapi.Member) int {
@@ -129,8 +131,9 @@ func (m *Member) Health(ctx context.Context) (httpapi.Health, error) {
 	if err != nil && ctx.Err() == nil {
 		out = m.health(consensus.Health{})
 		out.Healthy, out.Leader, out.Warnings = false, "", append([]string{err.Error()}, m.host.Flowing()...)
-		return out, nil
+		err = nil
 	}
+	out.DependentSites = fleet.DependentSites(m.sites.List()) // an older leader omits them
 	return out, err
 }
 

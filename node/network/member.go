@@ -97,6 +97,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	}
 	view.attach(m.pool)
 	m.sites = m.newTracker()
+	m.follower.onTable = func(table *httpapi.Clusters) { m.sites.Announce(table.Members) }
 	m.orphans = fleet.NewOrphans(m.sites)
 	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
 	for _, loop := range []func(){m.stateLoop, m.reachLoop, m.followLoop, m.absentLoop, m.probeLoop} {

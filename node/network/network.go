@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/datadir"
+	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/internal/naming"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/site"
@@ -54,6 +56,9 @@ type deps struct {
 	reports *site.Reporter   // nil unless the node is a client; see Network.ReportWith
 	resumed *broadcast       // see Network.Resumed
 	names   *naming.Book
+
+	roster    *site.Roster     // nil unless the node is a client with a token
+	addresses *fleet.Addresses // nil unless the node is a member
 }
 
 // Network connects a node to its network as a member, as a client, or through a static table. It
@@ -115,6 +120,9 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 	}
 	if n.isStatic() {
 		return n, nil
+	}
+	if n.roster = openRoster(n.deps); cfg.Kind() == config.KindMember {
+		n.addresses = fleet.OpenAddresses(filepath.Join(cfg.DataDir, datadir.AddressesFile), id.Get().NodeID, cfg.SiteURLs(), log)
 	}
 	n.tables = openTableStore(cfg.DataDir, log)
 	if id.Get().NetworkID == "" {

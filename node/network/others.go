@@ -25,7 +25,7 @@ type Other struct {
 // true, because each server can query all nodes.
 func (n *Network) Others() (others []Other, oneIsEnough bool) {
 	if n.cfg.Kind() == config.KindClient {
-		for _, server := range n.cfg.Network.Servers {
+		for _, server := range n.selectedServers() {
 			others = append(others, n.other(Other{Name: server}, server))
 		}
 		return others, true

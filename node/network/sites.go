@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/site"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // ReportWith sets the source of a client node's reports. Call it before Open. Without it, the
@@ -27,6 +28,14 @@ func (n *Network) Sites() []httpapi.Site {
 		return m.sites.List()
 	}
 	return nil
+}
+
+// CutOff returns a stuck condition if this node is a member, and many sites are silent for a cause at the centre.
+func (n *Network) CutOff() spool.Condition {
+	if m, _ := n.parts(); m != nil {
+		return m.sites.CutOff()
+	}
+	return spool.Condition{}
 }
 
 // Sites returns the member's records of sites.
@@ -50,6 +59,14 @@ func (m *Member) newTracker() *fleet.Tracker {
 				return err
 			}
 			return c.ShareSites(httpapi.WithResponseTime(ctx, site.ResponseTime), records)
+		},
+		Addresses: m.addresses, OnAnnounce: m.tables.wake, Keys: func() []string { return keyNames(m.guard.KeyNames()) },
+		ShareAddresses: func(ctx context.Context, addr string, records []httpapi.AddressRecord) error {
+			c, err := m.clients.get(addr)
+			if err != nil {
+				return err
+			}
+			return c.ShareAddresses(httpapi.WithResponseTime(ctx, site.ResponseTime), records)
 		},
 		Logger: m.log,
 	})

@@ -46,6 +46,9 @@ func (n *Network) Clusters() httpapi.Clusters {
 	if m, _ := n.parts(); m != nil {
 		current := m.leaderName() != ""
 		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
+		if n.guard != nil {
+			out.Members = m.sites.Announced()
+		}
 	}
 	return out
 }

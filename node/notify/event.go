@@ -39,7 +39,7 @@ const (
 type Event struct {
 	ID     string    `json:"id"` // identifies the cause; the same in a problem and its recovery
 	Status Status    `json:"status"`
-	Kind   string    `json:"kind"` // node, outbox, inbox, queue, site or expect
+	Kind   string    `json:"kind"` // node, outbox, inbox, queue, site, expect or fleet
 	Name   string    `json:"name"`
 	Reason string    `json:"reason"`
 	Remedy string    `json:"remedy,omitempty"`
@@ -88,7 +88,7 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 		// While a site is silent, neither of its problems ends: it may still be stuck.
 		stuck, o := observe(stuckCause, s.Problems[stuckCause]), observe(silentCause, silent)
 		o.Status, o.Since = StatusSilent, site.LastContact.UTC()
-		o.alarming = silent.Lasting && s.Time.Sub(site.LastContact) >= silentAfter
+		o.alarming = silent.Lasting && !site.CutOff && s.Time.Sub(site.LastContact) >= silentAfter
 		all[stuck.ID], all[o.ID] = stuck, o
 	}
 	return all
@@ -130,7 +130,9 @@ func (e Event) currentReason(view display.View) string {
 func (e Event) label() string { return cmp.Or(e.CollectorName, e.Name) }
 
 // isOfNetwork reports whether a kind of subject is not a part of this node. Only the leader reports its problems.
-func isOfNetwork(kind health.Kind) bool { return kind == health.KindSite || kind == health.KindExpect }
+func isOfNetwork(kind health.Kind) bool {
+	return kind == health.KindSite || kind == health.KindExpect || kind == health.KindFleet
+}
 
 func (e Event) isOfNetwork() bool { return isOfNetwork(health.Kind(e.Kind)) }
 

@@ -63,6 +63,9 @@ func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, networkID string, 
 	} else {
 		req.Network = networkID
 	}
+	if p.guard != nil && p.guard.ClockWarning() != "" {
+		req.Clock = time.Now()
+	}
 	p.attachReport(&req)
 	got, err := p.watch(ctx, c, req)
 	if errors.Is(err, errUrgentReport) {

@@ -59,6 +59,7 @@ type Reporter struct {
 	connected time.Time     // when the site last reached a server after a start or a failure
 	early     *rate.Limiter // for polls that end because the site is stuck or has recovered
 	reshaped  *rate.Limiter // for polls that end because an outbox or inbox was added or removed
+	rerouted  *rate.Limiter // for polls that end because the site reaches other addresses
 	bytes     *rate.Limiter // for changed reports
 	retained  *rate.Limiter // for reports in which only the retained files have changed
 }
@@ -67,8 +68,8 @@ type Reporter struct {
 func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
 		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		bytes:    rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
+		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst), rerouted: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
 	}
 }
 
@@ -99,7 +100,7 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 	}
 }
 
-// AwaitUrgent returns true when the site has become stuck, has recovered or has other outboxes or inboxes since its last
+// AwaitUrgent returns true when the site has become stuck, has recovered or has other outboxes, inboxes or servers since its last
 // report, and a poll that ends at the given time should not delay that news. The next poll then carries a report.
 // AwaitUrgent returns false when ctx ends, or when the poll is about to end anyway.
 func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
@@ -116,11 +117,22 @@ func (r *Reporter) AwaitUrgent(ctx context.Context, pollEnds time.Time) bool {
 		var next httpapi.SiteReport
 		next, outdated = r.source.Sampled()
 		stuckChanged := (next.Status == httpapi.StatusStuck) != (r.last.Status == httpapi.StatusStuck)
-		if stuckChanged && r.early.Allow() || !hasSameSpools(r.last, next) && r.reshaped.Allow() {
+		if stuckChanged && r.early.Allow() || !hasSameSpools(r.last, next) && r.reshaped.Allow() ||
+			isRerouted(r.last.Reach, next.Reach) && r.rerouted.Allow() {
 			r.Resend()
 			return true
 		}
 	}
+}
+
+// isRerouted reports whether a site has or reaches a further address, or has lost its second member.
+func isRerouted(was, is *httpapi.SiteReach) bool {
+	if was == nil || is == nil {
+		return false
+	}
+	return len(was.Members) > 1 && len(is.Members) < 2 ||
+		slices.ContainsFunc(is.Working, func(url string) bool { return !slices.Contains(was.Working, url) }) ||
+		slices.ContainsFunc(is.Failing, func(url string) bool { return !slices.Contains(slices.Concat(was.Working, was.Failing), url) })
 }
 
 // hasSameSpools reports whether two reports list the same outboxes and inboxes, in any order.
@@ -153,6 +165,7 @@ func sizeOf(report httpapi.SiteReport) int {
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 	return a.Name == b.Name && a.Version == b.Version && sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) &&
 		a.Managed == b.Managed && a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) &&
+		reflect.DeepEqual(a.Reach, b.Reach) &&
 		slices.Equal(a.Unopened, b.Unopened) && slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal) &&
 		slices.EqualFunc(a.Spools, b.Spools, func(x, y httpapi.SiteSpool) bool {
 			return x.Name == y.Name && x.Kind == y.Kind && sameState(x.SiteState, y.SiteState, elapsed)

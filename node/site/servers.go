@@ -25,7 +25,7 @@ type Request func(ctx context.Context, server *httpapi.Client, legacy bool) erro
 // Servers sends the requests of a client node to the first server that responds. A server is a member, a
 // load balancer in front of members, or a legacy network server. Safe for concurrent use.
 type Servers struct {
-	addrs  []string
+	addrs  func() []string
 	client func(addr string) (*httpapi.Client, error)
 	outage *Outage
 
@@ -34,8 +34,8 @@ type Servers struct {
 	last   string // the server that responded last
 }
 
-// NewServers returns the servers at addrs. client returns a client for a server, and keeps owning it.
-func NewServers(addrs []string, client func(addr string) (*httpapi.Client, error), outage *Outage) *Servers {
+// NewServers returns the servers whose current addresses addrs returns. client returns a client for a server, and keeps owning it.
+func NewServers(addrs func() []string, client func(addr string) (*httpapi.Client, error), outage *Outage) *Servers {
 	return &Servers{addrs: addrs, client: client, outage: outage, legacy: map[string]bool{}}
 }
 
@@ -101,7 +101,7 @@ func (s *Servers) doAt(ctx context.Context, addr string, left int, send Request)
 func (s *Servers) ordered() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := slices.Clone(s.addrs)
+	out := slices.Clone(s.addrs())
 	if i := slices.Index(out, s.last); i > 0 {
 		out[0], out[i] = out[i], out[0]
 	}

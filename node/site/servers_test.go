@@ -67,7 +67,7 @@ func TestOutageNeedsTheSameLastingFailureAtAllServers(t *testing.T) {
 }
 
 func TestServerThatRespondedLastIsTriedFirst(t *testing.T) {
-	servers := NewServers([]string{"dead.test:1", "live.test:1"}, func(addr string) (*httpapi.Client, error) { return httpapi.NewClient(addr) }, nil)
+	servers := NewServers(func() []string { return []string{"dead.test:1", "live.test:1"} }, func(addr string) (*httpapi.Client, error) { return httpapi.NewClient(addr) }, nil)
 	for _, want := range []int{2, 1} {
 		attempts := 0
 		err := servers.Do(t.Context(), func(_ context.Context, server *httpapi.Client, _ bool) error {

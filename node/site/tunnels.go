@@ -30,6 +30,7 @@ type TunnelsConfig struct {
 	NodeID  string
 	Network Network
 	Access  *access.Control
+	Roster  *Roster // nil unless the node is a client with a token
 	// OptedOut reports whether the site has "managed: false" now. A reload can change that.
 	OptedOut func() bool
 	// Outgoing holds the node's credentials, and its route to the servers.
@@ -57,12 +58,16 @@ type Tunnels struct {
 func NewTunnels(cfg TunnelsConfig) *Tunnels {
 	t := &Tunnels{cfg: cfg, endpoints: new(tunnel.Endpoints), remedies: cfg.Node.TokenRemedies(), stop: func() {}}
 	settings := cfg.Node.Network
+	var selector tunnel.Selector
+	if cfg.Roster != nil {
+		selector = cfg.Roster
+	}
 	if cfg.Node.Kind() == config.KindClient {
-		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Access: cfg.Outgoing, Always: settings.Tunnel, Outage: cfg.Network.Outage}
+		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Selector: selector, Access: cfg.Outgoing, Always: settings.Tunnel, Outage: cfg.Network.Outage}
 	}
 	if settings.Tunnel {
 		t.site = tunnel.NewSite(tunnel.SiteConfig{
-			NodeID: cfg.NodeID, Servers: settings.Servers, Access: cfg.Outgoing, Interval: settings.Heartbeat, Endpoints: t.endpoints,
+			NodeID: cfg.NodeID, Servers: settings.Servers, Selector: selector, Access: cfg.Outgoing, Interval: settings.Heartbeat, Endpoints: t.endpoints,
 			KeepAlive: cfg.Network.KeepAlive(), Ready: cfg.Access.CertificateErr, Outage: cfg.Network.Outage, Resumed: cfg.Network.Resumed,
 			Logger: cfg.Logger.With("component", "tunnel"),
 		})

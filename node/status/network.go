@@ -19,6 +19,7 @@ import (
 type Network interface {
 	Status(st *httpapi.Status) spool.Condition
 	Fault() spool.Condition
+	CutOff() spool.Condition
 	Registrations() []network.Registration
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
@@ -52,6 +53,9 @@ func (r *Reporter) networkIssue(c spool.Condition) health.Issue {
 // withNetworkFault adds an issue if the network has a fault that needs an operator. This issue
 // replaces any earlier issue from networkIssue. It comes first, because the fault may cause the others.
 func (r *Reporter) withNetworkFault(all []health.Issue) []health.Issue {
+	if c := r.cfg.Network.CutOff(); !c.OK() { // it explains the problems of queues and expectations
+		all = slices.Insert(all, 0, health.Subject{Kind: health.KindFleet, Name: "sites"}.Issue("cut off", c))
+	}
 	fault := r.cfg.Network.Fault()
 	if fault.OK() {
 		return all

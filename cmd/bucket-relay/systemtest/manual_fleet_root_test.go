@@ -4,8 +4,10 @@ package systemtest
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,13 +17,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// The tutorial's hub is a network namespace, and each device is behind a router that masquerades it. The test
+var fleetHubs = []string{"hub", "hub-2", "hub-3"}
+
+// Each hub of the tutorial is a network namespace, and each device is behind a router that masquerades it. The test
 // plays the tills: it uses the directories of a site, but runs no command there that the page does not have.
 func TestManualRunsAFleetOfShops(t *testing.T) {
 	t.Parallel()
 	shops := []string{"shop-1", "shop-2", "shop-3"}
 	w, hosts := startFleetHosts(t, append(shops, "new-device")...)
-	page := strings.NewReplacer("hub.example.com", w.hosts.ip(0), "15m", "3s").Replace(manualPage(t, "fleet.md"))
+	page := strings.NewReplacer("hub.example.com", w.hosts.ip(0), "hub-2.example.com", w.hosts.ip(1), "hub-3.example.com", w.hosts.ip(2),
+		"15m", "3s").Replace(manualPage(t, "fleet.md"))
 	checkSitesOnlyJoin(t, page)
 
 	var tills sync.WaitGroup
@@ -59,9 +64,25 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			hosts["hub"].checkFiles("/srv/sales/shop-2", "sales-2.csv", "sales.csv")
 		},
 	}
+	working := []string{"shop-1", "new-device", "shop-3"}
+	before := map[string]func(){
+		"Make the hub redundant":   func() { hosts["shop-3"].kill() },
+		"The last shop catches up": func() { hosts["shop-3"].run("systemctl start bucket-relay") },
+		"Lose the first hub": func() {
+			w.destroy(0, hosts["hub"].node)
+			hosts["shop-1"].kill() // its file names only the lost hub
+			hosts["shop-1"].run("systemctl start bucket-relay")
+			hosts.checkExchange(t, working...)
+		},
+	}
+	after["Lose the first hub"] = func() { hosts.checkExchange(t, working...) }
 	for section := range strings.SplitSeq(page, "\n## ") {
 		heading, _, _ := strings.Cut(section, "\n")
 		began := time.Now()
+		if prepare := before[heading]; prepare != nil {
+			prepare()
+			delete(before, heading)
+		}
 		hosts.followText(t, "fleet.md", section)
 		if check := after[heading]; check != nil {
 			check()
@@ -69,15 +90,16 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 		}
 		t.Logf("%s: %v", heading, time.Since(began).Round(time.Millisecond))
 	}
+	maps.Copy(after, before)
 	for heading := range after {
 		t.Errorf("the page has no section %q", heading)
 	}
 }
 
-// startFleetHosts returns the hub and the sites, none of which is configured yet.
+// startFleetHosts returns three hubs and the sites, none of which is configured yet.
 func startFleetHosts(t *testing.T, sites ...string) (*natWorld, taskHosts) {
 	t.Helper()
-	w := &natWorld{hosts: newHosts(t, 1+len(sites)), world: newWorld(t)}
+	w := &natWorld{hosts: newHosts(t, len(fleetHubs)+len(sites)), world: newWorld(t)}
 	hosts := taskHosts{}
 	add := func(name string, host int, ip string) {
 		n := w.nodeOn(host, name, "127.0.0.1:10088")
@@ -85,11 +107,38 @@ func startFleetHosts(t *testing.T, sites ...string) (*natWorld, taskHosts) {
 		w.mkdir(name + "/srv")
 		hosts[name] = &taskHost{node: n, root: w.mkdir(name), config: filepath.Join(w.mkdir(name+"/etc"), "relay.yaml")}
 	}
-	add("hub", 0, "0.0.0.0")
+	for i, name := range fleetHubs {
+		add(name, i, "0.0.0.0")
+	}
 	for i, name := range sites {
-		add(name, w.behind(1+i, false), siteAddress)
+		add(name, w.behind(len(fleetHubs)+i, false), siteAddress)
 	}
 	return w, hosts
+}
+
+// destroy ends a member as a power cut does: its peers get no packet that closes their connections.
+func (w *natWorld) destroy(host int, n *node) {
+	w.hosts.in(w.hosts.names[host], "nft", "add table inet off; add chain inet off out { type filter hook output priority 0; policy drop; }")
+	n.kill()
+}
+
+// checkExchange waits until each site has received a new file from hub-3, and has sent one to hub-2 or hub-3.
+func (hosts taskHosts) checkExchange(t *testing.T, sites ...string) {
+	t.Helper()
+	began := time.Now()
+	name := fmt.Sprintf("check-%d.csv", began.UnixNano())
+	hosts["hub-3"].edit("/srv/to-all/"+name, "down")
+	for _, site := range sites {
+		hosts[site].edit("/srv/relay/out/sales/"+name, "up")
+	}
+	for _, site := range sites {
+		hosts[site].awaitDir("/srv/relay/in/prices/" + name)
+	}
+	nodetest.Within(t, waitLimit, "a file from each site", func() (bool, string) {
+		all, _ := filepath.Glob(filepath.Join(hosts["hub"].w.dir, "hub-[23]/srv/sales/*", name)) // the pattern is valid
+		return len(all) == len(sites), fmt.Sprint(all)
+	})
+	t.Logf("all sites have sent and received after %v", time.Since(began).Round(time.Millisecond))
 }
 
 // checkSitesOnlyJoin fails unless each site runs one command, which is join, and has no file edited outside its outboxes.
@@ -97,11 +146,11 @@ func checkSitesOnlyJoin(t *testing.T, page string) {
 	t.Helper()
 	joined := map[string]bool{}
 	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
-		if file := hostFile.FindStringSubmatch(block[2]); file != nil && file[1] != "hub" && !strings.HasPrefix(file[2], "/srv/relay/out/") {
+		if file := hostFile.FindStringSubmatch(block[2]); file != nil && !slices.Contains(fleetHubs, file[1]) && !strings.HasPrefix(file[2], "/srv/relay/out/") {
 			t.Errorf("the page edits %s on %s", file[2], file[1])
 		}
 		for _, c := range hostPrompt.FindAllStringSubmatch(block[2], -1) {
-			if c[1] != "hub" && (joined[c[1]] || !strings.HasPrefix(c[2], "sudo bucket-relay join ") || strings.ContainsAny(c[2], ";&|")) {
+			if !slices.Contains(fleetHubs, c[1]) && (joined[c[1]] || !strings.HasPrefix(c[2], "sudo bucket-relay join ") || strings.ContainsAny(c[2], ";&|")) {
 				t.Errorf("the page runs a command on %s: %s", c[1], c[2])
 			}
 			joined[c[1]] = true

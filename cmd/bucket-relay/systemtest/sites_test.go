@@ -67,7 +67,7 @@ func (w *world) siteToken(key, site string, scopes ...string) (path string) {
 	return path
 }
 
-// The sites use only n1, and the test queries the other members.
+// The van uses only n1, and the test queries the other members.
 func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -77,6 +77,7 @@ func TestSitesAreVisibleUntilTheyAreRemoved(t *testing.T) {
 	van := w.closedClient("raspberrypi", w.siteToken(key, "van", "send:c"), nodes[:1], good, bad)
 	shop := w.closedClient("shop", w.siteToken(key, "shop", "collect:shop"), nodes[:1], w.netInbox("till", "shop"))
 	impostor := w.closedClient("van", w.token(key, "send:c"), nodes[:1])
+	van.net.options = append(van.net.options, "fixed_servers: true")
 	startAll(van, shop, impostor)
 	van.awaitCollectors("c1", "c2")
 	w.writeFile(filepath.Join(good.dir, "route.json"), "{}")

@@ -33,7 +33,7 @@ type natWorld struct {
 }
 
 // newNATWorld configures members on the first hosts. The other hosts can become routers.
-func newNATWorld(t *testing.T, members, routers int) *natWorld {
+func newNATWorld(t testing.TB, members, routers int) *natWorld {
 	t.Helper()
 	w := &natWorld{hosts: newHosts(t, members+routers), world: newWorld(t)}
 	w.keyFile = w.networkKey("key")

@@ -109,12 +109,18 @@ func TestSiteThatStartsOfflineSaysThatNoServerHasResponded(t *testing.T) {
 func BenchmarkIdleSite(b *testing.B) {
 	const interval = 10 * time.Minute // a multiple of both heartbeats
 	for _, c := range []struct {
-		name      string
-		heartbeat time.Duration
-		tunnels   bool
-	}{{"1m-direct", time.Minute, false}, {"1m-tunnels", time.Minute, true}, {"5m-direct", 5 * time.Minute, false}, {"5m-tunnels", 5 * time.Minute, true}} {
+		name             string
+		heartbeat        time.Duration
+		tunnels, learned bool
+	}{
+		{"1m-direct", time.Minute, false, false}, {"1m-tunnels", time.Minute, true, false}, {"1m-learned", time.Minute, true, true},
+		{"5m-direct", 5 * time.Minute, false, false}, {"5m-tunnels", 5 * time.Minute, true, false},
+	} {
 		b.Run(c.name, func(b *testing.B) {
 			w, out, in := startIdleSite(b, c.heartbeat, c.tunnels)
+			if c.learned {
+				w.learnThreeMembers()
+			}
 			// The first heartbeat carries the last report of the start. The interval begins between two exchanges.
 			<-time.After(c.heartbeat + 40*time.Second)
 			w.link.ResetCounts()
@@ -127,6 +133,19 @@ func BenchmarkIdleSite(b *testing.B) {
 			w.deliver(out, in, wan.Readings(0, 1)...) // a site that has lost contact would be cheap too
 		})
 	}
+}
+
+// learnThreeMembers adds a third member, and leaves only the first one in the site's file.
+func (w *wanWorld) learnThreeMembers() {
+	third := w.nodeOn(w.link.Centre, "third", "0.0.0.0:10078")
+	third.net.raft, third.net.gossip, third.net.advertise = 10077, 10076, wan.CentreAddress
+	withKey(w.keyFile, third)
+	joinVia(w.centre, third)
+	third.startReady()
+	w.site.stop()
+	w.site.net.servers = w.site.net.servers[:1]
+	w.site.startReady()
+	w.site.awaitTunnels(2)
 }
 
 // startIdleSite starts a site that has two servers, an outbox and an inbox. It returns the spools

@@ -13,7 +13,8 @@ const tokenWarning = 14 * 24 * time.Hour
 // IsUntroubled reports whether a site needs no attention.
 func IsUntroubled(s httpapi.Site) bool {
 	sharesName := strings.Contains(s.Name, "~")
-	return s.Condition().OK() && len(s.Late) == 0 && !sharesName && !LagsBehind(s) && s.Dead+s.Retained.Failed == 0 && (s.TokenExpires == nil || RenewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
+	return s.Condition().OK() && len(s.Late) == 0 && !sharesName && !LagsBehind(s) && s.Redundancy.DependsOn == "" && s.ClockOffsetS == 0 &&
+		s.Dead+s.Retained.Failed == 0 && (s.TokenExpires == nil || RenewsInTime(s) || time.Until(*s.TokenExpires) > tokenWarning)
 }
 
 // RenewsInTime reports whether a site's token renews itself, and the site is in contact or has time to return.

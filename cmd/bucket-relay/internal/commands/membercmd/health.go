@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,7 +24,8 @@ func NewHealth() *cobra.Command {
 		Long: `Show the health of the network as the leader sees it. For each node, the table
 shows whether it is alive, whether it is a voter, when it last responded to the
 leader, and how many log entries it is behind (LAG). Below the table are the
-number of nodes that can fail before the quorum is lost, and any warnings.
+number of nodes that can fail before the quorum is lost, the sites that depend on
+one member, and any warnings.
 
 Without a quorum, the table of collectors cannot change, but nodes continue to
 deliver files with their last copy of it.
@@ -60,12 +62,24 @@ func printHealth(w io.Writer, h httpapi.Health) {
 		leader = "leader " + console.Printable(h.Leader)
 	}
 	fmt.Fprintf(w, "%s, %s: %s\n", leader, console.Count(h.Voters, "voter", "voters"), toleranceText(h))
+	for _, group := range h.DependentSites {
+		fmt.Fprintf(w, "warning: %s: %s\n", firstNames(group.Sites), console.Printable(group.Note()))
+	}
 	for _, text := range h.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", console.Printable(text))
 	}
 	if !h.Healthy {
 		fmt.Fprintln(w, "not healthy")
 	}
+}
+
+// firstNames lists the first few names, and counts the others.
+func firstNames(names []string) string {
+	const most = 10
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", firstNames(names[:most]), len(names)-most)
+	}
+	return console.Printable(strings.Join(names, ", "))
 }
 
 // toleranceText describes how many nodes can fail before the network loses its quorum.
@@ -76,7 +90,14 @@ func toleranceText(h httpapi.Health) string {
 	case h.FailureTolerance <= 0:
 		return "can lose no more nodes"
 	}
-	return "can lose " + console.Count(h.FailureTolerance, "more node", "more nodes")
+	text, dependent := "can lose "+console.Count(h.FailureTolerance, "more node", "more nodes"), 0
+	for _, group := range h.DependentSites {
+		dependent += len(group.Sites)
+	}
+	if dependent > 0 {
+		return "the quorum " + text + ", but " + console.Count(dependent, "site depends", "sites depend") + " on one member"
+	}
+	return text
 }
 
 // contactText formats the time since a node last responded to the leader. It returns "-" if that is

@@ -211,7 +211,7 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 // chooseSiteServers sets the servers of a site's invitation, unless --server has named them.
 func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Member) {
 	if len(inv.Servers) == 0 {
-		inv.Servers = httpapi.ChooseServers(members, inv.Name, httpapi.SiteServers)
+		inv.Servers = httpapi.ChooseSiteServers(members, inv.Name)
 		inv.Fallbacks = setup.LocalFallbacks(inv.Servers)
 		warnAboutLoopback(c, members)
 	}

@@ -45,6 +45,10 @@ has not caught up. With upgrade or no-base-dir, the site needs that one step.
 A site that has opted-out opens no directories, and at one that is overridden,
 its own configuration wins over an option. Notes below the table say more.
 
+The notes also name the sites that depend on one member, that lack an address of
+a member or cannot reach it, or whose clock is wrong. If the members have several
+addresses, the last line says how many sites have learned them all.
+
 A name with a ~ belongs to a site that asks for the name of another node. A site
 of an older version sends no reports, and is listed under its node id.
 
@@ -58,7 +62,7 @@ them or gives each its own token. They still send and receive files.`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
-	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, ask for the name of another node, or whose token expires within 14 days")
+	problems := cmd.Flags().Bool("problems", false, "list only sites that are not ok, are late, have dead letters or failed files, have not caught up, depend on one member, have a wrong clock, ask for the name of another node, or whose token expires within 14 days")
 	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesAdopt(), newSitesRemove())
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		list, err := fetchSites(ctx, c.Node)
@@ -69,6 +73,9 @@ them or gives each its own token. They still send and receive files.`,
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
 			cli.PrintOr(w, view.SitesTable(list.Sites), empty)
 			printRightsNotes(w, list.Sites)
+			if !*problems {
+				printAddresses(w, list)
+			}
 		})
 	})
 }

@@ -1,0 +1,121 @@
+//go:build linux
+
+package systemtest
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+// reloadWith reloads the node with a further top-level setting, which lasts until the next call or start.
+func (n *node) reloadWith(format string, args ...any) {
+	n.w.t.Helper()
+	path := n.writeConfig()
+	n.w.writeFile(path, mustRead(n.w.t, path)+fmt.Sprintf(format, args...)+"\n")
+	n.mustChange("reload")
+}
+
+// Every site has only n1 in its file, and only the site "current" can use another member.
+func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.T) {
+	binaries := map[string]string{"old-4": thirdRelease.binary(t), "old-5": fourthRelease.binary(t)}
+	t.Parallel()
+	w := newWorld(t)
+	key, members, out, ins := startClosedTrio(w)
+	var cutOffs atomic.Int32
+	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // a truncated message does not count
+		cutOffs.Add(int32(strings.Count(string(body), `"status":"stuck","kind":"fleet"`)))
+	}))
+	t.Cleanup(webhook.Close)
+	proxy, _ := startConnectProxy(t, strings.TrimPrefix(members[0].admin, "http://"))
+	sites := map[string]*node{}
+	for name, options := range map[string][]string{"current": nil, "old-4": nil, "old-5": nil, "fixed": {"fixed_servers: true"}, "proxied": {"proxy: " + proxy}} {
+		site := w.site(name, w.siteToken(key, name, "send:c", "collect:c"), members[:1], w.outbox(name, "c"), w.netInbox(name, "c"))
+		site.bin, site.net.options = binaries[name], append(site.net.options, options...)
+		site.start()
+		sites[name], ins = site, append(ins, site.inboxes[0])
+	}
+	members[0].awaitListed("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
+	mustRelay(t, out, ins, 3)
+	for name := range binaries {
+		sites[name].awaitCollectors("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
+		mustRelay(t, sites[name].outboxes[0], ins, 3)
+	}
+	notes := []string{`old-4, old-5: may depend on n1 alone: too old .* upgrade`, `fixed: depends on n1 alone: opted out`, `proxied: depends on n1 alone: has .* but cannot connect`}
+	members[1].awaitMatch("sites", append(notes, `2 of 5 sites have`)...)
+	members[2].awaitMatch("health", append(notes, `can lose 1 more node, but 4 sites depend on one member`)...)
+
+	for _, n := range members[1:] {
+		n.reloadWith("notify: [ { url: %q } ]", webhook.URL)
+	}
+	members[0].kill()
+	for _, n := range members[1:] {
+		n.awaitMatch("status --check", `CRITICAL.* 4 sites are cut off .*: all used the member n1, which is not running`)
+	}
+	members[1].awaitSite("current", "in contact", func(s httpapi.Site) bool { return !s.Silent && s.Redundancy.Cause == "" })
+	nodetest.Within(t, waitLimit, "one notification", func() (bool, string) { return cutOffs.Load() == 1, fmt.Sprint(cutOffs.Load()) })
+	members[0].start()
+	members[1].awaitMatch("status --check", `\bOK\b`)
+}
+
+func TestHubMovesToAnotherPortWithoutALogin(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	hub := w.member("hub", w.netInbox("centre", "up"), w.outbox("down", "down"))
+	withKey(w.networkKey("key"), hub)
+	hub.startReady()
+	shop := w.site("shop", hub.invitedToken("shop", "--send", "up", "--collect", "down"), []*node{hub}, w.outbox("up", "up"), w.netInbox("till", "down"))
+	shop.startReady()
+	next := fmt.Sprintf("%s:%d", hub.net.ip, freePort(t))
+	hub.reloadWith("site_addresses: [%q, %q]", next, hub.https(""))
+	hub.awaitMatch("sites", "1 of 1 sites have the members' addresses: https://"+next)
+	hub.awaitOutput([]string{"invite", "another", "--send", "up"}, "through https://"+next)
+
+	shop.kill()
+	hub.stop()
+	hub.admin = "http://" + next
+	startAll(hub, shop)
+	mustRelay(t, shop.outboxes[0], hub.inboxes, 3)
+	mustRelay(t, hub.outboxes[0], shop.inboxes, 3)
+}
+
+// The site talks only to n1, so the setting of n3 must pass between the members.
+func TestSiteLearnsThePublicNameOfAnotherMemberAndRejectsAStranger(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	key, members, _, _ := startClosedTrio(w)
+	stranger := w.member("stranger")
+	withKey(w.networkKey("another-key"), stranger)
+	stranger.startReady()
+	for _, n := range members[1:] {
+		n.reloadWith("site_addresses: [%q]", stranger.https(""))
+	}
+	shop := w.site("shop", w.siteToken(key, "shop", "send:c"), members[:1])
+	shop.startReady()
+	members[0].awaitMatch("sites", `(?m)^shop .* ok$`, "shop: depends on n1 alone: has "+stranger.https("")+" but cannot connect")
+
+	for _, n := range members[1:] {
+		n.reloadWith("")
+	}
+	members[0].awaitSite("shop", "redundant", func(s httpapi.Site) bool { return s.Redundancy.Cause == "" })
+	members[2].mustChange("leave")
+	nodetest.Within(t, waitLimit, "the site to forget n3", func() (bool, string) {
+		stored := mustRead(t, filepath.Join(shop.dataDir(), "servers.json"))
+		return strings.Contains(stored, members[1].https("")) && !strings.Contains(stored, members[2].https("")), stored
+	})
+	shop.reloadWith("managed: false")
+	members[0].awaitMatch("sites", "shop: depends on n1 alone: opted out")
+	shop.awaitTunnels(1)
+}

@@ -1,0 +1,25 @@
+package httpapi
+
+import (
+	"fmt"
+	"time"
+)
+
+// ClockText describes a site's wrong clock, as in "its clock is 40 days ahead". It returns "" for a correct clock.
+func (s Site) ClockText() string {
+	const day = 24 * time.Hour
+	offset, direction := time.Duration(s.ClockOffsetS)*time.Second, "ahead"
+	if offset < 0 {
+		offset, direction = -offset, "behind"
+	}
+	unit, name := time.Minute, "minutes"
+	switch {
+	case offset == 0:
+		return ""
+	case offset >= 2*day:
+		unit, name = day, "days"
+	case offset >= 2*time.Hour:
+		unit, name = time.Hour, "hours"
+	}
+	return fmt.Sprintf("its clock is %d %s %s", offset.Round(unit)/unit, name, direction)
+}

@@ -1,0 +1,138 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// HeaderMember has the member's name in its response to a site's HEAD request for the table.
+	HeaderMember = "Relay-Member"
+	// HeaderClock has a site's time in its poll, in seconds since 1970. A site sends it only if its clock seems wrong.
+	HeaderClock = "Relay-Clock"
+
+	// MaxSiteAddresses limits the addresses that a site learns.
+	MaxSiteAddresses = 32
+	maxURLBytes      = len("https://:65535") + 253
+)
+
+// MemberAddresses says where sites can reach one member.
+type MemberAddresses struct {
+	Name string   `json:"name"`
+	URLs []string `json:"urls"` // https URLs
+}
+
+// Equal reports whether both have the same name and URLs.
+func (m MemberAddresses) Equal(other MemberAddresses) bool {
+	return m.Name == other.Name && slices.Equal(m.URLs, other.URLs)
+}
+
+// AddressRecord is the setting site_addresses of one member, as the members share and store it.
+type AddressRecord struct {
+	NodeID string    `json:"node_id"`
+	URLs   []string  `json:"urls,omitempty"` // omitted if the member has removed the setting
+	At     time.Time `json:"at"`             // the later record wins
+}
+
+// SiteReach is a site's report of the addresses that it has stored and tested.
+type SiteReach struct {
+	OptedOut bool     `json:"opted_out,omitempty"` // the site uses only network.servers
+	Members  []string `json:"members,omitempty"`   // names of the members that the site reaches, sorted
+	Working  []string `json:"working,omitempty"`   // URLs, sorted
+	Failing  []string `json:"failing,omitempty"`   // URLs, sorted
+}
+
+func (r *SiteReach) bounded() *SiteReach {
+	if r == nil {
+		return nil
+	}
+	bound := func(all []string, limit int) (out []string) {
+		for _, text := range all[:min(len(all), MaxSiteAddresses+SiteServers)] {
+			out = append(out, boundedText(text, limit))
+		}
+		return out
+	}
+	return &SiteReach{OptedOut: r.OptedOut, Members: bound(r.Members, maxSiteName), Working: bound(r.Working, maxURLBytes), Failing: bound(r.Failing, maxURLBytes)}
+}
+
+// The values of [SiteRedundancy.Cause].
+const (
+	CauseTooOld      = "too-old"
+	CauseOptedOut    = "opted-out"
+	CauseNoToken     = "no-token"
+	CausePending     = "pending"
+	CauseUnreachable = "unreachable"
+)
+
+// SiteRedundancy says why a site cannot use all addresses of the members.
+type SiteRedundancy struct {
+	Cause string `json:"cause"` // too-old, opted-out, no-token, pending or unreachable
+	// DependsOn names the only member that the site is known to reach. It is omitted if the site reaches several, and
+	// in a network of one member.
+	DependsOn   string   `json:"depends_on,omitempty"`
+	Missing     []string `json:"missing,omitempty"`     // URLs of members that the site has not confirmed
+	Unreachable []string `json:"unreachable,omitempty"` // URLs of running members that the site has and cannot reach
+}
+
+// Note describes the cause and its remedy. It returns "" for the zero value.
+func (r SiteRedundancy) Note() string {
+	note, depends := "", "depends on "
+	switch r.Cause {
+	case "":
+		return ""
+	case CauseTooOld: // such a site does not report its servers
+		note, depends = "too old to learn the members' addresses; upgrade bucket-relay there", "may depend on "
+	case CauseOptedOut:
+		note = "opted out of learning addresses; add " + strings.Join(r.Missing, " or ") + " to network.servers there"
+	case CauseNoToken:
+		note = "learns no addresses without a token; add another member to network.servers there"
+	case CausePending:
+		note = "has not learned " + strings.Join(r.Missing, ", ") + " yet; that happens at the next contact"
+	case CauseUnreachable:
+		note = "reaches no other member; start the other members, and check their site_addresses"
+		if len(r.Unreachable) > 0 {
+			note = "has " + strings.Join(r.Unreachable, ", ") + " but cannot connect; open that port to the site, or correct site_addresses on the member"
+		}
+	default:
+		note = r.Cause
+	}
+	if r.DependsOn != "" {
+		return depends + r.DependsOn + " alone: " + note
+	}
+	return note
+}
+
+// DependentSites lists the sites that depend on the same member for the same reason.
+type DependentSites struct {
+	SiteRedundancy
+	Sites []string `json:"sites"` // names, sorted
+}
+
+// ChooseSiteServers is like [ChooseServers] for a site. It prefers a member's first address in site_addresses.
+func ChooseSiteServers(members []Member, name string) []string {
+	members = slices.Clone(members)
+	for i, m := range members {
+		if len(m.SiteAddresses) > 0 {
+			members[i].HTTP = strings.TrimPrefix(m.SiteAddresses[0], "https://")
+		}
+	}
+	return slices.Compact(ChooseServers(members, name, SiteServers))
+}
+
+// MemberName tests whether the node accepts a site of the given network, and returns the node's name. The name is empty
+// if the node has version 0.5.0 or earlier.
+func (c *Client) MemberName(ctx context.Context, site, networkID string) (string, error) {
+	resp, err := c.exchange(ctx, clientRequest{method: http.MethodHead, path: Watch{Site: site, Network: networkID}.path()})
+	if err != nil {
+		return "", err
+	}
+	return resp.Header.Get(HeaderMember), nil
+}
+
+// ShareAddresses sends records of site_addresses to another member. Only members may call it.
+func (c *Client) ShareAddresses(ctx context.Context, records []AddressRecord) error {
+	return c.change(ctx, http.MethodPost, pathShareSites, SiteRecords{Sites: []SiteRecord{}, Addresses: records})
+}

@@ -1,0 +1,249 @@
+package site
+
+import (
+	"log/slog"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// stableTime is how long an address must work for its next failure to start a new backoff.
+const stableTime = time.Minute
+
+// RosterConfig configures a Roster.
+type RosterConfig struct {
+	NodeID   string
+	Servers  []string // network.servers
+	OptedOut bool     // see [Roster.SetOptedOut]
+	Logger   *slog.Logger
+}
+
+// Roster holds the addresses at which a site can reach members, and selects those that the site uses. The addresses of
+// network.servers are always among them. Safe for concurrent use.
+type Roster struct {
+	cfg  RosterConfig
+	wake chan struct{} // capacity 1: Loop has something to test or save
+
+	mu        sync.Mutex
+	optedOut  bool
+	members   []httpapi.MemberAddresses // as last announced
+	saved     []httpapi.MemberAddresses // as on the disk
+	addresses []*address
+	selected  []string
+	changed   chan struct{} // closed and replaced when selected changes
+	movePoll  bool          // selected has changed since the last poll began
+	polled    []string      // the servers whose polls have failed in this round
+}
+
+// result is the outcome of the last connection to an address.
+type result string
+
+const (
+	untested result = ""
+	working  result = "working"
+	failing  result = "failing"
+)
+
+// address is one way to reach a member. Its exported fields are stored.
+type address struct {
+	URL    string `json:"url"`
+	Member string `json:"member,omitempty"` // the name in the response to the last successful test
+	// Learned is set once a member has announced the address. Any other address ends with its entry in network.servers.
+	Learned bool `json:"learned,omitempty"`
+	// Verified is set once a test has succeeded.
+	Verified bool `json:"verified,omitempty"`
+
+	configured bool
+	owners     []string // the members that announce it; several for a load balancer
+	result     result
+	since      time.Time // of result
+	tested     time.Time
+	due        time.Time // of the next test, if one is needed
+	backoff    retry.Backoff
+}
+
+// isWithdrawn reports whether neither the site's file nor a member names the address any longer.
+func (a *address) isWithdrawn() bool { return !a.configured && len(a.owners) == 0 }
+
+// isUnproven reports whether a learned address has never passed a test. Only tests use such an address, so a wrong one
+// affects neither the site's status nor its backoff.
+func (a *address) isUnproven() bool { return !a.configured && !a.Verified }
+
+// reaches returns the names of the members behind the address, as far as they are known.
+func (a *address) reaches() []string {
+	if a.Member == "" || len(a.owners) > 1 {
+		return a.owners
+	}
+	return []string{a.Member}
+}
+
+// NewRoster returns a Roster with the configured servers.
+func NewRoster(cfg RosterConfig) *Roster {
+	r := &Roster{cfg: cfg, optedOut: cfg.OptedOut, wake: make(chan struct{}, 1), changed: make(chan struct{})}
+	for _, server := range cfg.Servers {
+		r.addLocked(server).configured = true
+	}
+	r.updateLocked()
+	return r
+}
+
+// Learn takes the addresses that an authenticated member of the site's network announces. An empty list changes
+// nothing, because an older member or one that has just started sends none.
+func (r *Roster) Learn(members []httpapi.MemberAddresses) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(members) == 0 || slices.EqualFunc(members, r.members, httpapi.MemberAddresses.Equal) {
+		return
+	}
+	r.members = members
+	r.applyMembersLocked()
+	if !r.optedOut {
+		r.cfg.Logger.Info("learned the addresses of the members", "members", members)
+	}
+}
+
+// SetOptedOut sets whether the site uses only network.servers.
+func (r *Roster) SetOptedOut(optedOut bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.optedOut = optedOut
+	r.applyMembersLocked()
+}
+
+// applyMembersLocked adds the announced addresses, and ends the backoff of all tests.
+func (r *Roster) applyMembersLocked() {
+	for _, a := range r.addresses {
+		a.owners = nil
+	}
+	r.resetTestsLocked()
+	count := 0
+	for _, m := range r.members {
+		for _, announced := range m.URLs {
+			server, ok := httpapi.ServerURL(announced)
+			if count++; ok && count <= httpapi.MaxSiteAddresses {
+				a := r.addLocked(server)
+				a.Learned, a.owners = true, append(a.owners, m.Name)
+			}
+		}
+	}
+	r.addresses = slices.DeleteFunc(r.addresses, func(a *address) bool { return !a.configured && r.optedOut })
+	if slices.ContainsFunc(r.addresses, (*address).isWithdrawn) {
+		for _, a := range r.addresses { // an old result is no reason to give up an address that works now
+			if a.result == working && !slices.Contains(r.selected, a.URL) {
+				a.result = untested
+			}
+		}
+	}
+	r.updateLocked()
+}
+
+func (r *Roster) resetTestsLocked() {
+	for _, a := range r.addresses {
+		a.due = time.Time{}
+		a.backoff.Reset()
+	}
+}
+
+// Record records the result of a new connection to a server.
+func (r *Roster) Record(server string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a := r.findLocked(server); a != nil && r.setResultLocked(a, err) {
+		r.updateLocked()
+	}
+}
+
+// setResultLocked reports whether the result has changed.
+func (r *Roster) setResultLocked(a *address, err error) bool {
+	switch {
+	case err == nil && a.result != working:
+		a.result = working
+	case err != nil && a.result != failing:
+		if a.result == working && time.Since(a.since) >= stableTime {
+			r.resetTestsLocked() // the member may have moved to an address that has failed so far
+		}
+		a.result, a.due = failing, time.Now().Add(a.backoff.Next(retry.Unsupported))
+		if !a.configured {
+			r.cfg.Logger.Info("cannot reach a member at a learned address", "server", a.URL, "err", dial.Cause(err))
+		}
+	default:
+		return false
+	}
+	a.since = time.Now()
+	return true
+}
+
+// updateLocked forgets the withdrawn addresses and selects the servers. A withdrawn address that has worked stays until
+// another address works, so that a mistake in site_addresses cannot cut the site off.
+func (r *Roster) updateLocked() {
+	replaced := slices.ContainsFunc(r.addresses, func(a *address) bool { return a.result == working && !a.isWithdrawn() })
+	r.addresses = slices.DeleteFunc(r.addresses, func(a *address) bool {
+		return a.isWithdrawn() && (replaced || !a.Verified)
+	})
+	if next := r.selectLocked(); !slices.Equal(next, r.selected) {
+		r.selected, r.movePoll = next, true
+		close(r.changed)
+		r.changed = make(chan struct{})
+	}
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Reach returns the site's report of its addresses. It omits the learned addresses that are not on the disk yet.
+func (r *Roster) Reach() *httpapi.SiteReach {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out := &httpapi.SiteReach{OptedOut: r.optedOut}
+	for _, a := range r.addresses {
+		isSaved := slices.ContainsFunc(r.saved, func(m httpapi.MemberAddresses) bool { return slices.Contains(m.URLs, a.URL) })
+		switch server := strings.TrimRight(a.URL, "/"); {
+		case !isSaved && !a.configured && !a.isWithdrawn():
+		case a.result == working:
+			out.Working, out.Members = append(out.Working, server), append(out.Members, a.reaches()...)
+		case a.result == failing || r.isOwnLoopback(a):
+			out.Failing = append(out.Failing, server)
+		}
+	}
+	slices.Sort(out.Working)
+	slices.Sort(out.Failing)
+	slices.Sort(out.Members)
+	out.Members = slices.Compact(out.Members)
+	return out
+}
+
+// isOwnLoopback reports whether a member on another host has announced a loopback address, which the site never dials.
+func (r *Roster) isOwnLoopback(a *address) bool {
+	return isLoopback(a.URL) && !slices.ContainsFunc(r.cfg.Servers, isLoopback)
+}
+
+func (r *Roster) findLocked(server string) *address {
+	for _, a := range r.addresses {
+		if strings.TrimRight(a.URL, "/") == strings.TrimRight(server, "/") {
+			return a
+		}
+	}
+	return nil
+}
+
+func (r *Roster) addLocked(server string) *address {
+	a := r.findLocked(server)
+	if a == nil {
+		a = &address{URL: server}
+		r.addresses = append(r.addresses, a)
+	}
+	return a
+}
+
+func isLoopback(server string) bool {
+	u, err := url.Parse(server)
+	return err == nil && config.IsLoopback(u.Hostname())
+}

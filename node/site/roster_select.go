@@ -1,0 +1,103 @@
+package site
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+)
+
+// Selected returns the servers for the site's tunnels and requests, and a channel that is closed when they change.
+// The list is never empty, and the caller must not modify it.
+func (r *Roster) Selected() ([]string, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.selected, r.changed
+}
+
+// NextPoll returns the server for the next poll, and the number of servers that failing polls visit in turn. last is
+// the server of the previous poll, and failed says whether that poll has failed.
+func (r *Roster) NextPoll(last string, failed bool) (server string, servers int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ranked, move := slices.DeleteFunc(r.rankedLocked(), (*address).isUnproven), r.movePoll
+	if r.movePoll = false; !failed {
+		r.polled = nil
+		if r.findLocked(last) == nil || move && ranked[0].result == working {
+			last = ranked[0].URL
+		}
+		return last, len(ranked)
+	}
+	r.polled = append(r.polled, last)
+	for _, a := range ranked {
+		if !slices.Contains(r.polled, a.URL) {
+			return a.URL, len(ranked)
+		}
+	}
+	r.polled = nil
+	return ranked[0].URL, len(ranked)
+}
+
+// selectLocked returns two servers, or as many as network.servers has. It takes a learned address only if that leads to
+// a further member.
+func (r *Roster) selectLocked() (servers []string) {
+	ranked := r.rankedLocked()
+	if !slices.ContainsFunc(ranked, func(a *address) bool { return !a.configured && a.Verified }) {
+		return r.cfg.Servers
+	}
+	reached, connected := map[string]bool{}, ranked[0].result == working
+	for _, a := range ranked {
+		switch {
+		case len(servers) == max(httpapi.SiteServers, len(r.cfg.Servers)):
+			return servers
+		case reached[a.target()] && !r.isPreferred(a):
+		case a.result == working, a.configured && (!connected || a.result == untested), a.Verified && (!connected || r.isMemberLocked(a)):
+			servers, reached[a.target()] = append(servers, a.URL), true
+		}
+	}
+	return servers
+}
+
+// rankedLocked returns the addresses that the site may dial, the best first. Each site ranks the members by a hash of its
+// id and their names. A fleet thus spreads evenly, and a new member takes only its share.
+func (r *Roster) rankedLocked() []*address {
+	ranked := slices.DeleteFunc(slices.Clone(r.addresses), r.isOwnLoopback)
+	weight := func(a *address) []byte {
+		sum := sha256.Sum256([]byte(r.cfg.NodeID + " " + a.target()))
+		return sum[:]
+	}
+	slices.SortStableFunc(ranked, func(a, b *address) int {
+		return cmp.Or(trueFirst(r.isUsable(a), r.isUsable(b)), trueFirst(r.isPreferred(a), r.isPreferred(b)), bytes.Compare(weight(a), weight(b)))
+	})
+	return ranked
+}
+
+// isUsable reports whether an address works, or is preferred and has not failed.
+func (r *Roster) isUsable(a *address) bool {
+	return a.result == working || a.result == untested && r.isPreferred(a)
+}
+
+// isPreferred reports whether an address is one of several in network.servers. An operator or an invitation has then
+// chosen among the members, whereas a single server usually dates from a network of one member.
+func (r *Roster) isPreferred(a *address) bool { return a.configured && len(r.cfg.Servers) > 1 }
+
+// isMemberLocked reports whether an address has led to a node that is still a member.
+func (r *Roster) isMemberLocked(a *address) bool {
+	return slices.ContainsFunc(r.members, func(m httpapi.MemberAddresses) bool { return slices.Contains(a.reaches(), m.Name) })
+}
+
+// target is equal for the addresses that are known to lead to the same member.
+func (a *address) target() string { return cmp.Or(strings.Join(a.reaches(), " "), a.URL) }
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
