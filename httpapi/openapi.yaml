@@ -1460,15 +1460,6 @@ components:
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
         recorded: { type: string, format: date-time, description: 'When the responding member first saw this device with its name and token.' }
         state: { type: string, description: 'Current, unapproved, approved, upgrade, unsaved, unnamed, unrecorded or locked-out. The response to POST /v1/keys/carry can also have recent and ambiguous.' }
-    DependentToken:
-      description: 'A token that needs a certain network key.'
-      type: object
-      required: [id, scopes]
-      properties:
-        id: { type: string }
-        scopes: { type: array, items: { type: string } }
-        site: { type: string, description: 'the name in an invitation that no listed device uses' }
-        key: { type: string, description: 'id of the network key; omitted if it is unknown' }
     DependentSites:
       description: 'Lists the sites that depend on the same member for the same reason.'
       type: object
@@ -1479,6 +1470,15 @@ components:
         missing: { type: array, items: { type: string }, description: 'URLs of members that the site has not confirmed' }
         unreachable: { type: array, items: { type: string }, description: 'URLs of running members that the site has and cannot reach' }
         sites: { type: array, items: { type: string }, description: 'names, sorted' }
+    DependentToken:
+      description: 'A token that needs a certain network key.'
+      type: object
+      required: [id, scopes]
+      properties:
+        id: { type: string }
+        scopes: { type: array, items: { type: string } }
+        site: { type: string, description: 'the name in an invitation that no listed device uses' }
+        key: { type: string, description: 'id of the network key; omitted if it is unknown' }
     Disk:
       description: 'The space on a file system, as of a few seconds ago.'
       type: object

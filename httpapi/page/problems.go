@@ -48,7 +48,7 @@ type PauseRow struct {
 // findProblems returns everything that is not ok, worst first. A node and its spools repeat the
 // worst condition of their parts, so each condition is listed only for the innermost part.
 func (s *survey) findProblems() []Problem {
-	all := slices.Concat(s.nodeProblems(), s.webhookProblems(), s.expectProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
+	all := slices.Concat(s.cutOffProblems(), s.nodeProblems(), s.webhookProblems(), s.expectProblems(), s.clusterProblems(), s.spoolProblems(), s.deadProblems(), s.siteProblems(), s.pauseProblems())
 	slices.SortStableFunc(all, func(a, b Problem) int { return worseFirst(a.Status, b.Status) })
 	return all
 }
@@ -92,7 +92,7 @@ func (s *survey) nodeProblems() (all []Problem) {
 		case n.Status == statusDown:
 			p.Title, p.similar = "Node "+n.Name+" is down", "nodes are down"
 			p.Remedy = "start the node, or check the network path to it; the files in its outboxes wait there"
-		case isTroubled(n.Status) && !s.node(n.ID).repeatsSpool():
+		case isTroubled(n.Status) && !s.node(n.ID).repeatsSpool() && s.node(n.ID).Status.Code != spool.CodeCutOff:
 			p.Title, p.similar = fmt.Sprintf("Node %s is %s", n.Name, n.Status), "nodes are "+string(n.Status)
 		default:
 			continue

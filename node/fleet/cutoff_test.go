@@ -26,7 +26,7 @@ func newShopFleet() *shopFleet {
 
 func shopContact(i int) httpapi.SiteContact {
 	name := fmt.Sprint("shop-", i)
-	return httpapi.SiteContact{NodeID: name, Every: 5 * time.Minute, Caller: httpapi.Caller{Token: name, Site: name}}
+	return httpapi.SiteContact{NodeID: name, Every: 5 * time.Minute, Caller: httpapi.Caller{Token: name, Site: name, Key: "old"}}
 }
 
 // run lets the first shops poll for a while, and returns the reason of the problem afterwards.
@@ -34,7 +34,6 @@ func (f *shopFleet) run(shops int, d time.Duration) string {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Minute) {
 		for i := range shops {
 			f.RecordContact(shopContact(i))
-			f.entries[shopContact(i).NodeID].TokenKey = "old"
 		}
 	}
 	return findCutOff(f.listed(time.Now()), f.around, time.Now()).condition().Reason

@@ -26,7 +26,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	shops := []string{"shop-1", "shop-2", "shop-3"}
 	w, hosts := startFleetHosts(t, append(shops, "new-device")...)
 	page := strings.NewReplacer("hub.example.com", w.hosts.ip(0), "hub-2.example.com", w.hosts.ip(1), "hub-3.example.com", w.hosts.ip(2),
-		"15m", "3s").Replace(manualPage(t, "fleet.md"))
+		" --member ", " --member --config /etc/bucket-relay/relay.yaml ", "15m", "3s").Replace(manualPage(t, "fleet.md"))
 	checkSitesOnlyJoin(t, page)
 
 	var tills sync.WaitGroup

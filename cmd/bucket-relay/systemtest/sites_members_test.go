@@ -30,7 +30,7 @@ func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.
 	binaries := map[string]string{"old-4": thirdRelease.binary(t), "old-5": fourthRelease.binary(t)}
 	t.Parallel()
 	w := newWorld(t)
-	key, members, out, ins := startClosedTrio(w)
+	_, members, out, ins := startClosedTrio(w)
 	var cutOffs atomic.Int32
 	webhook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body) // a truncated message does not count
@@ -40,7 +40,7 @@ func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.
 	proxy, _ := startConnectProxy(t, strings.TrimPrefix(members[0].admin, "http://"))
 	sites := map[string]*node{}
 	for name, options := range map[string][]string{"current": nil, "old-4": nil, "old-5": nil, "fixed": {"fixed_servers: true"}, "proxied": {"proxy: " + proxy}} {
-		site := w.site(name, w.siteToken(key, name, "send:c", "collect:c"), members[:1], w.outbox(name, "c"), w.netInbox(name, "c"))
+		site := w.site(name, members[0].invitedToken(name, "--send", "c", "--collect", "c"), members[:1], w.outbox(name, "c"), w.netInbox(name, "c"))
 		site.bin, site.net.options = binaries[name], append(site.net.options, options...)
 		site.start()
 		sites[name], ins = site, append(ins, site.inboxes[0])
@@ -64,6 +64,11 @@ func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.
 	}
 	members[1].awaitSite("current", "in contact", func(s httpapi.Site) bool { return !s.Silent && s.Redundancy.Cause == "" })
 	nodetest.Within(t, waitLimit, "one notification", func() (bool, string) { return cutOffs.Load() == 1, fmt.Sprint(cutOffs.Load()) })
+	_, token := members[1].newToken("--admin")
+	_, page := members[1].requestWithToken(members[1].httpsClient(), token, http.MethodGet, members[1].https("/page/network.json"), "")
+	if strings.Count(page, "Sites cannot reach the centre") != 1 || strings.Contains(page, "Node n2 is stuck") {
+		t.Errorf("want one problem on the page: %s", page)
+	}
 	members[0].start()
 	members[1].awaitMatch("status --check", `\bOK\b`)
 }

@@ -246,14 +246,14 @@ func noteUsedName(ctx context.Context, c *cli.Call, name string) {
 	}
 }
 
-// noteServersOfSites points out that a second member does not by itself protect the existing sites. It prints
+// noteServersOfSites says how to check that a second member protects the existing sites. It prints
 // nothing if the node cannot list them.
 func noteServersOfSites(ctx context.Context, c *cli.Call, name string, members []httpapi.Member) {
 	if len(members) > 1 {
 		return
 	}
 	if sites, _ := c.Node.Sites(ctx); len(sites.Sites) > 0 {
-		fmt.Fprintf(c.Stderr, "note: sites do not learn of new members; to keep a site working while %s is down, list %s in network.servers at that site\n", members[0].Name, name)
+		fmt.Fprintf(c.Stderr, "note: the sites will learn of %s; after it has joined, %s names those that still depend on %s\n", name, c.Suggest("health"), members[0].Name)
 	}
 }
 
