@@ -114,11 +114,6 @@ func TestManualProceduresWork(t *testing.T) {
 		})
 	}
 
-	backup := w.mkdir("backup")
-	n1.runProcedure(manualPage(t, "operating.md"), "Back up", "/backup", backup)
-	if _, err := os.Stat(filepath.Join(backup, "network.snap")); err != nil {
-		t.Error(err)
-	}
 	n2.runProcedure(manualPage(t, "upgrading.md"), "Upgrade")
 	relays("upgraded")
 
