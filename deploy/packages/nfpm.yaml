@@ -23,7 +23,10 @@ contents:
   - { dst: /etc/bucket-relay, type: dir }
   - { dst: /etc/bucket-relay/each, type: dir, file_info: { mode: 0700 } }
   - { dst: /etc/bucket-relay/fetch, type: dir, file_info: { mode: 0700 } }
-  - { src: relay.yaml, dst: /etc/bucket-relay/relay.yaml, type: config|noreplace }
+  # init, join and add rewrite the configuration. dpkg would ask about such a conffile whenever the sample changes,
+  # so postinstall.sh copies the sample instead. rpm never asks, and would rename a file that the package gives up.
+  - { src: relay.yaml, dst: /usr/share/bucket-relay/relay.yaml, packager: deb }
+  - { src: relay.yaml, dst: /etc/bucket-relay/relay.yaml, type: config|noreplace, packager: rpm }
   - { src: bucket-relay.1, dst: /usr/share/man/man1/bucket-relay.1 }
   - { src: completion.bash, dst: /usr/share/bash-completion/completions/bucket-relay }
   - { src: completion.fish, dst: /usr/share/fish/vendor_completions.d/bucket-relay.fish }

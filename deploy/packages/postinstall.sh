@@ -7,6 +7,10 @@ elif ! getent passwd bucket-relay >/dev/null; then
   useradd --system --user-group --home-dir /var/lib/bucket-relay --shell /usr/sbin/nologin bucket-relay
 fi
 [ -e /var/lib/bucket-relay ] || install -d -o bucket-relay -g bucket-relay -m 0750 /var/lib/bucket-relay
+config=/etc/bucket-relay/relay.yaml
+if [ "$1" = configure ] && [ -z "$2" ] && [ ! -e $config ] && [ ! -L $config ]; then # the first installation of a deb
+  install -m 0644 /usr/share/bucket-relay/relay.yaml $config
+fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
   # A new installation is not configured yet, so only a running service is restarted.

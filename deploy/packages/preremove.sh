@@ -2,6 +2,10 @@
 # Runs before a removal. An upgrade passes `upgrade` (deb) or 1 (rpm), and the services keep running.
 # A failure must not block the removal.
 set -e
+config=/etc/bucket-relay/relay.yaml
+if [ "$1" = 0 ] && [ -e $config ]; then # rpm renames the file to .rpmsave, and postremove.sh restores it
+  cp -a $config $config.kept || rm -f $config.kept || true
+fi
 [ -d /run/systemd/system ] || exit 0
 case $1 in
   remove | 0)

@@ -1,5 +1,6 @@
-# Configuration of this machine's node. Uncomment the settings that you need. Then create
-# the directories, check the file and start the service:
+# Configuration of this machine's node. 'bucket-relay init' and 'bucket-relay join' write it for
+# you. To write it yourself, uncomment the settings that you need. Then create the directories,
+# check the file and start the service:
 #
 #   install -d -o bucket-relay -g bucket-relay /srv/relay/out /srv/relay/in
 #   bucket-relay check --config /etc/bucket-relay/relay.yaml
