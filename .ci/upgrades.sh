@@ -36,7 +36,8 @@ in_copy() { # in_copy DIR FUNCTION ARGUMENT…
   PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$1/root" "$PWD/.ci/packages" "${@:2}"
 }
 
-install_deb() { dpkg --no-triggers -i "$1" </dev/null; } # a question fails, as in an unattended upgrade
+# A question must fail, as in an unattended upgrade, even if dpkg.cfg has a default answer.
+install_deb() { dpkg --no-triggers --refuse-confold,confnew,confdef -i "$1" </dev/null; }
 remove_deb() { dpkg --no-triggers -r bucket-relay; }
 install_rpm() { rpm --upgrade --nodeps "$1"; }
 remove_rpm() { rpm --erase bucket-relay; }
