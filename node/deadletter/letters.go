@@ -88,10 +88,14 @@ func (l *Letters) remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.Dea
 // first does not.
 func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
 	var done httpapi.DeadChanged
+	stores := l.stores(f.Spool, selectorOf(f))
+	if f.Spool != "" && len(stores) == 0 {
+		return done, fmt.Errorf("%w: the node has no open outbox or inbox named %.100q; `bucket-relay dead ls` shows the names", httpapi.ErrInvalid, f.Spool)
+	}
 	picks, flush := recording(l.cfg.History, kind, f.Matcher())
 	defer flush()
 	picked := map[string]bool{} // true if the dead letter still exists
-	for _, store := range l.stores(f.Spool, selectorOf(f)) {
+	for _, store := range stores {
 		var selected []string
 		err := apply(store, func(file httpapi.DeadFile) bool {
 			if !picks(file) {
