@@ -117,12 +117,12 @@ func openStore(path string, open func(string) (disk.Dir, error)) (s *store, err 
 	}()
 	root, err := open(path)
 	if err != nil {
-		return s, err
+		return s, withPermissionRemedy(err)
 	}
 	s.root = disk.NewTree(root)
 	relay, err := openRelay(s.root)
 	if err != nil {
-		return s, err
+		return s, withPermissionRemedy(err)
 	}
 	s.each, err = relay.Sub(journalDir, true)
 	if err == nil {

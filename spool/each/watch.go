@@ -3,6 +3,8 @@ package each
 import (
 	"errors"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -38,9 +40,21 @@ type Watch struct {
 	outputs   int
 }
 
+// open returns fs.ErrNotExist if no journal is visible. An inaccessible inbox reports its own failure, which is
+// no evidence that a command ever ran.
+func (w *Watch) open() (asideDirs, error) {
+	d, err := DeadLetters{Inbox: w.Inbox}.open()
+	if errors.Is(err, fs.ErrPermission) {
+		if _, statErr := os.Lstat(filepath.Join(w.Inbox, relayDir, journalDir)); statErr != nil {
+			return d, fs.ErrNotExist
+		}
+	}
+	return d, err
+}
+
 // Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
 func (w *Watch) Count() (c Counts, err error) {
-	d, err := DeadLetters{Inbox: w.Inbox}.open()
+	d, err := w.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
@@ -94,7 +108,7 @@ func (w *Watch) Count() (c Counts, err error) {
 
 // Activity describes the attempts of the running process. Their names are the paths of their files.
 func (w *Watch) Activity() (a sidecar.Activity, err error) {
-	d, err := DeadLetters{Inbox: w.Inbox}.open()
+	d, err := w.open()
 	if errors.Is(err, fs.ErrNotExist) {
 		return a, nil
 	}
