@@ -3,6 +3,7 @@
 package offline
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -10,7 +11,23 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/safepath"
 )
+
+// The snapshot store truncates the file permTest whenever it is opened.
+func TestRecoverByRootRejectsAUsersLink(t *testing.T) {
+	dir, private := mustStoppedMember(t, "127.0.0.1:1"), filepath.Join(t.TempDir(), "private")
+	nodetest.MustWrite(t, private, "kept")
+	link := filepath.Join(dir, "raft", "snapshots", "permTest")
+	if err := errors.Join(os.Symlink(private, link), os.Lchown(link, 12345, -1)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Recover(t.Context(), RecoverConfig{DataDir: dir})
+	_, isRejected := errors.AsType[*safepath.LinkError](err)
+	if text, _ := os.ReadFile(private); !isRejected || string(text) != "kept" {
+		t.Errorf("got %v, and the target contains %q", err, text)
+	}
+}
 
 // The service that owns the directory must be able to read and replace the files that Recover writes.
 func TestRecoverByRootLeavesTheFilesToTheOwner(t *testing.T) {
