@@ -48,7 +48,7 @@ func supportsTests(file string) bool {
 
 // mustUseDisk reports whether a file has to write through spool/disk.
 func mustUseDisk(file string) bool {
-	isDisk := matches("spool/disk/*.go", file)
+	isDisk := matches("spool/disk/*.go", file) || matches("spool/safepath/*.go", file)
 	dataDir := file == "node/datadir/files.go"          // writes node.json and other files outside the spools
 	demo := strings.HasPrefix(file, "cmd/bucket-demo/") // the demo services use files like any other program
 	// The benchmark's reference copy and its producer must be independent of the relay's code.
