@@ -28,8 +28,8 @@ const (
 	Unknown
 	// Permanent means that the file was not published, and that retrying it unchanged will fail.
 	Permanent
-	// Settled means that the item's id is covered by the collector's watermark. The collector had
-	// the item once but no longer has its receipt. The sender must keep the file.
+	// Settled means that the item's id is covered by the collector's watermark. The collector cannot
+	// tell whether it has had the item. The sender must keep the file.
 	Settled
 )
 

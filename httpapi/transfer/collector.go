@@ -79,6 +79,9 @@ type CollectorConfig struct {
 	KeyScope func(r *http.Request) string
 	// Identify returns the credentials of an authorized request. Nil means that no sender can authenticate.
 	Identify func(r *http.Request) spool.Sender
+	// OutboxID returns the id under which the inbox records a sender's files; see inbox.Inbox.OutboxID. Nil lets
+	// every sender use every outbox id.
+	OutboxID func(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error)
 	// NameSender returns [spool.Arrival.From] for a file. statedName and statedID are the name and the node id
 	// that the sender states. Each is empty or satisfies [fsm.CheckIdent]. Nil leaves senders without names.
 	NameSender func(from spool.Sender, statedName, statedID string) string
@@ -214,14 +217,6 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	return nil, httpapi.ErrMethod
 }
 
-// keyScope returns the scope of the idempotency keys in a request.
-func (c *Collector) keyScope(r *http.Request) string {
-	if c.cfg.KeyScope == nil {
-		return ""
-	}
-	return c.cfg.KeyScope(r)
-}
-
 // requestSender is the sender of all files in a request.
 type requestSender struct {
 	credentials spool.Sender
@@ -229,10 +224,8 @@ type requestSender struct {
 }
 
 // senderOf returns the sender of an authorized request.
-func (c *Collector) senderOf(r *http.Request) (s requestSender, err error) {
-	if c.cfg.Identify != nil {
-		s.credentials = c.cfg.Identify(r)
-	}
+func senderOf(r *http.Request, credentials spool.Sender) (requestSender, error) {
+	s := requestSender{credentials: credentials}
 	p := headerParser{h: r.Header}
 	p.read(headerSender, func(name string) error { s.statedName = name; return fsm.CheckIdent(name) })
 	return s, p.err
@@ -287,30 +280,36 @@ func (c *Collector) checkName(name string) error {
 }
 
 // check rejects an offer for another cluster or with too many hops, and passes the sender's
-// watermarks to the inbox.
-func (c *Collector) check(o link.Offer) error {
+// watermarks to the inbox. It returns the offer's idempotency key as the inbox knows it.
+func (c *Collector) check(o link.Offer, keys keySpace) (scopedKey string, err error) {
 	if o.Cluster != "" && c.cfg.Cluster != "" && o.Cluster != c.cfg.Cluster {
-		return fmt.Errorf("%w: this collector serves cluster %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
+		return "", fmt.Errorf("%w: this collector serves cluster %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
 	}
 	if hops := strings.Count(o.Hops, ",") + 1; hops > maxHops {
-		return fmt.Errorf("%w: the file has passed %d nodes, and the limit is %d", httpapi.ErrTooManyHops, hops, maxHops)
+		return "", fmt.Errorf("%w: the file has passed %d nodes, and the limit is %d", httpapi.ErrTooManyHops, hops, maxHops)
+	}
+	if scopedKey, err = keys.scoped(o.Key, true); err != nil {
+		return "", err
 	}
 	if len(o.Settled) > 0 {
-		if id, err := spool.ParseID(o.Key); err == nil { // only item ids have watermarks
+		if id, err := spool.ParseID(spool.BareKey(scopedKey)); err == nil { // only item ids have watermarks
 			c.cfg.Inbox().Settle(id.Spool, o.Settled)
 		}
 	}
-	return nil
+	return scopedKey, nil
 }
 
 // receipt completes the inbox's result for a file. A file that was already delivered or settled
 // counts as a success.
-func (c *Collector) receipt(r spool.Receipt, err error, name string) (spool.Receipt, error) {
+func (c *Collector) receipt(r spool.Receipt, err error, d *delivery) (spool.Receipt, error) {
 	if delivered, ok := errors.AsType[*spool.DeliveredError](err); ok {
 		r, r.Duplicate, err = delivered.Receipt, true, nil
 	}
 	if settled, ok := errors.AsType[*spool.SettledError](err); ok {
-		r, err = spool.Receipt{ID: settled.ID, Name: name, Duplicate: true, Settled: true}, nil
+		r, err = spool.Receipt{ID: settled.ID, Name: d.Name, Duplicate: true, Settled: true}, nil
+	}
+	if spool.BareKey(d.scopedKey) != d.Key { // the inbox knows the file by an alias
+		r.ID = d.Key
 	}
 	r.Collector, r.Durability = c.cfg.ID, DurabilityGroup
 	return r, err

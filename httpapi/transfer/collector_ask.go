@@ -19,7 +19,8 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.check(link.Offer{Cluster: o.Cluster}); err != nil {
+	space := c.keySpaceOf(r)
+	if _, err := c.check(link.Offer{Cluster: o.Cluster}, space); err != nil {
 		return nil, err
 	}
 	query, err := readQuery(body)
@@ -30,9 +31,10 @@ func (c *Collector) ask(r *http.Request, body io.Reader) (responseFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	scope := c.keyScope(r)
 	for i, key := range keys {
-		keys[i] = spool.ScopedKey(scope, key)
+		if keys[i], err = space.scoped(key, false); err != nil {
+			return nil, unavailable(err)
+		}
 	}
 	states, err := statesIn(c.cfg.Inbox(), keys)
 	if err != nil {
@@ -87,15 +89,19 @@ func unavailable(err error) error {
 // inboxFor returns the function that provides the inbox for the files of a request. If the request has
 // Relay-After, the inbox must know that file. The function then always returns that inbox, because an
 // inbox that replaces it during the request has not been checked.
-func (c *Collector) inboxFor(r *http.Request) (func() Inbox, error) {
+func (c *Collector) inboxFor(r *http.Request, keys keySpace) (func() Inbox, error) {
 	var after string
 	p := headerParser{h: r.Header}
 	p.read(headerAfter, func(s string) (err error) { after, err = parseKey(s); return })
 	if p.err != nil || after == "" {
 		return c.cfg.Inbox, p.err
 	}
+	after, err := keys.scoped(after, false)
+	if err != nil {
+		return nil, unavailable(err)
+	}
 	in := c.cfg.Inbox()
-	switch known, err := in.Knows(spool.ScopedKey(c.keyScope(r), after)); {
+	switch known, err := in.Knows(after); {
 	case err != nil:
 		return nil, unavailable(err)
 	case !known:

@@ -38,18 +38,19 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if r.ContentLength > maxBatchBytes {
 		return nil, fmt.Errorf("%w: the batch exceeds %d bytes", httpapi.ErrTooLarge, maxBatchBytes)
 	}
-	if err := c.check(o.Offer); err != nil {
+	keys := c.keySpaceOf(r)
+	if _, err := c.check(o.Offer, keys); err != nil {
 		return nil, err
 	}
-	sender, err := c.senderOf(r)
+	sender, err := senderOf(r, keys.sender)
 	if err != nil {
 		return nil, err
 	}
-	inbox, err := c.inboxFor(r)
+	inbox, err := c.inboxFor(r, keys)
 	if err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, inbox: inbox, peer: r.RemoteAddr, scope: c.keyScope(r), sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
+	b := &batchRun{Collector: c, inbox: inbox, peer: r.RemoteAddr, keys: keys, sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()
@@ -103,7 +104,7 @@ type batchRun struct {
 	inOrder        bool // the first failure ends the batch
 	failed         bool // a part has been rejected
 	peer           string
-	scope          string // of the idempotency keys
+	keys           keySpace
 	sender         requestSender
 	results        []spool.Result // one for each part so far
 	waiting        []*delivery    // complete, but not yet published
@@ -121,13 +122,13 @@ func (b *batchRun) readParts(parts partReader) {
 			err = fmt.Errorf("%w: the batch has more than %d parts", httpapi.ErrTooLarge, maxBatchParts)
 		}
 		b.results = append(b.results, spool.Result{})
-		part := &delivery{number: len(b.results) - 1, started: time.Now(), scope: b.scope}
+		part := &delivery{number: len(b.results) - 1, started: time.Now()}
 		if err != nil {
 			b.setResult(part, spool.Receipt{}, err)
 			return
 		}
 		if part.Offer, err = o, rejected; err == nil {
-			err = b.admit(o)
+			err = b.admit(part)
 		}
 		if err == nil {
 			err = b.stage(part, parts)
@@ -148,7 +149,7 @@ func (b *batchRun) readParts(parts partReader) {
 
 // stage writes a part to the inbox and adds it to b.waiting.
 func (b *batchRun) stage(part *delivery, body io.Reader) (err error) {
-	b.upload.acquire(part.scopedKey())
+	b.upload.acquire(part.scopedKey)
 	part.hasSlot = b.acquireSlot()
 	whole := false
 	defer func() {
@@ -206,12 +207,13 @@ func (b *batchRun) acquireSlot() bool {
 	}
 }
 
-// admit makes the checks of a part that do not need the inbox.
-func (b *batchRun) admit(o link.Offer) error {
-	if err := b.checkName(o.Name); err != nil {
+// admit makes the checks of a part that precede Begin.
+func (b *batchRun) admit(part *delivery) (err error) {
+	if err := b.checkName(part.Name); err != nil {
 		return err
 	}
-	return b.check(o)
+	part.scopedKey, err = b.check(part.Offer, b.keys)
+	return err
 }
 
 // publish publishes the waiting parts.
@@ -241,7 +243,7 @@ func (b *batchRun) drop() {
 
 // setResult records the result of a part: a receipt or an error.
 func (b *batchRun) setResult(part *delivery, r spool.Receipt, err error) {
-	receipt, err := b.receipt(r, err, part.Name)
+	receipt, err := b.receipt(r, err, part)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
 		b.results[part.number].Err, b.failed = p, true

@@ -16,8 +16,8 @@ import (
 // delivery is one file that is being received.
 type delivery struct {
 	offerHeaders
-	started time.Time
-	scope   string // of the idempotency key
+	started   time.Time
+	scopedKey string // the idempotency key as the inbox knows it
 
 	// For a file in its own request.
 	inbox    func() Inbox // see Collector.inboxFor
@@ -31,13 +31,10 @@ type delivery struct {
 	number  int  // index in results
 }
 
-// scopedKey returns the idempotency key as the inbox knows it.
-func (d *delivery) scopedKey() string { return spool.ScopedKey(d.scope, d.Key) }
-
 // arrival describes the file to the inbox.
 func (d *delivery) arrival() spool.Arrival {
 	a := d.Arrival
-	a.Key = d.scopedKey()
+	a.Key = d.scopedKey
 	return a
 }
 
@@ -56,7 +53,7 @@ func (c *Collector) put(r *http.Request, body io.Reader) (responseFunc, error) {
 	if d.offset == 0 && d.Key != "" {
 		// Offset 0 is wrong if the inbox has a partial upload. A PUT without Upload-Offset starts
 		// over instead.
-		if p, err := d.inbox().Progress(d.scopedKey()); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
+		if p, err := d.inbox().Progress(d.scopedKey); err == nil && p.Receipt == nil && !p.Settled && p.Offset > 0 {
 			return nil, &spool.OffsetError{Have: p.Offset}
 		}
 	}
@@ -95,8 +92,9 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now(), scope: c.keyScope(r)}
-	sender, err := c.senderOf(r)
+	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now()}
+	keys := c.keySpaceOf(r)
+	sender, err := senderOf(r, keys.sender)
 	if err != nil {
 		return nil, err
 	}
@@ -112,13 +110,13 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if !d.complete && d.Key == "" {
 		return nil, fmt.Errorf("%w: %s: ?0 needs %s", httpapi.ErrBadHeader, headerComplete, headerKey)
 	}
-	if err := c.check(o.Offer); err != nil {
+	if d.scopedKey, err = c.check(o.Offer, keys); err != nil {
 		return nil, err
 	}
-	if d.inbox, err = c.inboxFor(r); err != nil {
+	if d.inbox, err = c.inboxFor(r, keys); err != nil {
 		return nil, err
 	}
-	uploadOf(r.Context()).acquire(d.scopedKey())
+	uploadOf(r.Context()).acquire(d.scopedKey)
 	return d, nil
 }
 
@@ -158,14 +156,14 @@ func (c *Collector) finish(d *delivery, st spool.Staging, err error, body io.Rea
 	if err == nil {
 		published, err = c.store(d, st, body)
 	}
-	receipt, err := c.receipt(published, err, d.Name)
+	receipt, err := c.receipt(published, err, d)
 	if err != nil {
 		return nil, err
 	}
 	if !d.complete && !receipt.Duplicate {
 		// Ask the inbox for the offset instead of computing it, because the inbox may have
 		// discarded a small piece.
-		p, err := d.inbox().Progress(d.scopedKey())
+		p, err := d.inbox().Progress(d.scopedKey)
 		if errors.Is(err, spool.ErrUnknown) {
 			p, err = spool.Progress{Size: -1}, nil
 		}
@@ -232,10 +230,10 @@ func (c *Collector) head(r *http.Request) (responseFunc, error) {
 	if m.Key == "" {
 		return nil, fmt.Errorf("%w: HEAD needs %s", httpapi.ErrBadHeader, headerKey)
 	}
-	if err := c.check(m.Offer); err != nil {
+	key, err := c.check(m.Offer, c.keySpaceOf(r))
+	if err != nil {
 		return nil, err
 	}
-	key := spool.ScopedKey(c.keyScope(r), m.Key)
 	uploadOf(r.Context()).acquire(key)
 	p, err := c.cfg.Inbox().Progress(key)
 	return progressResponse(p), err

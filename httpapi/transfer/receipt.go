@@ -22,7 +22,7 @@ func checkReceipt(r spool.Receipt, o link.Offer) error {
 	if r.Settled {
 		return &link.Error{
 			Outcome: link.Settled, Status: statusOf(r), Code: link.CodeSettled,
-			Detail: "the collector has already received this file ID; the outbox may have been restored from an older copy",
+			Detail: "another copy of the outbox has closed this file id, so the collector cannot tell whether it has received the file",
 		}
 	}
 	return nil

@@ -140,8 +140,8 @@ func (t *triage) final(f *file, e *link.Error) bool {
 			return false
 		}
 	case e.Outcome == link.Settled:
-		f.reason = "the collector has already received a file with this id, because the outbox was restored from an older copy or was copied while in use; " +
-			"retry the dead letter to send it under a new id"
+		f.reason = "the file may not have arrived: another copy of this outbox has closed its id at the collector, as after cloning a machine or restoring a backup; " +
+			"stop any clone and restart this node, then retry the dead letter to send it under a new id"
 	case e.Outcome != link.Permanent:
 		return false
 	case e.Code == link.CodeDigestConflict && f.item.FromEarlierRun: // it changed after an earlier run sent it; see examineDiffering

@@ -3,6 +3,7 @@ package delivery
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -82,7 +83,7 @@ func TestSettledFileBecomesADeadLetter(t *testing.T) {
 		b.drop("held")
 		b.advance(time.Minute)
 		dead := b.dead()
-		if len(dead) != 1 || dead[0].Reason.Code != "settled" {
+		if len(dead) != 1 || dead[0].Reason.Code != "settled" || !strings.Contains(fmt.Sprint(dead[0].Reason), "may not have arrived") {
 			t.Fatalf("dead: %+v", dead)
 		}
 		b.stop()

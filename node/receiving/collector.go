@@ -95,6 +95,11 @@ func (r *role) baseOpener() func(spool.Arrival) (spool.Base, error) {
 	return func(a spool.Arrival) (spool.Base, error) { return r.inbox.Load().OpenBase(a) }
 }
 
+// outboxID implements transfer.CollectorConfig.OutboxID.
+func (r *role) outboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error) {
+	return r.inbox.Load().OutboxID(id, from, bind)
+}
+
 // stalledInbox rejects new uploads while the disk hangs. Otherwise each upload would block a
 // thread, and its sender would wait for a timeout before it tries another collector.
 type stalledInbox struct {

@@ -5,7 +5,7 @@
 // arrival.go decides whether a file is new, stage.go stores its content, and names.go chooses its
 // name. publish.go publishes files in groups, and spare.go is the fast path for a single small
 // file. order.go keeps the order of a batch, and numbered.go gives files their numbers.
-// sender.go puts files into the directories of their senders.
+// sender.go puts files into the directories of their senders, and owners.go binds outbox ids to senders.
 // recover.go handles crash recovery, failure.go reopens the inbox after a disk error, and
 // health.go reports failures. follow.go and move.go continue in another directory.
 // tag.go writes a file's extended attribute, and processed.go reports whether files are processed.
@@ -95,6 +95,7 @@
 //	delivered  k       → row        until settled or expired
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
 //	marks      spool (16) epoch (8) → 01 | seq (8) | checksum (4)
+//	owners     spool (16) → 01 | name | 00 | node id | checksum (4); absent until the first binding
 //
 //	row  01 | size (8) | sha-256 (32) | expiry time or 0 (8)
 //	     | length (2) name | length (2) published name; empty if the same

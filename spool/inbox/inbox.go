@@ -27,6 +27,7 @@ type Inbox struct {
 	dirs      *dirs
 	ledger    atomic.Pointer[ledger]
 	index     *index
+	owners    owners
 	publisher *publisher
 	counts    *counts
 	health    health
@@ -138,6 +139,9 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost
 		in.warnLedgerReset()
 	}
+	if err := in.owners.load(in.ledger.Load()); err != nil {
+		return err
+	}
 	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
 	// former inbox has published, so mark those as DELIVERED first.
 	if former != nil && !hadStage && withRows {
@@ -197,7 +201,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 	if len(w.prepare) > 0 {
 		in.counts.last.Store(w.now.Unix())
 	}
-	w.times = in.counts.encodeTimes()
+	w.times, w.owners = in.counts.encodeTimes(), in.owners.uncommitted()
 	in.publisher.spare.holder.Store(nil) // the transaction invalidates the write-ahead row
 	left, err := in.ledger.Load().write(w)
 	if err != nil {
@@ -205,6 +209,7 @@ func (in *Inbox) write(w ledgerWrite) error {
 	}
 	in.publisher.sweeps = left
 	in.index.recordCommit(w)
+	in.owners.recordCommit(w.owners)
 	return nil
 }
 

@@ -55,6 +55,8 @@ type ledgerWrite struct {
 	times      []byte              // stored in the meta bucket; see unread.encodeTimes
 	location   []byte              // stored in the meta bucket; see checkContinuity
 	processed  []byte              // stored in the meta bucket; see recordProcessed
+
+	owners map[spool.SpoolID]owner // new or changed bindings of outbox ids
 }
 
 func (w *ledgerWrite) empty() bool {
@@ -84,7 +86,7 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 			return nil, err
 		}
 	}
-	if err := storeNumber(tx, w.prepare); err != nil {
+	if err := errors.Join(storeNumber(tx, w.prepare), storeOwners(tx, w.owners)); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(putMeta(tx, metaTimes, w.times), putMeta(tx, metaLocation, w.location), putMeta(tx, metaProcessed, w.processed)); err != nil {
@@ -364,7 +366,7 @@ func (l *ledger) close() error { return l.db.Close() }
 // importFrom atomically imports the watermarks and DELIVERED rows of another ledger. The parameter
 // published holds the rows of files that were published but may still be PREPARED in that ledger.
 // They are imported as DELIVERED too. The other PREPARED rows are skipped: their senders have no
-// receipt and will retry. If withRows is false, only the watermarks are imported.
+// receipt and will retry. If withRows is false, only the watermarks and owners are imported.
 func (l *ledger) importFrom(from *ledger, published []row, withRows bool) (err error) {
 	defer faultsAsPanics()()
 	defer func() {
@@ -374,6 +376,9 @@ func (l *ledger) importFrom(from *ledger, published []row, withRows bool) (err e
 	}()
 	return l.db.Update(func(tx *bbolt.Tx) error {
 		return from.db.View(func(old *bbolt.Tx) error {
+			if err := storeOwners(tx, readOwners(old)); err != nil {
+				return err
+			}
 			if !withRows {
 				return importWatermarks(tx, old)
 			}

@@ -1,0 +1,44 @@
+package transfer
+
+import (
+	"net/http"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// keySpace converts the idempotency keys of one request to those that the inbox records. Every idempotency
+// key must pass through it, so that no sender reaches the files of another.
+type keySpace struct {
+	scope    string
+	sender   spool.Sender
+	outboxID func(spool.SpoolID, spool.Sender, bool) (spool.SpoolID, error) // may be nil
+}
+
+// keySpaceOf returns the key space of an authorized request.
+func (c *Collector) keySpaceOf(r *http.Request) keySpace {
+	s := keySpace{outboxID: c.cfg.OutboxID}
+	if c.cfg.KeyScope != nil {
+		s.scope = c.cfg.KeyScope(r)
+	}
+	if c.cfg.Identify != nil {
+		s.sender = c.cfg.Identify(r)
+	}
+	return s
+}
+
+// scoped returns an idempotency key as the inbox knows it. bind is false for a request that changes nothing.
+func (s keySpace) scoped(key string, bind bool) (string, error) {
+	if s.outboxID == nil || s.sender.Proof == spool.ProofUnavailable {
+		return spool.ScopedKey(s.scope, key), nil
+	}
+	if id, err := spool.ParseID(key); err == nil {
+		stated := id.Spool
+		if id.Spool, err = s.outboxID(stated, s.sender, bind); err != nil {
+			return "", err
+		}
+		if id.Spool != stated {
+			key = id.String()
+		}
+	}
+	return spool.ScopedKey(s.scope, key), nil
+}

@@ -1,0 +1,166 @@
+package inbox
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// bucketOwners is created with its first entry. Versions up to 0.5.0 ignore it.
+var bucketOwners = []byte("owners")
+
+// The names of owners whose credentials have no name. No site's name begins with an underscore.
+const (
+	memberOwner = "_member" // a holder of the network key can act as any member
+	tokenOwner  = "_token"  // nothing links a token without a name to its successor
+)
+
+// aliasPrefix begins every alias. No sender can own such an id, so no sender can reach another's alias.
+const aliasPrefix = "\xa1\x1a\x50\x00"
+
+// aliasWarningPause is the minimum interval between warnings about aliases.
+const aliasWarningPause = time.Hour
+
+// owner is the sender that an outbox id is bound to.
+type owner struct {
+	name string // in lower case
+	node string // the id of its last client node, which recognizes a renamed site; may be empty
+}
+
+// OutboxID returns the id under which the inbox records the files that a sender offers under an outbox id.
+// That is the id itself for the name that first used it. Every other name gets an alias of its own, and can
+// therefore neither settle, replace nor query the owner's files. Senders without credentials are not separated.
+//
+// If bind is set, the sender becomes the owner of an id that has none. The binding is committed with the next
+// transaction, so OutboxID does not wait for the disk. It returns ErrUnavailable if the inbox was never open.
+func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error) {
+	sender := owner{name: cmp.Or(strings.ToLower(from.Name), tokenOwner), node: from.Node}
+	switch {
+	case from.Proof == spool.ProofMember:
+		sender.name = memberOwner
+	case from.Proof != spool.ProofToken:
+		return id, nil
+	}
+	if in.ledger.Load() == nil {
+		return id, cmp.Or(in.index.unavailableErr(), spool.ErrUnavailable)
+	}
+	holder := in.owners.resolve(id, sender, bind)
+	if holder == sender.name {
+		return id, nil
+	}
+	if in.owners.isWarningDue(in.cfg.seams.now()) {
+		in.log.Warn("a sender uses the outbox id of another sender; their files are recorded separately",
+			"outbox_id", id, "sender", sender.name, "owner", holder,
+			"remedy", "if the outbox was copied, give the sender a new outbox directory once its queues are empty; otherwise check both senders")
+	}
+	sum := sha256.Sum256(append(id[:], sender.name...))
+	copy(sum[:], aliasPrefix)
+	return spool.SpoolID(sum[:len(id)]), nil
+}
+
+// owners holds the bindings of outbox ids. It is safe for concurrent use after load.
+type owners struct {
+	mu      sync.Mutex
+	byID    map[spool.SpoolID]owner
+	pending map[spool.SpoolID]owner // not committed yet
+	warned  time.Time
+}
+
+// resolve returns the name that may use an id without an alias, or "" if no name may.
+func (o *owners) resolve(id spool.SpoolID, sender owner, bind bool) string {
+	if string(id[:len(aliasPrefix)]) == aliasPrefix {
+		return ""
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	current, isBound := o.byID[id]
+	if isRenamed := sender.node != "" && sender.node == current.node; isBound && sender.name != current.name && !isRenamed {
+		return current.name
+	}
+	if sender.node = cmp.Or(sender.node, current.node); bind && sender != current {
+		o.byID[id], o.pending[id] = sender, sender
+	}
+	return sender.name
+}
+
+func (o *owners) isWarningDue(now time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if now.Sub(o.warned) < aliasWarningPause {
+		return false
+	}
+	o.warned = now
+	return true
+}
+
+// uncommitted returns the bindings for the next transaction.
+func (o *owners) uncommitted() map[spool.SpoolID]owner {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.pending) == 0 {
+		return nil
+	}
+	return maps.Clone(o.pending)
+}
+
+func (o *owners) recordCommit(committed map[spool.SpoolID]owner) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.DeleteFunc(o.pending, func(id spool.SpoolID, one owner) bool { return committed[id] == one })
+}
+
+// load reads the bindings of a ledger. It skips a damaged binding, whose id the next sender then binds.
+func (o *owners) load(l *ledger) error {
+	o.pending = map[spool.SpoolID]owner{}
+	return l.db.View(func(tx *bbolt.Tx) error {
+		o.byID = readOwners(tx)
+		return nil
+	})
+}
+
+func readOwners(tx *bbolt.Tx) map[spool.SpoolID]owner {
+	all, bucket := map[spool.SpoolID]owner{}, tx.Bucket(bucketOwners)
+	if bucket == nil {
+		return all
+	}
+	c := bucket.Cursor()
+	for k, v := c.First(); k != nil; k, v = c.Next() {
+		if len(k) != len(spool.SpoolID{}) || len(v) <= crcBytes {
+			continue
+		}
+		name, node, _ := strings.Cut(string(v[1:len(v)-crcBytes]), "\x00")
+		if id, one := spool.SpoolID(k), (owner{name, node}); bytes.Equal(one.encode(id), v) {
+			all[id] = one
+		}
+	}
+	return all
+}
+
+func storeOwners(tx *bbolt.Tx, all map[spool.SpoolID]owner) error {
+	for id, one := range all {
+		bucket, err := tx.CreateBucketIfNotExists(bucketOwners)
+		if err == nil {
+			err = bucket.Put(id[:], one.encode(id))
+		}
+		if err != nil {
+			return fmt.Errorf("store the owner of outbox %s: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func (o owner) encode(id spool.SpoolID) []byte {
+	b := append([]byte{rowVersion}, o.name+"\x00"+o.node...)
+	return binary.BigEndian.AppendUint32(b, crc32.Update(crc32.Checksum(id[:], crcTable), crcTable, b))
+}
