@@ -20,6 +20,8 @@ type InvitationRequest struct {
 	// is the advertised addresses of two members.
 	Servers []string `json:"servers,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"` // check the request without creating a token
+	// Replace invites the next device of the existing site Name, with its current rights, and revokes its other tokens.
+	Replace bool `json:"replace,omitempty"`
 }
 
 // SiteInvitation is the response to POST /v1/invitations.
@@ -29,6 +31,8 @@ type SiteInvitation struct {
 	TokenID    string   `json:"token_id,omitempty"`
 	Servers    []string `json:"servers"`            // https URLs
 	Warnings   []string `json:"warnings,omitempty"` // what may keep the site from working
+	// Replaces describes the device that a request with Replace locks out.
+	Replaces *RevokedSite `json:"replaces,omitempty"`
 }
 
 // InviteSite creates the invitation for a new site, with a token that renews itself. It returns ErrConflict

@@ -74,7 +74,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	}
 	return []admin.Handlers{
 		table.Handlers(), n.network.Handlers(), sites, n.expected.Handlers(), n.gateway.Handlers(), n.access.Tokens().Handlers(),
-		access.Invitations{Tokens: n.access.Tokens(), Network: n.network}.Handlers(),
+		access.Invitations{Tokens: n.access.Tokens(), Network: n.network, ReplaceSite: n.replaceSite}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
 }

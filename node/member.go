@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/fleet"
 	"github.com/bucket-relay/bucket-relay/node/history"
@@ -22,6 +23,15 @@ func (n *Node) fleetAdmin() (fleet.Admin, error) {
 	return fleet.Admin{
 		Member: m, Sites: m.Sites(), Orphans: m.Orphans(), Records: access.NewRecords(m), Tokens: n.access.Tokens(), MarkLate: n.expected.MarkLate,
 	}, nil
+}
+
+// replaceSite implements access.Invitations.ReplaceSite.
+func (n *Node) replaceSite(r *admin.Request, site string, req httpapi.SiteReplacement) (httpapi.ReplacedSite, error) {
+	sites, err := n.fleetAdmin()
+	if err != nil {
+		return httpapi.ReplacedSite{}, err
+	}
+	return sites.ReplaceSite(r, site, req)
 }
 
 // recordContact records the poll of a site, and reports whether the site must send its report.

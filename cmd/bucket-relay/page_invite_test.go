@@ -84,4 +84,18 @@ func TestSiteJoinsWithAnInvitationFromThePage(t *testing.T) {
 	if got, _ := joinWith(t, inv); got.code != 0 || !strings.Contains(got.out, "sales") || !strings.Contains(got.out, "prices") {
 		t.Errorf("join: %+v", got)
 	}
+
+	isRevoked := func() bool {
+		return strings.Contains(runLocal(t, "token", "ls", "--json", "--addr", server).out, `"revoked": true`)
+	}
+	for _, body := range []string{`"shop-*"`, `"shop-7"`, `"shop-6","send":["more"]`, `"shop-6","servers":["http://hub"]`, `"shop-6","dry_run":true`} {
+		if _, text := post("/v1/invitations", `{"replace":true,"name":`+body+"}"); setup.Contains(text) || isRevoked() {
+			t.Errorf("%s has replaced the device: %s", body, text)
+		}
+	}
+	_, text = post("/v1/invitations", `{"name":"shop-6","replace":true}`)
+	next, err := setup.Parse(text)
+	if err != nil || !isRevoked() || !slices.Equal(next.Send, inv.Send) || !slices.Equal(next.Collect, inv.Collect) || !next.Options.Equal(inv.Options) {
+		t.Errorf("the replacement is %s, %v", text, err)
+	}
 }

@@ -211,3 +211,39 @@ func TestPageListsUnusedInvitations(t *testing.T) {
 		b.Shot(fmt.Sprint("invitations-", width))
 	}
 }
+
+func TestPageReplacesADeviceAndOffersClusters(t *testing.T) {
+	b, s := pagetest.Open(t), newShopsNetwork(5)
+	addr := s.serve(t, nil)
+	b.Visit(addr+"#sites", 1400, 900)
+	const row = `#sites [data-name="shop-3"]`
+	click(b, row+" summary")
+	press(b, row, "Change")
+	b.Want("only the cluster that the site lacks", text("#send-choices", `^\+ prices$`))
+	b.Shot("change-choices")
+	click(b, "#send-choices button")
+	fill(b, "#collect", "prices, sa")
+	click(b, "#collect-choices button")
+	b.Want("both choices", `document.querySelector('#send').value === 'sales, prices' && document.querySelector('#collect').value === 'prices, sales'`)
+	press(b, "#dialog", "Cancel")
+
+	press(b, row, "Replace device")
+	press(b, "#dialog", "Continue")
+	b.Want("the consequences", text("#dialog", `locked out at once.*cannot send the 30 files`))
+	press(b, "#dialog", "Replace the device")
+	b.Want("the invitation", `document.querySelector('#invitation')?.value.startsWith('bucket-relay-invite-1:')`)
+	press(b, "#dialog", "Close")
+	wantChange(t, b, s, "invite a new device for shop-3 [] [] map[]")
+	b.WantClean(addr)
+}
+
+func TestPageFindsTheNewestVersionFirst(t *testing.T) {
+	b := pagetest.Open(t)
+	b.Visit(newShopsNetwork(5).serve(t, nil), 1400, 900)
+	b.Want("the page", drawn)
+	b.Run(pagetest.Eval(`document.querySelector('#name').value = 'daily.csv'; document.querySelector('#search button').click()`))
+	b.Want("the newest version", text("#steps", `^\s*n1\s+was picked up from outbox day-30\s+n1\s+was published in the inbox of day-30\s`))
+	b.Want("no clipped steps", `(({ scrollHeight, clientHeight }) => scrollHeight <= clientHeight)(document.querySelector('#steps'))`)
+	press(b, "#steps", "Show 20 more steps")
+	b.Want("the oldest version last", text("#steps", `day-1\s*$`))
+}

@@ -60,6 +60,9 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 		}),
 		"POST /v1/invitations": change(s, func(_ *admin.Request, r httpapi.InvitationRequest) (string, any) {
 			made := httpapi.SiteInvitation{Servers: []string{"https://n1:10088"}, Warnings: []string{"the cluster <b>alarms</b> does not exist yet"}}
+			if r.Replace {
+				made.Replaces, r.Name = &httpapi.RevokedSite{Name: r.Name, Backlog: 30}, "a new device for "+r.Name
+			}
 			if r.DryRun {
 				return "", made
 			}

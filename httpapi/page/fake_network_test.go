@@ -88,6 +88,15 @@ func (s *fakeNetwork) trace(name string) httpapi.Trace {
 			{Now: true, At: &at, Node: "n3", Step: httpapi.StepWaiting, Name: name, Spool: "camera", Queue: "images@images_b", Reason: "its node is unreachable"},
 		}
 	}
+	if name == "daily.csv" { // 30 versions, which a stand-in has received under another epoch
+		out.Steps = nil
+		for epoch, step := range []string{httpapi.StepTaken, httpapi.StepReceived} {
+			for i := range 30 {
+				id := fmt.Sprintf("outbox.%016x.%x", epoch, 2*i+2)
+				out.Steps = append(out.Steps, httpapi.Step{Step: step, Name: name, ID: id, Node: "n1", Spool: fmt.Sprint("day-", i+1)})
+			}
+		}
+	}
 	if name == "order.json" { // its collectors have acknowledge: processed
 		out.Steps = []httpapi.Step{
 			{Step: httpapi.StepProcessed, Name: name, CollectorName: "orders on n1"},

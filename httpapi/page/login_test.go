@@ -92,9 +92,7 @@ func TestPageLoginLink(t *testing.T) {
 	b.WantClean(p.addr)
 
 	click(b, "#view-sites")
-	press(b, "#sites", "Invite")
-	b.Want("the way to a login that may invite", text("#dialog", "page --invite"))
-	press(b, "#dialog", "Close")
+	b.Want("the way to a login that may invite", text("#sites", "page --invite")+` && document.querySelector('#invite-hint').checkVisibility() && !`+text("#sites", "Invite …"))
 	click(b, "#view-overview")
 	press(b, ".tabs", "Recent")
 	click(b, "#recent a[download]")

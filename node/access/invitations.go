@@ -1,7 +1,6 @@
 package access
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -31,6 +30,8 @@ type Inviter interface {
 type Invitations struct {
 	Tokens  Tokens
 	Network Inviter
+	// ReplaceSite creates the token of a site's next device, and revokes the site's other tokens.
+	ReplaceSite func(r *admin.Request, site string, req httpapi.SiteReplacement) (httpapi.ReplacedSite, error)
 }
 
 // siteInvitation has the fields of an invitation that a site with default directories needs.
@@ -42,6 +43,8 @@ type siteInvitation struct {
 	Token     string              `json:"token"`
 	NetworkID string              `json:"network_id"`
 	Options   map[string][]string `json:"options,omitempty"`
+
+	Subdirectories bool `json:"subdirectories,omitempty"`
 }
 
 // Handlers returns the handler of the admin API for invitations.
@@ -51,7 +54,7 @@ func (in Invitations) Handlers() admin.Handlers {
 		if err := r.Decode(&req); err != nil {
 			return err
 		}
-		made, err := in.invite(r.Context(), req)
+		made, err := in.invite(r, req)
 		if err != nil {
 			return err
 		}
@@ -62,9 +65,12 @@ func (in Invitations) Handlers() admin.Handlers {
 	}}
 }
 
-func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
+func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
 	if _, err := in.Tokens.Ring(); err != nil {
 		return out, err
+	}
+	if req.Replace {
+		return in.inviteReplacement(r, req)
 	}
 	scopes, err := invitedScopes(req)
 	if err != nil {
@@ -83,7 +89,7 @@ func (in Invitations) invite(ctx context.Context, req httpapi.InvitationRequest)
 	if out.Warnings = in.warnings(req, out.Servers); req.DryRun {
 		return out, nil
 	}
-	token, err := in.Tokens.NewToken(ctx, httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options})
+	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options})
 	if err != nil {
 		return out, err
 	}

@@ -37,32 +37,41 @@ func parseReplacement(r *admin.Request) (httpapi.SiteReplacement, error) {
 }
 
 func (a Admin) serveReplaceSite(w http.ResponseWriter, r *admin.Request, req httpapi.SiteReplacement) error {
-	holders, selected, err := a.selectHolders(r.Context(), []string{r.PathValue("site")})
+	out, err := a.ReplaceSite(r, r.PathValue("site"), req)
 	if err != nil {
 		return err
 	}
-	out := httpapi.ReplacedSite{Old: holders.Describe(selected[0]), DryRun: req.DryRun}
+	return admin.WriteJSON(w, out)
+}
+
+// ReplaceSite creates the token of a site's next device, and revokes the site's other tokens. site must not be a pattern.
+func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplacement) (out httpapi.ReplacedSite, err error) {
+	holders, selected, err := a.selectHolders(r.Context(), []string{site})
+	if err != nil {
+		return out, err
+	}
+	out = httpapi.ReplacedSite{Old: holders.Describe(selected[0]), DryRun: req.DryRun}
 	if out.Request, err = holders.Successor(selected[0], req, time.Now()); err != nil {
-		return err
+		return out, err
 	}
 	if err := a.Tokens.CheckRequest(out.Request); err != nil {
-		return err
+		return out, err
 	}
 	if req.DryRun {
-		return admin.WriteJSON(w, out)
+		return out, nil
 	}
 	// The new token comes first, so that a failure never locks a site out without an invitation. If the
 	// revocation fails, no client has seen the new token, and a repeated request revokes it too.
 	token, err := a.Tokens.NewToken(r.Context(), out.Request)
 	if err != nil {
-		return err
+		return out, err
 	}
 	r.ChangeLog().Info("token created by request", "token", token.ID, "scopes", token.Scopes, "expires", token.Expires, "by", token.By)
 	if err := a.revokeSites(r, []httpapi.RevokedSite{out.Old}); err != nil {
-		return err
+		return out, err
 	}
 	out.Token = &token
-	return admin.WriteJSON(w, out)
+	return out, nil
 }
 
 // selectHolders finds sites in a state that has every acknowledged change, so that no token is missed.

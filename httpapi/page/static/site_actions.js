@@ -1,11 +1,10 @@
-// The actions that invite, change and revoke sites. Each asks the node for a dry run, and shows its result for
+// The actions that invite, change, replace and revoke sites. Each asks the node for a dry run, and shows its result for
 // confirmation.
 
 import { closeDialog, confirm, filesForSite, loadAll, openDialog } from './actions.js';
 import { call } from './api.js';
 import { el, message, notify, setChildren, syncList } from './dom.js';
 import { files, shortName } from './format.js';
-import { state } from './state.js';
 
 const p = (text, className = '') => text && el('p', {}, message(className, text));
 const words = (input) => [...new Set(input.value.split(/[\s,]+/).filter(Boolean))];
@@ -64,10 +63,38 @@ function parseCollects(text, current) {
   return { clusters: [...clusters], typed };
 }
 
+const existingClusters = async () => (await loadAll({ list: 'clusters' })).filter((c) => c.mode).map((c) => c.name);
+
+const MAX_OFFERED = 12; // clusters below one input
+
+// clusterChoices offers the existing clusters that an input lacks. While the last word begins the names of some
+// clusters, it offers only those, and a click completes the word.
+function clusterChoices(input, loading) {
+  const box = el('p', { className: 'choices', id: `${input.id}-choices` }), initial = input.value;
+  const draw = (known) => {
+    const [last] = input.value.match(/[^\s,]*$/), unused = without(known, words(input));
+    const isPartial = input.value !== initial && !known.includes(last) && unused.some((name) => name.startsWith(last));
+    const prefix = isPartial ? last : '', offered = unused.filter((name) => name.startsWith(prefix));
+    const add = (name) => {
+      const kept = input.value.slice(0, input.value.length - prefix.length).replace(/[\s,]+$/, '');
+      input.value = kept ? `${kept}, ${name}` : name;
+      input.dispatchEvent(new Event('input', { bubbles: true }));
+      input.focus();
+    };
+    setChildren(box, ...offered.slice(0, MAX_OFFERED).map((name) => el('button', { type: 'button', onclick: () => add(name) }, `+ ${name}`)),
+      offered.length > MAX_OFFERED && el('span', { className: 'soft' }, `Type to find ${offered.length - MAX_OFFERED} more.`));
+  };
+  loading.then((known) => {
+    input.addEventListener('input', () => draw(known));
+    draw(known);
+  }, (err) => setChildren(box, message('soft', `Cannot list the clusters: ${err.message}`)));
+  return box;
+}
+
 // rightsFields returns the inputs for a site's rights, and a function that reads them.
 function rightsFields({ send = [], collect = [], options }) {
   const sends = textInput('send', send.join(', '), 'clusters, separated by commas'), collects = textInput('collect', collect.join(', '), 'clusters, separated by commas');
-  const boxes = el('div');
+  const boxes = el('div'), known = existingClusters();
   const boxesOf = (cluster) => el('div', {}, ...Object.entries(OPTION_EFFECTS).map(([name, effect]) =>
     checkbox(`In ${cluster}, ${effect} (${name})`, { value: `${cluster},${name}`, defaultChecked: optionsOf(options, cluster).includes(name) })));
   const drawOptions = () => {
@@ -82,7 +109,7 @@ function rightsFields({ send = [], collect = [], options }) {
   collects.addEventListener('input', drawOptions);
   drawOptions();
   return {
-    fields: [labelled('Sends to', sends), labelled('Collects', collects), boxes],
+    fields: [labelled('Sends to', sends), clusterChoices(sends, known), labelled('Collects', collects), clusterChoices(collects, known), boxes],
     read() {
       const { clusters, typed } = parseCollects(collects.value, collect);
       const [misplaced] = parseCollects(sends.value, send).typed.keys();
@@ -95,7 +122,7 @@ function rightsFields({ send = [], collect = [], options }) {
 
 // unknownClusters returns a warning for each cluster that does not exist, which is often a typing error.
 async function unknownClusters({ send = [], collect }) {
-  const known = ['*', ...(await loadAll({ list: 'clusters' })).filter((c) => c.mode).map((c) => c.name)];
+  const known = ['*', ...await existingClusters()];
   return warnings({
     warnings: [...without(send, [...known, ...collect]).map((name) => `the cluster ${name} does not exist yet; files for it wait until it has a collector`),
       ...without(collect, known).map((name) => `the cluster ${name} does not exist yet; this site will be its first collector`)],
@@ -110,11 +137,6 @@ function describeRights(rights) {
 }
 
 export function inviteSite() {
-  if (!state.view.invite) {
-    openDialog(el('form', {}, title('Invite a site'), p('This login may not invite sites, because an invitation stays valid after you log out.'),
-      p('Run `sudo bucket-relay page --invite` on a member, and open its link.'), el('p', { className: 'buttons' }, closeButton('Close'))));
-    return;
-  }
   const name = textInput('site-name', '', 'shop-6'), rights = rightsFields({}), servers = textInput('servers', '', 'default: two members');
   ask('Invite a site', [labelled('Name', name), ...rights.fields, labelled('Servers (optional)', servers)], async () => {
     const request = { name: name.value.trim(), ...rights.read(), servers: words(servers) };
@@ -129,6 +151,27 @@ export function inviteSite() {
     }];
   });
 }
+
+export function replaceDevice(site) {
+  const servers = textInput('servers', '', 'default: two members');
+  ask(`Replace the device of ${site.name}`, [p("The new device takes over the site's name, rights and waiting files."), labelled('Servers (optional)', servers)], async () => {
+    const request = { name: site.name, replace: true, servers: words(servers) };
+    const planned = await call('v1/invitations', {}, { ...request, dry_run: true });
+    return [{
+      title: `Replace the device of ${site.name}?`, button: 'Replace the device', danger: true,
+      body: [p('The old device is locked out at once. This cannot be undone.'), ...filesOnDevice(planned.replaces), ...filesForSite(site),
+        p(`The new device connects to ${planned.servers.join(' and ')}, and gets the default directories.`), ...warnings(planned)],
+    }, async () => {
+      const made = await call('v1/invitations', {}, request);
+      return () => showInvitation(site.name, made);
+    }];
+  });
+}
+
+const filesOnDevice = ({ backlog, retained }) => [
+  p(backlog && `The device cannot send the ${files(backlog)} that it last reported in its outboxes.`),
+  p(retained && `The device has the second copy of ${files(retained)} that no consumer has processed yet.`),
+];
 
 const warnings = (invited) => (invited.warnings || []).map((text) => p(`Warning: ${text}`, 'warn'));
 
@@ -204,9 +247,8 @@ export async function revokeSite(site) {
     title: `Revoke ${site.name}?`, button: 'Revoke the site', danger: true,
     body: [p("The network rejects all of the site's tokens and closes its tunnels. This cannot be undone."), ...(planned.inboxes || []).map(fate),
       ...filesForSite(site),
-      p(planned.backlog && `The device cannot send the ${files(planned.backlog)} that it last reported in its outboxes.`),
-      p(planned.retained && `The device has the second copy of ${files(planned.retained)} that no consumer has processed yet.`),
-      p(`To put a device in its place, run \`bucket-relay invite ${site.name} --replace\`.`, 'soft')],
+      ...filesOnDevice(planned),
+      p(`To put a device in its place, press Replace device or run \`bucket-relay invite ${site.name} --replace\`.`, 'soft')],
   }, async () => {
     await call('v1/sites/revoke', {}, request);
     notify(`Site ${site.name} is revoked.`);

@@ -7,7 +7,7 @@ import { badge, el, message, setButtons, setChildren, setText, syncList, when } 
 import { backlog, count, join, number, retained, timestamp } from './format.js';
 import { PagedList, cells, expandable, heading } from './list.js';
 import { spoolList } from './rows.js';
-import { changeSite, inboxNames, inviteSite, revokeSite } from './site_actions.js';
+import { changeSite, inboxNames, inviteSite, replaceDevice, revokeSite } from './site_actions.js';
 import { state } from './state.js';
 
 const STATUSES = ['stuck', 'silent', 'late', 'waiting', 'ok'];
@@ -68,6 +68,7 @@ export function siteView(parent) {
   const by = el('select', { id: 'group-by', onchange: () => choose('') }, ...['name', 'status', 'version'].map((value) => el('option', { value }, value)));
   const grouping = el('p', { className: 'choice' }, el('label', { htmlFor: 'group-by' }, 'Group by'), by);
   const groups = el('div', { className: 'groups' }), total = el('p', { className: 'soft' }), buttons = el('p', { className: 'buttons' });
+  const inviteHint = el('p', { id: 'invite-hint', hidden: true }, message('soft', 'To invite a site or replace a device, log in with `sudo bucket-relay page --invite`.'));
   const invitations = el('div', { id: 'invitations' });
   const list = new PagedList({
     path: 'page/sites.json',
@@ -82,7 +83,8 @@ export function siteView(parent) {
       if (group && !response.total) choose(''); // the group no longer exists
       const { sites } = state.view.summary;
       setText(total, response.total < sites ? `${number(response.total)} of ${count(sites, 'site')}` : count(sites, 'site'));
-      setButtons(buttons, [state.view.operate && !state.view.static && ['Invite …', inviteSite, 'main']]);
+      setButtons(buttons, [state.view.invite && !state.view.static && ['Invite …', inviteSite, 'main']]);
+      inviteHint.hidden = state.view.invite || !state.view.operate || state.view.static;
       drawInvitations(invitations, response.invitations);
       grouping.hidden = sites <= FEW_SITES;
       groups.hidden = grouping.hidden || (response.groups.length < 2 && !group);
@@ -92,7 +94,7 @@ export function siteView(parent) {
   });
   list.noMatch = 'No site matches the search.';
   sortBy('status', false);
-  parent.append(el('div', { className: 'heading' }, el('h2', { id: 'sites-title' }, 'Sites'), total, buttons),
+  parent.append(el('div', { className: 'heading' }, el('h2', { id: 'sites-title' }, 'Sites'), total, buttons), inviteHint,
     el('div', { className: 'toolbar' }, field, el('p', { className: 'choice' }, el('label', { htmlFor: 'sort-by' }, 'Sort by'), sort), grouping), groups, list.element, invitations);
   return {
     load: () => list.load(),
@@ -151,6 +153,7 @@ function siteBody(row) {
         site.last_contact && `Last contact at ${timestamp(site.last_contact)}${site.address ? ` from ${site.address}` : ''}${site.server ? ` to ${site.server}` : ''}`, `node id ${site.id}`)));
       const { operate } = state.view, hasToken = operate && site.token_expires && !site.revoked;
       setButtons(buttons, [!site.revoked && ['Query the site', query], hasToken && (site.verified || site.rights) && ['Change …', () => changeSite(site)],
+        state.view.invite && site.token_expires && site.verified && ['Replace device …', () => replaceDevice(site)],
         hasToken && ['Revoke …', () => revokeSite(site), 'danger'], operate && (site.silent || site.revoked) && ['Remove …', () => removeSite(site), 'danger']]);
       if (queriedAt && queriedRights !== rights()) { // the response describes the site before a change
         queriedAt = null;

@@ -7,6 +7,7 @@ import { siteCells, siteHeading } from './sites.js';
 
 // The number of nodes whose errors are shown. A file may go to thousands of sites.
 const MAX_FAILED_NODES = 10;
+const MAX_STEPS = 40; // shown before the user asks for the rest
 const MAX_NAMED = 5; // collectors in each list of the summary
 
 const box = document.querySelector('#trace');
@@ -66,10 +67,39 @@ async function find(name) {
   if (search !== searches) return; // a newer search has replaced this one
   title.textContent = found.steps.length ? name : `No node has a record of ${name}`;
   if (found.summary) answer.textContent = summaryText(found.summary);
-  steps.replaceChildren(...found.steps.map((s) => stepLine(s, name)));
+  steps.replaceChildren(...versionLines(found.steps, name));
   if (found.sites) sites.replaceChildren(siteHeading(), ...found.sites.map(siteLine));
   notes.replaceChildren(...traceNotes(found).map((text) => el('li', {}, text)));
   box.focus();
+}
+
+// versionsOf groups steps by the file that they belong to, newest file first. All ids of one file have the same outbox
+// and, except for the lowest bit, the same number. A step without an id belongs to a neighbour of the same name.
+function versionsOf(steps) {
+  const keyOf = ({ id }) => id.replace(/\.[0-9a-f]{16}\.([0-9a-f]+)$/, (_, seq) => `.${BigInt(`0x${seq}`) >> 1n}`);
+  const versions = new Map();
+  steps.forEach((s, i) => {
+    const isSame = (other) => other.id && (other.name === s.name || other.published_as === s.name);
+    let owner = s;
+    if (!s.id && s.step !== 'not-taken') owner = s.step === 'fetched' ? steps.slice(i).find(isSame) : steps.slice(0, i).findLast(isSame);
+    const key = owner?.id ? keyOf(owner) : s.name;
+    if (!versions.has(key)) versions.set(key, []);
+    versions.get(key).push(s);
+  });
+  return [...versions.values()].reverse();
+}
+
+// versionLines draws the steps of the newest versions, and a button for the rest.
+function versionLines(steps, name) {
+  const lines = versionsOf(steps).flatMap((version, i) => version.map((s, j) => {
+    const line = stepLine(s, name);
+    line.classList.toggle('version', i > 0 && j === 0);
+    return line;
+  }));
+  if (lines.length <= MAX_STEPS) return lines;
+  const rest = lines.splice(MAX_STEPS);
+  const more = el('li', {}, el('span', {}, el('button', { type: 'button', onclick: () => more.replaceWith(...rest) }, `Show ${count(rest.length, 'more step')}`)));
+  return [...lines, more];
 }
 
 // summaryText says which collectors lack a file or have not processed it, like the first line of `bucket-relay trace`.
