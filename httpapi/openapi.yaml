@@ -766,7 +766,7 @@ paths:
       operationId: inviteSite
       tags: [tokens]
       x-right: operate
-      summary: Create the invitation for a new site
+      summary: Create the invitation for a new site or device
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/InvitationRequest' } } }
@@ -1260,6 +1260,8 @@ components:
         scopes: { type: array, items: { type: string } }
         address: { type: string, description: 'IP address of its last poll' }
         revoked: { type: boolean, description: 'the request revokes its token' }
+        supersedes: { type: array, items: { type: string }, description: 'Has the ids of the site''s earlier tokens that no device uses. The request revokes them.' }
+        rivals: { type: array, items: { type: string }, description: 'Has the ids of the site''s earlier tokens that a device still uses. They stay valid.' }
     AdoptedSites:
       description: 'The response to POST /v1/sites/adopt.'
       type: object
@@ -1648,6 +1650,7 @@ components:
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed or replace.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
+        replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
     KeyCarried:
       description: 'The response to POST /v1/keys/carry. It omits the devices that already use the new network key.'
       type: object
@@ -2161,6 +2164,7 @@ components:
         token_id: { type: string }
         servers: { type: array, items: { type: string }, description: 'https URLs' }
         warnings: { type: array, items: { type: string }, description: 'what may keep the site from working' }
+        replaces: { $ref: '#/components/schemas/RevokedSite' }
     SiteList:
       description: 'The response to GET /v1/sites.'
       type: object

@@ -28,7 +28,15 @@ type AdoptedSite struct {
 	Scopes  []string `json:"scopes"`
 	Address string   `json:"address"`           // IP address of its last poll
 	Revoked bool     `json:"revoked,omitempty"` // the request revokes its token
+	// Supersedes has the ids of the site's earlier tokens that no device uses. The request revokes them.
+	Supersedes []string `json:"supersedes,omitempty"`
+	// Rivals has the ids of the site's earlier tokens that a device still uses. They stay valid.
+	Rivals []string `json:"rivals,omitempty"`
 }
+
+// ScopeUnknown stands for the scopes of an adopted site's earlier tokens. It permits nothing. Among the withdrawn
+// scopes of a grant, it makes nodes limit all tokens of the site to the grant.
+const ScopeUnknown = "unknown"
 
 // AdoptSites makes a member continue the network of a lost member, and records the tokens of the sites that have
 // contacted it. ErrConflict, ErrInvalid and ErrNotFound mean that nothing was changed. It is safe to repeat.

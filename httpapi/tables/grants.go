@@ -38,6 +38,9 @@ func newGrantIndex(grants []fsm.Grant) *grantIndex {
 	for _, g := range grants {
 		index.all.add(g)
 		for _, scope := range g.Withdrawn {
+			if scope == httpapi.ScopeUnknown {
+				scope = "send:" + httpapi.EveryCluster
+			}
 			if cluster, isSend := strings.CutPrefix(scope, "send:"); isSend {
 				for _, key := range []string{cluster, anyCluster} {
 					list := index.barred[key]

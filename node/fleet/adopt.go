@@ -14,6 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/consensus"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 )
@@ -36,14 +37,16 @@ func (a Admin) serveAdopt(w http.ResponseWriter, r *admin.Request, req httpapi.S
 	if err != nil {
 		return err
 	}
+	planFormerDevices(out.Sites, orphans, a.Sites.cfg.Raft.FSM().View(), a.Orphans.usedTokens())
 	if req.DryRun {
 		return admin.WriteJSON(w, out)
 	}
 	for i, v := range orphans {
-		if err := a.recordOrphan(r.Context(), v, out.Sites[i].Revoked); err != nil {
+		if err := a.recordOrphan(r.Context(), v, out.Sites[i]); err != nil {
 			return fmt.Errorf("record the token of %s: %w", v.name(), err)
 		}
-		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked)
+		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked,
+			"supersedes", out.Sites[i].Supersedes)
 	}
 	if out.Replaces != "" {
 		if err := a.Sites.cfg.Raft.Adopt(r.Context(), out.Network); errors.Is(err, consensus.ErrNotAlone) {
@@ -148,21 +151,31 @@ func (o *Orphans) ownSites(own string) []visitor {
 	return found
 }
 
-// recordOrphan stores the records that an orphan's token lacks, and revokes the token if revoke is set.
-func (a Admin) recordOrphan(ctx context.Context, v visitor, revoke bool) error {
+// recordOrphan stores the records that an orphan's token lacks, and revokes the tokens that its plan names.
+func (a Admin) recordOrphan(ctx context.Context, v visitor, plan httpapi.AdoptedSite) error {
+	for _, id := range plan.Supersedes { // first, because a repeated request skips a recorded token
+		if err := a.Records.RevokeListed(ctx, id); err != nil {
+			return err
+		}
+	}
+	getsGrant := v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil
 	if !a.Sites.cfg.Raft.FSM().View().HasToken(v.Token.ID) {
-		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: "sites adopt"}
+		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: adoptedBy}
+		if getsGrant && v.Grant.Revision > 0 && len(record.Scopes) < access.MaxScopes {
+			// The site's rights have changed. A new grant withdraws the scopes that only the record has.
+			record.Scopes = append(slices.Clone(record.Scopes), httpapi.ScopeUnknown)
+		}
 		if err := a.Records.PutToken(ctx, record); err != nil {
 			return err
 		}
 	}
-	if _, granted := a.Sites.cfg.Raft.FSM().View().Table.Grant(v.Token.ID); !granted && v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil {
+	if _, granted := a.Sites.cfg.Raft.FSM().View().Table.Grant(v.Token.ID); !granted && getsGrant {
 		v.Grant.Revision = min(v.Grant.Revision, 1) // the highest of a new grant; a site treats 0 as its invitation's rights
 		if err := a.Records.PutGrants(ctx, []fsm.Grant{v.Grant}); err != nil {
 			return err
 		}
 	}
-	if !revoke {
+	if !plan.Revoked {
 		return nil
 	}
 	return a.Records.RevokeToken(ctx, v.Token.ID)

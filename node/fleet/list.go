@@ -220,7 +220,7 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, sharedToken, clockCondition(s), silence, reported)
+	return spool.Worst(token, e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken, clockCondition(s), silence, reported)
 }
 
 // usableUntil returns when the site's token expires. After its lifetime was shortened, a site that has missed the

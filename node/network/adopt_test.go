@@ -69,3 +69,22 @@ func TestNetworkWithOtherMembersNeverAdopts(t *testing.T) {
 	})
 	wantAdoption(t, first, true, http.StatusConflict, "only a network with one member")
 }
+
+func TestAdoptionWithdrawsTheRightsOfEarlierTokens(t *testing.T) {
+	t.Parallel()
+	const token = "0123456789abcdef"
+	n, scopes := mustOpenAlone(t), []string{"send:sales"}
+	eventually(t, "a network id", func() (bool, string) { return n.ID() != "", "" })
+	err := n.mustMember().Orphans().CheckVisit(fleet.Visit{
+		Token: fsm.Token{ID: token, Scopes: scopes, ExpiresMS: time.Now().Add(time.Hour).UnixMilli()},
+		Grant: fsm.Grant{Token: token, Site: "shop", Scopes: scopes, Revision: 2, LifetimeMS: 1e6}, Network: n.ID(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a grant that limits earlier tokens", func() (bool, string) {
+		body := apitest.MustRead(t, apitest.RequestWithBody(n.confirming(), http.MethodPost, "/v1/sites/adopt", "{}", nil))
+		grant, _ := n.mustMember().View().Table.Grant(token)
+		return len(grant.Withdrawn) == 1 && len(grant.Scopes) == 1, fmt.Sprint(grant, body)
+	})
+}

@@ -28,7 +28,8 @@ network key and address as the lost member.
 Without --yes, the command changes nothing and lists the sites that have
 contacted this member. With --yes, the member takes the id of their network and
 records their tokens. If a site connects later, 'bucket-relay status' names it,
-and you repeat the command.
+and you repeat the command. After 'backup restore', only the devices that were
+invited after the backup need this command.
 
 --snapshot also restores the clusters, collectors, rights and revocations.
 Without it, a revoked site has access again unless you name it in --revoke, and
@@ -86,10 +87,19 @@ func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved 
 		if s.Revoked || restore.IsRevokedIn(saved, s.Token) {
 			action = "revoke"
 		}
+		if len(s.Supersedes) > 0 {
+			action += ", and revoke its former device (" + strings.Join(s.Supersedes, ", ") + ")"
+		}
 		t.Add(s.Name, s.Token, s.Address, strings.Join(s.Scopes, " "), action)
 	}
 	if !t.Empty() {
 		t.Print(w)
+	}
+	for _, s := range result.Sites {
+		for _, id := range s.Rivals {
+			fmt.Fprintf(w, "an earlier device of %s is in contact too, and keeps the site's inboxes; if it was replaced, run %s\n",
+				console.Printable(s.Name), c.Suggest("token", "revoke", id))
+		}
 	}
 	switch network := console.Printable(result.Network); {
 	case result.Replaces == "" && t.Empty():
@@ -105,7 +115,8 @@ func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved 
 	switch {
 	case result.Replaces == "":
 	case saved.NetworkID != "":
-		fmt.Fprintln(w, "repeat each 'sites revoke', 'invite --replace' and 'sites set' that is newer than the snapshot")
+		fmt.Fprintln(w, "a device that is newer than the snapshot takes over from the site's former device, whose token is revoked")
+		fmt.Fprintln(w, "repeat each 'sites revoke' and 'sites set' that is newer than the snapshot")
 	default:
 		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
 		fmt.Fprintln(w, "a site's collector misses the files that are sent before "+c.Suggest("collectors")+" lists it")
